@@ -2,6 +2,7 @@
 //! its rule, in the files beside this one. Nothing else changes the state. See
 //! docs/internals/ledger.md.
 
+mod ages;
 mod archive;
 mod attempts;
 pub mod audit;

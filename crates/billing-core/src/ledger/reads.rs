@@ -166,7 +166,7 @@ impl Ledger {
 
     /// Shows the records that `show` selects. Reads at most [`PAGE_MAX`] records, because no entry
     /// is applied meanwhile.
-    fn scan<'a, T>(
+    pub(super) fn scan<'a, T>(
         &self,
         ids: impl Iterator<Item = &'a InvoiceId>,
         limit: usize,
