@@ -14,7 +14,21 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
-const DEPENDENCIES: [(&str, &[&str]); 18] = [
+const DEPENDENCIES: [(&str, &[&str]); 23] = [
+    ("billing-access", &["billing-env"]),
+    ("billing-tls", &["billing-access", "billing-env"]),
+    ("billing-observe", &["billing-access", "billing-env"]),
+    ("billing-explain", &["billing-core", "billing-proto"]),
+    (
+        "billing-page",
+        &[
+            "billing-access",
+            "billing-core",
+            "billing-env",
+            "billing-explain",
+            "billing-proto",
+        ],
+    ),
     ("billing-core", &[]),
     ("billing-env", &[]),
     // billing-core is an optional dependency, for builds that can switch safety rules off.
@@ -22,31 +36,51 @@ const DEPENDENCIES: [(&str, &[&str]); 18] = [
     ("billing-model", &[]),
     ("billing-sheets", &["billing-core"]),
     ("billing-source", &["billing-core", "billing-sheets"]),
-    ("billing-rpc", &["billing-env", "billing-proto"]),
+    (
+        "billing-rpc",
+        &[
+            "billing-access",
+            "billing-env",
+            "billing-proto",
+            "billing-tls",
+        ],
+    ),
     (
         "billing-raft",
         &[
+            "billing-access",
             "billing-core",
             "billing-env",
             "billing-proto",
             "billing-rpc",
             "billing-store",
+            "billing-tls",
         ],
     ),
     (
         "billing-server",
         &[
+            "billing-access",
             "billing-core",
             "billing-env",
+            "billing-observe",
+            "billing-page",
             "billing-proto",
             "billing-raft",
             "billing-rpc",
             "billing-store",
+            "billing-tls",
         ],
     ),
     (
         "billing-client",
-        &["billing-core", "billing-env", "billing-proto"],
+        &[
+            "billing-access",
+            "billing-core",
+            "billing-env",
+            "billing-proto",
+            "billing-tls",
+        ],
     ),
     (
         "billing-gate",
@@ -60,23 +94,29 @@ const DEPENDENCIES: [(&str, &[&str]); 18] = [
     (
         "billing-worker",
         &[
+            "billing-access",
             "billing-client",
             "billing-core",
             "billing-env",
             "billing-gate",
+            "billing-observe",
             "billing-sheets",
             "billing-source",
+            "billing-tls",
         ],
     ),
     (
         "billingctl",
         &[
+            "billing-access",
             "billing-client",
             "billing-core",
             "billing-env",
+            "billing-explain",
             "billing-proto",
             "billing-sheets",
             "billing-source",
+            "billing-tls",
         ],
     ),
     ("billing-sandbox", &["billing-env"]),

@@ -299,6 +299,8 @@ impl ClusterService for Node {
             }
         };
 
+        get_identity(GetIdentityRequest) -> GetIdentityResponse, |_, _| Ok(Default::default());
+
         take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse, |node, _| match node.id {
             3 => Err(not_applied("the node is stopping")),
             _ => Ok(v1::TakeSnapshotResponse { index: LOG_END, bytes: 187_654_321 }),

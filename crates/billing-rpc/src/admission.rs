@@ -3,6 +3,7 @@
 //! A call counts until its whole response is sent, also when that is a stream. Health checks do not
 //! count, so that an overloaded node can still answer them.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -12,12 +13,18 @@ use http::{HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
+use tonic::service::Routes;
+use tower::util::BoxCloneSyncService;
 use tower::{Layer, Service};
 
 const UNCOUNTED: &str = "/grpc.health.v1.Health/";
 
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
+
+/// The services of a node for callers in its own process. They pass the same checks as calls from
+/// the network.
+pub type ClientApi = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Counts the calls of one node.
 #[derive(Clone)]
@@ -35,6 +42,11 @@ impl Admission {
             max: calls_max,
             leader,
         }
+    }
+
+    /// Puts `routes` behind this admission.
+    pub fn api(&self, routes: Routes) -> ClientApi {
+        BoxCloneSyncService::new(self.layer(routes))
     }
 
     fn hint(&self, response: &mut Response<Body>) {

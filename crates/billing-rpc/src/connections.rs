@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use billing_access::Origin;
 use billing_env::{BoxFuture, BoxIo, Clock, Listener};
 use futures::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -111,15 +112,11 @@ pub struct Connection {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The address of the client. Every request of a [`Connection`] has it as an extension.
-#[derive(Debug, Clone, Copy)]
-pub struct RemoteAddress(pub SocketAddr);
-
 impl Connected for Connection {
-    type ConnectInfo = RemoteAddress;
+    type ConnectInfo = Origin;
 
-    fn connect_info(&self) -> RemoteAddress {
-        RemoteAddress(self.from)
+    fn connect_info(&self) -> Origin {
+        self.from.into()
     }
 }
 

@@ -12,9 +12,9 @@ mod connections;
 mod health;
 mod serve;
 
-pub use admission::{Admission, LeaderHint};
+pub use admission::{Admission, ClientApi, LeaderHint};
 pub use connect::{Connector, channel};
-pub use connections::RemoteAddress;
+pub use connections::{Acceptor, Connection};
 pub use health::Health;
 pub use serve::{
     ChargeHandler, ClusterHandler, InvoiceHandler, LeaseHandler, MESSAGE_BYTES_MAX, RaftHandler,

@@ -81,9 +81,10 @@ pub fn clients(bytes: &[u8]) {
     }
     let mut called = tonic::Extensions::default();
     let _ = caller::actor(text, &called);
-    called.insert(billing_rpc::RemoteAddress(
-        ([255, 255, 255, 255], 65_535).into(),
-    ));
+    called.insert(billing_access::Origin::from(std::net::SocketAddr::from((
+        [255, 255, 255, 255],
+        65_535,
+    ))));
     let _ = caller::actor(text, &called);
 }
 

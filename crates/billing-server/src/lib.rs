@@ -16,6 +16,7 @@ pub mod join;
 mod memory;
 pub mod node;
 mod open_files;
+#[cfg(feature = "program")]
 pub mod process;
 pub mod raft;
 mod recorded_address;

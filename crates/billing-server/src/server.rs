@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::{Env, Listener};
-use billing_rpc::{Admission, Health, serve_clients};
+use billing_rpc::{Admission, ClientApi, Health, serve_clients};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -48,6 +48,7 @@ impl Default for ClientLimits {
 pub struct Serving {
     node: Node,
     env: Env,
+    api: ClientApi,
     health: Health,
     checking: JoinHandle<()>,
     /// Cancelled at shutdown: ends streams, and calls that wait for a lease.
@@ -78,18 +79,21 @@ impl Serving {
             limits.calls_max,
             Arc::new(move || hinted.leader_hint().map(|hint| (hint.node, hint.client))),
         );
+        let routes = routes.routes();
+        let api = admission.api(routes.clone());
         let checking = spawn(check_health(env.clone(), node.clone(), health.clone()));
         let served = tokio::spawn(serve_clients(
             &env,
             listener,
             limits.connections_max,
             admission,
-            routes.routes(),
+            routes,
             Box::pin(accepting.clone().cancelled_owned()),
         ));
         Ok(Serving {
             node,
             env,
+            api,
             health,
             checking,
             waiting,
@@ -100,6 +104,11 @@ impl Serving {
 
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// The gRPC services, for callers in this process.
+    pub fn api(&self) -> ClientApi {
+        self.api.clone()
     }
 
     /// Resolves only when the listener fails.

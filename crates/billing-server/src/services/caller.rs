@@ -1,9 +1,9 @@
 //! Names the caller of a command for the audit log: the name that it gives itself, and its address.
 //! The name is no proof of identity, and no rule of the ledger reads it.
 
+use billing_access::Origin;
 use billing_core::Actor;
 use billing_core::limits::TEXT_BYTES_MAX;
-use billing_rpc::RemoteAddress;
 use tonic::Extensions;
 
 /// The name of a caller that acquires, claims, submits or charges.
@@ -36,8 +36,8 @@ impl Caller {
 
 /// Returns `name@address`, with the name cut short where both together would be too long.
 pub fn actor(name: &str, extensions: &Extensions) -> Actor {
-    let address = match extensions.get::<RemoteAddress>() {
-        Some(RemoteAddress(address)) => format!("@{}", address.ip()),
+    let address = match extensions.get::<Origin>() {
+        Some(origin) => format!("@{}", origin.address.ip()),
         None => String::new(),
     };
     let room = TEXT_BYTES_MAX.saturating_sub(address.len());
@@ -57,7 +57,10 @@ mod tests {
     #[test]
     fn a_long_name_is_cut_and_the_address_kept() {
         let mut extensions = Extensions::default();
-        extensions.insert(RemoteAddress(([127, 0, 0, 1], 5000).into()));
+        extensions.insert(Origin::from(std::net::SocketAddr::from((
+            [127, 0, 0, 1],
+            5000,
+        ))));
         assert_eq!(actor("ana", &extensions).as_str(), "ana@127.0.0.1");
         let long = "ü".repeat(64);
         let cut = actor(&long, &extensions);

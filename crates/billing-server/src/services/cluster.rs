@@ -41,6 +41,18 @@ impl ClusterService for Cluster {
         Ok(Response::new(self.status().await?))
     }
 
+    async fn get_identity(
+        &self,
+        _request: Request<v1::GetIdentityRequest>,
+    ) -> Result<Response<v1::GetIdentityResponse>, Status> {
+        Ok(Response::new(v1::GetIdentityResponse {
+            roles: ["reader", "worker", "gate", "operator"]
+                .map(String::from)
+                .into(),
+            ..Default::default()
+        }))
+    }
+
     type ReadAuditLogStream = AuditRecords;
 
     async fn read_audit_log(
@@ -208,6 +220,7 @@ fn status_of_ledger(ledger: &Ledger) -> v1::GetStatusResponse {
         sessions: ledger.sessions_count(),
         charge_alarms: ledger.charge_alarms(),
         paused_providers: paused.map(|(provider, _)| provider.to_string()).collect(),
+        grants_in_ms: ledger.grants_in_ms(),
         waiters: ledger.waiters_count(),
         release_in_use: ledger.release_in_use(),
         ..Default::default()

@@ -479,6 +479,7 @@ impl ClusterService for Node {
         promote_member(PromoteMemberRequest) -> PromoteMemberResponse,
         remove_member(RemoveMemberRequest) -> RemoveMemberResponse,
         transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse,
+        get_identity(GetIdentityRequest) -> GetIdentityResponse,
         take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse,
     }
 

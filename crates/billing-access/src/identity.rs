@@ -1,0 +1,128 @@
+//! The caller of a request: its address, its proved name and its roles.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// The longest name. The audit log stores it together with an IPv6 address.
+pub const NAME_BYTES_MAX: usize = 64;
+
+/// A group of calls that a caller may make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Role {
+    /// Reads, and changes nothing.
+    Reader,
+    /// Opens sessions, acquires leases and claims invoices.
+    Worker,
+    /// Begins and settles charge attempts.
+    Gate,
+    /// Overrides the ledger, and changes the cluster.
+    Operator,
+    /// Takes part in Raft.
+    Node,
+}
+
+impl Role {
+    const ALL: [Role; 5] = [
+        Role::Reader,
+        Role::Worker,
+        Role::Gate,
+        Role::Operator,
+        Role::Node,
+    ];
+
+    /// The name in certificates, token files and messages.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Role::Reader => "reader",
+            Role::Worker => "worker",
+            Role::Gate => "gate",
+            Role::Operator => "operator",
+            Role::Node => "node",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for Role {
+    type Err = IdentityError;
+
+    fn from_str(text: &str) -> Result<Role, IdentityError> {
+        let found = Role::ALL.into_iter().find(|role| role.as_str() == text);
+        found.ok_or(IdentityError::Role)
+    }
+}
+
+/// Why a name or a role is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum IdentityError {
+    /// The text names no role.
+    #[error("a role is one of reader, worker, gate, operator and node")]
+    Role,
+    /// The name is empty, too long, or not plain text.
+    #[error("a name has 1 to {NAME_BYTES_MAX} bytes and no control characters")]
+    Name,
+}
+
+/// A person or a program, as a certificate or a token proves it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    name: String,
+    roles: BTreeSet<Role>,
+}
+
+impl Identity {
+    /// Fails for a name that the audit log cannot store.
+    pub fn new(
+        name: &str,
+        roles: impl IntoIterator<Item = Role>,
+    ) -> Result<Identity, IdentityError> {
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+            return Err(IdentityError::Name);
+        }
+        Ok(Identity {
+            name: name.to_owned(),
+            roles: roles.into_iter().collect(),
+        })
+    }
+
+    /// The name for the audit log.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The roles that the certificate or the token lists.
+    #[must_use]
+    pub fn roles(&self) -> &BTreeSet<Role> {
+        &self.roles
+    }
+}
+
+/// The other end of a connection. Every request has it as an extension.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    /// The caller's address.
+    pub address: SocketAddr,
+    /// From the caller's verified certificate, if it presented one.
+    pub certificate: Option<Arc<Identity>>,
+}
+
+impl From<SocketAddr> for Origin {
+    fn from(address: SocketAddr) -> Origin {
+        Origin {
+            address,
+            certificate: None,
+        }
+    }
+}

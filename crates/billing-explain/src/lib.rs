@@ -1,0 +1,1 @@
+//! The state and the history of an invoice in sentences for people.

@@ -1,0 +1,1 @@
+//! TLS for clients and nodes, with certificates that are reloaded when their files change.
