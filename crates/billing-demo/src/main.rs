@@ -57,7 +57,7 @@ enum Demo {
         folder: Option<PathBuf>,
     },
     /// Three nodes in the foreground on ports 7101 to 7103 (nodes among themselves: 7201 to 7203).
-    /// Ctrl-C ends all.
+    /// The page and the metrics are on ports 8101 to 8103. Ctrl-C ends all.
     Cluster {
         /// Contains a folder for each node. If it does not exist, a new cluster is founded
         #[arg(long, default_value = "data")]
@@ -164,12 +164,17 @@ async fn cluster(data: PathBuf, log: String) -> Result<ExitCode> {
     let mut options = ClusterOptions::new(data);
     options.ports = vec![7101, 7102, 7103, 7201, 7202, 7203];
     options.to_terminal = true;
+    options.http = true;
     options.log = log;
     let mut cluster = Cluster::spawn(options)?;
     let mut restart: Vec<(usize, Instant)> = Vec::new();
     eprintln!(
         "cluster: starting three nodes at {}; in another terminal: target/debug/billingctl cluster status; Ctrl-C ends all",
         cluster.endpoints().join(", ")
+    );
+    eprintln!(
+        "cluster: the page is at http://{}/",
+        cluster.http_address(1)
     );
     let mut look = tokio::time::interval(Duration::from_millis(200));
     let asked = asked_to_end();

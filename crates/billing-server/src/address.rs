@@ -43,6 +43,27 @@ impl fmt::Display for Peer {
     }
 }
 
+/// The value of `--http-listen`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HttpListen {
+    Off,
+    /// `HOST:PORT`.
+    At(String),
+}
+
+impl FromStr for HttpListen {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<HttpListen, String> {
+        match text {
+            "off" => Ok(HttpListen::Off),
+            _ => host_and_port(text).map(HttpListen::At).map_err(|_| {
+                format!("`{text}` is neither `off` nor HOST:PORT, such as 127.0.0.1:8101")
+            }),
+        }
+    }
+}
+
 /// Checks the form of an address, and resolves nothing.
 pub(crate) fn host_and_port(text: &str) -> Result<String, String> {
     let malformed = || format!("`{text}` is not HOST:PORT, such as 127.0.0.1:7101 or [::1]:7101");

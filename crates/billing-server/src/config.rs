@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use billing_core::TtlMs;
 use clap::Args;
 
-use crate::address::{Peer, port_of};
+use crate::address::{HttpListen, Peer, port_of};
 use crate::raft::{self, bounds::VOTERS_MAX};
 use crate::settings::Settings;
 use crate::sources::{self, GivenSettings, Source, Value, Values};
@@ -161,10 +161,14 @@ impl Config {
             true => Ok(()),
             false => Err(self.wrong(key, why)),
         };
-        for (key, address) in [
+        let mut addresses = vec![
             ("listen", &settings.listen),
             ("raft_listen", &settings.raft_listen),
-        ] {
+        ];
+        if let Some(HttpListen::At(address)) = &settings.http_listen {
+            addresses.push(("http_listen", address));
+        }
+        for (key, address) in addresses {
             billing_env::loopback_or_insecure(address, settings.insecure)
                 .map_err(|why| self.wrong(key, why))?;
         }

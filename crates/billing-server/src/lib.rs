@@ -12,6 +12,8 @@ pub mod config;
 pub mod exit;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+#[cfg(feature = "program")]
+mod http;
 pub mod join;
 mod memory;
 pub mod node;

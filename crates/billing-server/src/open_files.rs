@@ -11,11 +11,26 @@ use crate::node::NODE_CONNECTIONS_MAX;
 /// to and from other nodes. A node in a cluster of three uses about 40.
 const NODE_FILES: u64 = 256;
 const _: () = assert!(NODE_FILES >= NODE_CONNECTIONS_MAX as u64 + 128);
+const HTTP_CONNECTIONS_MAX: u64 = 256;
+/// [`NODE_FILES`] has room for this many.
+const HTTP_CONNECTIONS_MIN: u64 = 32;
 
 /// Raises the soft limit for `connections` client connections, as far as the hard limit allows.
 /// Returns how many may be open.
 pub fn connections_that_fit(connections: u32) -> Result<u32, Fatal> {
-    let wanted = u64::from(connections) + NODE_FILES;
+    let files = raise_limit(u64::from(connections) + NODE_FILES);
+    connections_within(connections, files)
+}
+
+/// How many HTTP connections may be open beside `connections` client connections.
+pub fn http_connections_that_fit(connections: u32) -> usize {
+    let others = u64::from(connections) + NODE_FILES;
+    let left = raise_limit(others + HTTP_CONNECTIONS_MAX).saturating_sub(others);
+    left.clamp(HTTP_CONNECTIONS_MIN, HTTP_CONNECTIONS_MAX) as usize
+}
+
+/// Raises the soft limit towards `wanted`, and returns the limit.
+fn raise_limit(wanted: u64) -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let mut files = limit.current.unwrap_or(u64::MAX);
     let raised = wanted.min(limit.maximum.unwrap_or(u64::MAX));
@@ -31,7 +46,7 @@ pub fn connections_that_fit(connections: u32) -> Result<u32, Fatal> {
             }
         }
     }
-    connections_within(connections, files)
+    files
 }
 
 fn connections_within(connections: u32, files: u64) -> Result<u32, Fatal> {

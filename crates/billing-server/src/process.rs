@@ -17,6 +17,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::cluster_name::ledger_of;
 use crate::config::{self, Config};
 use crate::exit::Fatal;
+use crate::http::Http;
 use crate::join::{self, JoinArgs};
 use crate::memory;
 use crate::node::{EndReason, FailStop, Founding, Node, NodeConfig};
@@ -77,6 +78,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let connections_max = open_files::connections_that_fit(settings.connections_max)?;
     let client_listener = listen(&env, "listen", &settings.listen).await?;
     let node_listener = listen(&env, "raft-listen", &settings.raft_listen).await?;
+    let mut http = Http::start(&config, &env).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
     let (disk, founding) = match (opened, &join, &own) {
@@ -121,6 +123,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let mut serving = Serving::start(env.clone(), node, client_listener, limits)
         .await
         .map_err(|error| Fatal::Bug(error.to_string()))?;
+    http.serve(&serving);
     tracing::info!(
         %ledger,
         listen = own.as_ref().map(|own| own.client.as_str()),
@@ -153,6 +156,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         _ = signals.next() => return Err(Fatal::Hurried),
         () = serving.finish(settings.shutdown_grace) => {}
     }
+    http.finish().await;
     tracing::info!("ended");
     match ended {
         Some(fatal) => Err(fatal),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use billing_env::{Env, Listener};
 use billing_rpc::{Admission, ClientApi, Health, serve_clients};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +19,11 @@ use crate::services::{self, Backend, Searches, Watchers};
 /// Time between two health checks while the node is serving, and while it is not.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const CHECK_EVERY_DOWN: Duration = Duration::from_millis(200);
+
+/// `Ok` while the health service says SERVING, else the reason why it does not.
+pub type Readiness = Result<(), &'static str>;
+
+pub(crate) const STARTING: &str = "the node is starting";
 
 /// Bounds of one client listener.
 #[derive(Debug, Clone, Copy)]
@@ -50,6 +56,7 @@ pub struct Serving {
     env: Env,
     api: ClientApi,
     health: Health,
+    readiness: watch::Sender<Readiness>,
     checking: JoinHandle<()>,
     /// Cancelled at shutdown: ends streams, and calls that wait for a lease.
     waiting: CancellationToken,
@@ -81,7 +88,13 @@ impl Serving {
         );
         let routes = routes.routes();
         let api = admission.api(routes.clone());
-        let checking = spawn(check_health(env.clone(), node.clone(), health.clone()));
+        let readiness = watch::Sender::new(Err(STARTING));
+        let checking = spawn(check_health(
+            env.clone(),
+            node.clone(),
+            health.clone(),
+            readiness.clone(),
+        ));
         let served = tokio::spawn(serve_clients(
             &env,
             listener,
@@ -95,6 +108,7 @@ impl Serving {
             env,
             api,
             health,
+            readiness,
             checking,
             waiting,
             accepting,
@@ -111,6 +125,11 @@ impl Serving {
         self.api.clone()
     }
 
+    /// Follows the health service.
+    pub fn readiness(&self) -> watch::Receiver<Readiness> {
+        self.readiness.subscribe()
+    }
+
     /// Resolves only when the listener fails.
     pub async fn failed(&mut self) -> io::Error {
         match (&mut self.served).await {
@@ -125,6 +144,8 @@ impl Serving {
     /// disk.
     pub async fn finish(mut self, grace: Duration) {
         self.checking.abort();
+        self.readiness
+            .send_modify(|ready| *ready = Err("the node is shutting down"));
         self.health.set(false).await;
         self.node.leave();
         self.waiting.cancel();
@@ -145,7 +166,7 @@ impl Serving {
 
 /// Says SERVING while linearizable reads work on this node: it knows the leader, a majority follows
 /// that leader, and this node has caught up.
-async fn check_health(env: Env, node: Node, health: Health) {
+async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Sender<Readiness>) {
     let mut serving = false;
     let mut logged = None;
     loop {
@@ -160,9 +181,16 @@ async fn check_health(env: Env, node: Node, health: Health) {
                 ledger.ledger_id().is_some()
             })
             .await;
-        let able = matches!(able, Ok((true, _)));
-        if able != serving {
-            serving = able;
+        let able = match able {
+            Ok((true, _)) => Ok(()),
+            Ok((false, _)) => Err("the cluster is not founded yet"),
+            Err(_) if status.receiving.is_some() => Err("the node is receiving a snapshot"),
+            Err(_) if leader.is_none() => Err("the node knows no leader"),
+            Err(_) => Err("no quorum confirms the leader, or the node has not caught up"),
+        };
+        readiness.send_modify(|ready| *ready = able);
+        if able.is_ok() != serving {
+            serving = able.is_ok();
             health.set(serving).await;
             tracing::info!(serving, "health");
         }

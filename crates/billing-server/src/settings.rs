@@ -10,7 +10,7 @@ use std::time::Duration;
 use billing_core::LedgerId;
 use clap::{Args, Command, value_parser};
 
-use crate::address::{Peer, host_and_port};
+use crate::address::{HttpListen, Peer, host_and_port};
 use crate::telemetry::{self, LogFormat};
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -34,6 +34,12 @@ pub struct Settings {
     #[arg(long, value_name = "HOST:PORT", env = "BILLINGD_RAFT_LISTEN", default_value = "127.0.0.1:7201",
           value_parser = host_and_port)]
     pub raft_listen: String,
+
+    /// Address for the web page, /metrics, /livez and /readyz, or `off`. By default the address for
+    /// clients with its port + 1000, if that port is free. With --insecure, the default address
+    /// serves no page
+    #[arg(long, value_name = "HOST:PORT", env = "BILLINGD_HTTP_LISTEN")]
+    pub http_listen: Option<HttpListen>,
 
     /// Every node of the cluster, including this one, as others reach it: its address for clients,
     /// then its address for nodes. Without it, the cluster is this node alone

@@ -12,7 +12,8 @@ use billing_client::Client;
 use billing_proto::v1;
 
 use super::{
-    Finished, Output, Process, Signal, TIMEOUT, binary, free_ports, run, wait_for, wait_until,
+    Finished, HTTP_LISTEN, Output, Process, Signal, TIMEOUT, binary, free_ports,
+    ports::HTTP_PORT_OFFSET, run, wait_for, wait_until,
 };
 
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -42,6 +43,8 @@ pub struct ClusterOptions {
     pub fronts: Vec<String>,
     /// The `billingd` that the nodes run. `None`: the one that was built with the running program.
     pub billingd: Option<PathBuf>,
+    /// The nodes serve HTTP, each at its [`Cluster::http_address`].
+    pub http: bool,
 }
 
 /// Where one node runs.
@@ -93,6 +96,7 @@ impl ClusterOptions {
             hosts: Vec::new(),
             fronts: Vec::new(),
             billingd: None,
+            http: false,
         }
     }
 
@@ -253,6 +257,9 @@ impl Cluster {
             .arg("--data-dir")
             .arg(self.data(id))
             .args(&self.options.flags);
+        if self.options.http {
+            command.env_remove(HTTP_LISTEN);
+        }
         Ok(command)
     }
 
@@ -281,6 +288,12 @@ impl Cluster {
     /// The address for clients, `host:port`.
     pub fn endpoint(&self, id: usize) -> String {
         format!("{}:{}", self.options.host(id), self.client_ports[id - 1])
+    }
+
+    /// The default address for probes, metrics and the page, `host:port`.
+    pub fn http_address(&self, id: usize) -> String {
+        let port = self.client_ports[id - 1] + HTTP_PORT_OFFSET;
+        format!("{}:{port}", self.options.host(id))
     }
 
     fn raft_address(&self, id: usize) -> String {

@@ -21,7 +21,7 @@ pub use holding_proxy::{Direction, HoldingProxy};
 pub use mounts::{mount, private_mounts};
 pub use ports::free_ports;
 pub use postgres::Postgres;
-pub use process::{Output, Process, Signal, binary};
+pub use process::{HTTP_LISTEN, Output, Process, Signal, binary};
 pub use provider::{Provider, TEST_KEY};
 pub use released::ReleasedPrograms;
 pub use virtual_network::VirtualNetwork;

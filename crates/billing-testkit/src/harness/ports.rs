@@ -10,8 +10,11 @@ use rand::RngExt;
 /// rarely take one.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 const TRIES_MAX: usize = 1_000;
+/// By default, a node serves HTTP this far above its port for clients.
+pub(super) const HTTP_PORT_OFFSET: u16 = 1_000;
 
-/// Returns `count` different ports of 127.0.0.1 on which nothing listens at this moment.
+/// Returns `count` different ports of 127.0.0.1 on which nothing listens at this moment. The
+/// default HTTP port of each is free as well, and is none of the others.
 pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     let mut random = rand::rng();
     let mut found = BTreeSet::new();
@@ -20,7 +23,11 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>> {
             break;
         }
         let port = random.random_range(RANGE);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        let free = |port| !found.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
+        if free(port)
+            && free(port + HTTP_PORT_OFFSET)
+            && !found.contains(&(port - HTTP_PORT_OFFSET))
+        {
             found.insert(port);
         }
     }

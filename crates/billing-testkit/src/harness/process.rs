@@ -19,6 +19,8 @@ pub use rustix::process::Signal;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// Lines of its output in an error message.
 const LINES_SHOWN: usize = 40;
+/// The variable for `--http-listen`. It is `off` unless a command sets or removes it.
+pub const HTTP_LISTEN: &str = "BILLINGD_HTTP_LISTEN";
 
 /// Finds the program `name` beside the running program, or one folder above a test program.
 pub fn binary(name: &str) -> Result<PathBuf> {
@@ -67,6 +69,11 @@ impl Process {
     ) -> Result<Process> {
         let name = name.into();
         command.stdin(Stdio::null()).process_group(0);
+        // A node's default HTTP port may be a port that another test has drawn. A flag wins over
+        // this variable, and older releases ignore it.
+        if !command.get_envs().any(|(name, _)| name == HTTP_LISTEN) {
+            command.env(HTTP_LISTEN, "off");
+        }
         let (mut log, mut log_before) = (None, 0);
         match output {
             Output::File(path) => {

@@ -1,0 +1,146 @@
+//! Serves a router over HTTP/1.1, with a bound on connections and on every wait for a client.
+//!
+//! The server has a thread of its own. So probes get their answer while the main thread loads a
+//! snapshot, and the main thread does not wait while a response is rendered.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::Router;
+use axum::response::IntoResponse;
+use billing_access::Origin;
+use billing_env::{BoxIo, Listener, Net, RealNet};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_io_timeout::TimeoutWriter;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tower::ServiceExt;
+
+/// A connection is closed when the head of its next request takes longer. This includes idle time.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// A longer head gets status 431.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// Time for the request's body and for its handler. After it, the client gets status 504.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A connection is closed when its client reads no byte of a response for this long.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the responses in flight at shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+/// Pause after a failed accept. The usual cause is a lack of file descriptors.
+const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+
+/// Accepted connections, each with its client.
+pub type Connections = BoxStream<'static, (BoxIo, Origin)>;
+
+/// The connections of `listener`, without TLS.
+pub fn plain_connections(listener: Box<dyn Listener>) -> Connections {
+    Box::pin(futures::stream::unfold(listener, |mut listener| async {
+        loop {
+            match listener.accept().await {
+                Ok((io, from)) => return Some(((io, from.into()), listener)),
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
+            }
+        }
+    }))
+}
+
+/// A running HTTP server. It stops in the background when it is dropped.
+pub struct HttpServer {
+    address: SocketAddr,
+    stop: DropGuard,
+    ended: oneshot::Receiver<()>,
+}
+
+impl HttpServer {
+    /// Listens on `address`, and serves the connections that `accept` yields. Each request has its
+    /// [`Origin`] as an extension. A connection beyond `connections_max` is closed at once.
+    pub async fn start(
+        address: &str,
+        connections_max: usize,
+        accept: impl FnOnce(Box<dyn Listener>) -> Connections + Send + 'static,
+        router: Router,
+    ) -> io::Result<HttpServer> {
+        let (stop, listen) = (CancellationToken::new(), RealNet.listen(address));
+        let (report_address, address) = oneshot::channel();
+        let (report_end, ended) = oneshot::channel();
+        let guard = stop.clone().drop_guard();
+        // A socket belongs to the runtime that binds it, so the new thread must bind it.
+        let bind = move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build()?;
+            let listener = runtime.block_on(listen)?;
+            io::Result::Ok((runtime, listener))
+        };
+        let thread = std::thread::Builder::new().name("http".to_owned());
+        thread.spawn(move || match bind() {
+            Ok((runtime, listener)) => runtime.block_on(async {
+                let _ = report_address.send(listener.local_addr());
+                serve(accept(listener), connections_max, router, stop).await;
+                let _ = report_end.send(());
+            }),
+            Err(error) => drop(report_address.send(Err(error))),
+        })?;
+        Ok(HttpServer {
+            address: address.await.map_err(io::Error::other)??,
+            stop: guard,
+            ended,
+        })
+    }
+
+    /// The address with the real port.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Closes the port, and waits briefly for the responses in flight.
+    pub async fn finish(self) {
+        drop(self.stop);
+        let _ = self.ended.await;
+    }
+}
+
+async fn serve(mut accepted: Connections, max: usize, router: Router, stop: CancellationToken) {
+    let mut open = JoinSet::new();
+    while let Some(Some((io, origin))) = stop.run_until_cancelled(accepted.next()).await {
+        while open.try_join_next().is_some() {}
+        if open.len() < max {
+            open.spawn(serve_connection(io, origin, router.clone(), stop.clone()));
+        }
+    }
+    drop(accepted);
+    let _ = timeout(SHUTDOWN_GRACE, open.join_all()).await;
+}
+
+async fn serve_connection(io: BoxIo, origin: Origin, router: Router, stop: CancellationToken) {
+    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(origin.clone());
+        let response = timeout(RESPONSE_TIMEOUT, router.clone().oneshot(request));
+        async {
+            let late = |_| Ok(StatusCode::GATEWAY_TIMEOUT.into_response());
+            response.await.unwrap_or_else(late)
+        }
+    });
+    let mut io = TimeoutWriter::new(io);
+    io.set_timeout(Some(WRITE_TIMEOUT));
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(Box::pin(io)), service);
+    let mut connection = pin!(connection);
+    // An error of a connection concerns only its client.
+    if stop.run_until_cancelled(&mut connection).await.is_none() {
+        connection.as_mut().graceful_shutdown();
+        let _ = connection.await;
+    }
+}

@@ -1,0 +1,178 @@
+//! The HTTP port of a node: probes from the start of the process, and metrics and the page once
+//! the node runs. See docs/operate/monitor.md.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::IntoResponse;
+use billing_env::{BoxIo, Env};
+use billing_observe::{Connections, HttpServer, probes};
+use billing_rpc::Acceptor;
+use futures::StreamExt;
+use http::StatusCode;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tonic::transport::server::Connected;
+use tower::ServiceExt;
+
+use crate::address::{HttpListen, port_of};
+use crate::config::Config;
+use crate::exit::Fatal;
+use crate::open_files;
+use crate::server::{Readiness, STARTING, Serving};
+use crate::settings::Settings;
+
+/// The default port is this far above the port for clients.
+const PORT_OFFSET: u16 = 1_000;
+/// A node whose runtime runs no task for this long is not ready.
+const STALL_MAX: Duration = Duration::from_secs(2);
+const PAGE_IS_OFF: &str = "This node runs with --insecure, so it serves only /livez, /readyz and /metrics.\n\
+    To get the page, start it with --http-listen HOST:PORT. \
+    Without roles, every visitor can then read and change invoices.\n";
+
+/// The HTTP port of a node, if it has one.
+pub(crate) struct Http {
+    server: Option<HttpServer>,
+    env: Env,
+    /// The operator named no address.
+    by_default: bool,
+    insecure: bool,
+    started: Arc<OnceLock<StartedNode>>,
+}
+
+struct StartedNode {
+    readiness: watch::Receiver<Readiness>,
+    runtime: Handle,
+    routes: Router,
+}
+
+impl Http {
+    /// Opens the port and answers probes. Only an address that the operator named can fail: a node
+    /// that started before it had this port must still start.
+    pub(crate) async fn start(config: &Config, env: &Env) -> Result<Http, Fatal> {
+        let settings = &config.settings;
+        let started = Arc::new(OnceLock::new());
+        let listen = async |address: &str| {
+            let max = open_files::http_connections_that_fit(settings.connections_max);
+            let clock = env.clock.clone();
+            let accept = move |listener| connections(Acceptor::new(listener, clock, "HTTP", max));
+            let server = HttpServer::start(address, max, accept, router(&started)).await;
+            server.map_err(|error| Fatal::address("http-listen", address, &error))
+        };
+        let server = match &settings.http_listen {
+            Some(HttpListen::Off) => None,
+            Some(HttpListen::At(address)) => Some(listen(address).await?),
+            None => {
+                let server = match default_address(settings) {
+                    Ok(address) => listen(&address).await.map_err(|why| why.to_string()),
+                    Err(why) => Err(why),
+                };
+                server.inspect_err(|why| warn_without_port(why)).ok()
+            }
+        };
+        if let Some(server) = &server {
+            tracing::info!(http_listen = %server.address(), "serving HTTP");
+        }
+        Ok(Http {
+            server,
+            env: env.clone(),
+            by_default: settings.http_listen.is_none(),
+            insecure: settings.insecure,
+            started,
+        })
+    }
+
+    /// Serves the metrics and the page of a node that has started.
+    pub(crate) fn serve(&mut self, serving: &Serving) {
+        let Some(server) = &self.server else { return };
+        // The membership may have nodes that the settings do not list.
+        let members = serving.node().status().members;
+        let addresses = members.iter().flat_map(|node| [&node.client, &node.raft]);
+        if self.by_default
+            && let Err(why) = check_unused(server.address().port(), addresses)
+        {
+            warn_without_port(&why);
+            self.server = None;
+            return;
+        }
+        // The firewall in front of such a cluster may not cover a port that an upgrade opens.
+        let page = match self.insecure && self.by_default {
+            true => Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF)),
+            false => page(serving, &self.env),
+        };
+        self.started.get_or_init(|| StartedNode {
+            readiness: serving.readiness(),
+            runtime: Handle::current(),
+            routes: page,
+        });
+    }
+
+    /// Closes the port, after the responses in flight.
+    pub(crate) async fn finish(self) {
+        if let Some(server) = self.server {
+            server.finish().await;
+        }
+    }
+}
+
+fn page(_serving: &Serving, _env: &Env) -> Router {
+    Router::new()
+}
+
+fn connections(acceptor: Acceptor) -> Connections {
+    Box::pin(acceptor.incoming().filter_map(|connection| async {
+        let connection = connection.ok()?;
+        let origin = connection.connect_info();
+        Some((Box::new(connection) as BoxIo, origin))
+    }))
+}
+
+fn router(started: &Arc<OnceLock<StartedNode>>) -> Router {
+    let (probed, started) = (started.clone(), started.clone());
+    probes(move || readiness(probed.clone())).fallback(move |request: Request| async move {
+        match started.get() {
+            Some(node) => node.routes.clone().oneshot(request).await.into_response(),
+            None => (StatusCode::SERVICE_UNAVAILABLE, STARTING).into_response(),
+        }
+    })
+}
+
+async fn readiness(started: Arc<OnceLock<StartedNode>>) -> Readiness {
+    let node = started.get().ok_or(STARTING)?;
+    (*node.readiness.borrow())?;
+    // A stalled runtime cannot update the readiness.
+    let ran = tokio::time::timeout(STALL_MAX, node.runtime.spawn(async {})).await;
+    ran.map(drop).map_err(|_| "the node is stalled")
+}
+
+fn default_address(settings: &Settings) -> Result<String, String> {
+    let (host, port) = settings.listen.rsplit_once(':').unwrap_or_default();
+    let port = match port.parse::<u16>() {
+        Ok(0) => return Ok(format!("{host}:0")),
+        port => port.ok().and_then(|port| port.checked_add(PORT_OFFSET)),
+    };
+    let port = port.ok_or(format!("the client port + {PORT_OFFSET} is above 65535"))?;
+    let peers = settings.peers.iter();
+    check_unused(port, peers.flat_map(|peer| [&peer.client, &peer.raft]))?;
+    Ok(format!("{host}:{port}"))
+}
+
+/// Fails when a member needs `port`. Ignores the hosts, since two names may mean one machine.
+fn check_unused<'a>(
+    port: u16,
+    mut members: impl Iterator<Item = &'a String>,
+) -> Result<(), String> {
+    match members.find(|address| port_of(address).parse() == Ok(port)) {
+        Some(address) => Err(format!("port {port} belongs to the member at {address}")),
+        None => Ok(()),
+    }
+}
+
+fn warn_without_port(why: &str) {
+    tracing::warn!(
+        why,
+        "this node serves no probes, metrics or page: set --http-listen to HOST:PORT or to `off`"
+    );
+}
