@@ -114,6 +114,7 @@ impl Node {
         match self.id {
             1 => v1::GetStatusResponse {
                 charges_allowed: false,
+                grants_in_ms: 240_000,
                 charge_alarms: 2,
                 paused_providers: vec!["*".into(), "stripe".into()],
                 invoices: vec![
@@ -218,6 +219,7 @@ impl Node {
             disk_size_bytes: 64 << 30,
             disk_full_in_s: 0,
             disk_full: false,
+            grants_in_ms: 0,
         };
         if self.script.unhealthy {
             self.with_problems(healthy)

@@ -220,7 +220,8 @@ fn status_of_ledger(ledger: &Ledger) -> v1::GetStatusResponse {
         sessions: ledger.sessions_count(),
         charge_alarms: ledger.charge_alarms(),
         paused_providers: paused.map(|(provider, _)| provider.to_string()).collect(),
-        grants_in_ms: ledger.grants_in_ms(),
+        // Until the restored nodes have met, the ledger waits without an end.
+        grants_in_ms: ledger.grants_in_ms().min(billing_core::TtlMs::MAX.get()),
         waiters: ledger.waiters_count(),
         release_in_use: ledger.release_in_use(),
         ..Default::default()

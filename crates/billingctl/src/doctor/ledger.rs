@@ -14,7 +14,7 @@ use super::{
 use crate::{
     output::{json::hex, node::invoices_in},
     survey::Survey,
-    text::{bytes, counted, quoted},
+    text::{bytes, counted, quoted, span},
 };
 
 /// With more entries in the log, or since the last snapshot, the node seems to have stopped purging
@@ -30,7 +30,14 @@ pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
     if let Some(best) = survey.best() {
         let status = &best.status;
         let [alarms, review] = reviews::checks(status, in_review);
-        checks.extend([load(status), alarms, doubt(status), review, charges(status)]);
+        checks.extend([
+            load(status),
+            alarms,
+            doubt(status),
+            review,
+            charges(status),
+            leases(status),
+        ]);
     }
     checks
 }
@@ -275,4 +282,18 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
     Check::worst("charges", found, || {
         "allowed, no provider is paused".to_owned()
     })
+}
+
+fn leases(status: &v1::GetStatusResponse) -> Check {
+    match status.grants_in_ms {
+        0 => Check::ok("leases", "not held back by a bootstrap or restore"),
+        ms => Check::warn(
+            "leases",
+            format!(
+                "no lease is granted for another {}, after a bootstrap or restore",
+                span(ms)
+            ),
+            "wait: the leases of the earlier cluster must expire first",
+        ),
+    }
 }

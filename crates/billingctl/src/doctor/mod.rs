@@ -1,6 +1,7 @@
 //! The checks of `billingctl doctor`. Each one is a pure function of the nodes' answers.
 
 mod check;
+mod failed;
 mod ledger;
 mod nodes;
 mod reviews;
@@ -8,11 +9,13 @@ mod reviews;
 use crate::survey::Survey;
 
 pub use check::{Check, Level, summary, summary_lines, table};
+pub use failed::FailedInvoices;
 pub use reviews::Reviews;
 
 /// All checks, for a survey in which at least one node has answered.
-pub fn examine(survey: &Survey, reviews: &Reviews) -> Vec<Check> {
+pub fn examine(survey: &Survey, reviews: &Reviews, failed: &FailedInvoices) -> Vec<Check> {
     let mut checks = nodes::checks(survey);
     checks.extend(ledger::checks(survey, reviews));
+    checks.push(failed.check());
     checks
 }

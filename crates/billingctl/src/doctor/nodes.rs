@@ -109,6 +109,16 @@ fn votes(survey: &Survey) -> Check {
         .iter()
         .filter(|member| member.voter)
         .count() as u64;
+    let working = working_voters(survey);
+    if working < voters {
+        let said = format!("{working} of {voters} voters work");
+        let next = "restart no other node; the checks reach, leader and space name the cause";
+        return match working.checked_sub(majority(voters)) {
+            None => Check::fail("votes", format!("{said}: no majority"), next),
+            Some(0) => Check::warn("votes", format!("{said}, no further one may fail"), next),
+            Some(spare) => Check::ok("votes", format!("{said}, {spare} more may fail")),
+        };
+    }
     let said = strength(voters);
     if tolerated(voters) == 0 {
         return Check::warn(
@@ -125,6 +135,17 @@ fn votes(survey: &Survey) -> Check {
         );
     }
     Check::ok("votes", said)
+}
+
+/// Voters that answer, have disk space, and follow the leader if there is one.
+fn working_voters(survey: &Survey) -> u64 {
+    let leader = survey.leader().map(|leader| leader.status.node_id);
+    let members = survey.members_asked();
+    let voters = members.iter().filter(|asked| asked.member.voter);
+    voters
+        .filter_map(|asked| Some(&asked.answer()?.status))
+        .filter(|status| !status.disk_full && leader.is_none_or(|id| status.leader_id == id))
+        .count() as u64
 }
 
 fn leader(survey: &Survey) -> Check {

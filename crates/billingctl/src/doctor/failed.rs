@@ -1,0 +1,155 @@
+//! Checks why invoices are FAILED. After a bank's decline the customer must act. In all other cases
+//! the customer may be able to pay, and an operator must act.
+
+use billing_proto::v1::GetInvoiceResponse;
+
+use super::Check;
+use crate::{
+    output::invoice::{id, last_decline},
+    text::{counted, quoted},
+};
+
+/// How many invoices the check names.
+const NAMED_MAX: usize = 3;
+
+/// Beginnings of the codes with which the gate or Stripe refuses a request before a bank sees it.
+/// The ledger stores only the code, so any other code counts as a bank's.
+const NOT_BY_BANK: &[&str] = &[
+    // The gate.
+    "amount_",
+    "customer_unknown",
+    "earlier_payments",
+    "key_refused",
+    "not_connected",
+    "withdrawn",
+    // Stripe.
+    "account_invalid",
+    "api_key_",
+    "charge_invalid_parameter",
+    "country_",
+    "email_invalid",
+    "invalid_charge_amount",
+    "invalid_request",
+    "live_mode_test_card",
+    "livemode_mismatch",
+    "missing",
+    "parameter_",
+    "payment_intent_incompatible_",
+    "payment_intent_invalid_",
+    "payment_intent_mandate_",
+    "payment_intent_unexpected_",
+    "payment_method_currency_",
+    "payment_method_invalid_",
+    "payment_method_un",
+    "rate_limit",
+    "resource_",
+    "test_mode_live_card",
+    "testmode_",
+    "token_",
+];
+
+/// The FAILED invoices that were read so far.
+#[derive(Debug, Default)]
+pub struct FailedInvoices {
+    declined: u64,
+    not_declined: u64,
+    /// The id and the cause of the first invoices that no bank declined.
+    named: Vec<(String, String)>,
+    /// Why the remaining invoices were not read.
+    pub unread: Option<String>,
+}
+
+impl FailedInvoices {
+    /// Counts one FAILED invoice.
+    pub fn add(&mut self, invoice: &GetInvoiceResponse) {
+        let cause = match last_decline(invoice) {
+            Some(code) if NOT_BY_BANK.iter().any(|start| code.starts_with(start)) => code,
+            Some(_) => {
+                self.declined += 1;
+                return;
+            }
+            None if invoice.struck_references.is_empty() => "no payment was found",
+            None => "its payment was struck",
+        };
+        self.not_declined += 1;
+        if self.named.len() < NAMED_MAX {
+            self.named.push((id(invoice).to_owned(), cause.to_owned()));
+        }
+    }
+
+    pub fn check(&self) -> Check {
+        let list = "billingctl invoice list --status failed";
+        let Some((first, _)) = self.named.first() else {
+            return match (&self.unread, self.declined) {
+                (Some(why), _) => Check::warn(
+                    "failed",
+                    format!("not all FAILED invoices were read: {why}"),
+                    list,
+                ),
+                (None, 0) => Check::ok("failed", "no invoice is FAILED"),
+                (None, count) => Check::ok("failed", format!("{count} FAILED after a decline")),
+            };
+        };
+        let named = self
+            .named
+            .iter()
+            .map(|(id, cause)| format!("{id} ({cause})"));
+        let mut named: Vec<String> = named.collect();
+        if self.not_declined > NAMED_MAX as u64 {
+            named.push("...".to_owned());
+        }
+        let said = format!(
+            "{}{} FAILED without a bank's decline: {}",
+            if self.unread.is_some() {
+                "at least "
+            } else {
+                ""
+            },
+            counted(self.not_declined, "invoice"),
+            named.join(", ")
+        );
+        let next = format!(
+            "remove the cause, then retry or cancel each: billingctl invoice explain {}\nall of them: {list}",
+            quoted(first)
+        );
+        Check::warn("failed", said, next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Level;
+
+    fn failed(notes: &[&str]) -> FailedInvoices {
+        let mut failed = FailedInvoices::default();
+        for note in notes {
+            failed.add(&GetInvoiceResponse {
+                note: (*note).to_owned(),
+                ..Default::default()
+            });
+        }
+        failed
+    }
+
+    #[test]
+    fn only_the_decline_of_a_bank_is_ok() {
+        for (note, level) in [
+            ("declined: stolen_card", Level::Ok),
+            ("declined: invalid_account", Level::Ok),
+            ("declined: payment_method_provider_decline", Level::Ok),
+            ("declined: amount_too_small", Level::Warn),
+            ("declined: rate_limited", Level::Warn),
+            ("", Level::Warn),
+        ] {
+            assert_eq!(failed(&[note]).check().level, level, "{note}");
+        }
+    }
+
+    #[test]
+    fn invoices_that_were_not_read_are_not_called_ok() {
+        let mut some = failed(&["declined: stolen_card"]);
+        some.unread = Some("no leader".to_owned());
+        assert_eq!(some.check().level, Level::Warn);
+    }
+}
