@@ -17,7 +17,7 @@ pub enum Role {
     Reader,
     /// Opens sessions, acquires leases and claims invoices.
     Worker,
-    /// Begins and settles charge attempts.
+    /// Submits invoices, charges them, and records what the payment provider reports.
     Gate,
     /// Overrides the ledger, and changes the cluster.
     Operator,
@@ -43,6 +43,25 @@ impl Role {
             Role::Gate => "gate",
             Role::Operator => "operator",
             Role::Node => "node",
+        }
+    }
+
+    /// The roles, separated by commas.
+    #[must_use]
+    pub fn list(roles: &BTreeSet<Role>) -> String {
+        let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+        names.join(",")
+    }
+
+    /// The roles whose calls this role may make.
+    #[must_use]
+    pub fn includes(self) -> &'static [Role] {
+        match self {
+            Role::Reader => &[Role::Reader],
+            Role::Worker => &[Role::Reader, Role::Worker],
+            Role::Gate => &[Role::Reader, Role::Gate],
+            Role::Operator => &[Role::Reader, Role::Worker, Role::Gate, Role::Operator],
+            Role::Node => &[Role::Reader, Role::Node],
         }
     }
 }
@@ -114,7 +133,8 @@ impl Identity {
 pub struct Origin {
     /// The caller's address.
     pub address: SocketAddr,
-    /// From the caller's verified certificate, if it presented one.
+    /// The identity that the caller proved when it connected: with a certificate, or with the
+    /// operator token on the node's Unix socket.
     pub certificate: Option<Arc<Identity>>,
 }
 

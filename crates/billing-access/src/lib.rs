@@ -1,5 +1,17 @@
-//! Roles, identities and bearer tokens.
+//! Roles, identities and bearer tokens. docs/operate/roles.md describes them for operators.
 
+mod access;
+mod files;
 mod identity;
+mod local_socket;
+mod node_socket;
+mod operator_token;
+mod principal;
+mod token_file;
 
+pub use access::{Access, UnknownToken};
 pub use identity::{Identity, IdentityError, NAME_BYTES_MAX, Origin, Role};
+pub use node_socket::SameUserNet;
+pub use operator_token::{OperatorListener, OperatorNet, OperatorToken};
+pub use principal::Principal;
+pub use token_file::{TokenEntry, TokenFile, TokenFileError};

@@ -28,6 +28,11 @@ impl Client {
         self.read(v1::GetStatusRequest {}).await
     }
 
+    /// This client's name and roles, as one node sees them.
+    pub async fn identity(&self) -> Result<v1::GetIdentityResponse, Failure> {
+        self.read(v1::GetIdentityRequest {}).await
+    }
+
     /// The cluster as the node at `address` (`host:port`) sees it. Asks once, for one attempt's
     /// time.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, Failure> {

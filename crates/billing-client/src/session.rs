@@ -107,6 +107,8 @@ impl Client {
             .call_pipelined(Repeat::Freely, self.time_limits(), request)
             .await?;
         let session = reply.value.session.ok_or_else(|| missing("session"))?;
+        // A node that checks roles derives another id from ours, and leases show that one.
+        let id = SessionId::from_slice(&session.session_id).unwrap_or(id);
         // If an earlier copy of the request opened the session, part of its TTL is over.
         let ttl = options
             .ttl

@@ -94,6 +94,7 @@ unary! {
     }
     ClusterService {
         GetStatus(GetStatusRequest) -> GetStatusResponse,
+        GetIdentity(GetIdentityRequest) -> GetIdentityResponse,
         TakeSnapshot(TakeSnapshotRequest) -> TakeSnapshotResponse,
         ForceRelease(ForceReleaseRequest) -> ForceReleaseResponse,
         PauseProvider(PauseProviderRequest) -> PauseProviderResponse,

@@ -1,21 +1,28 @@
-//! Bounds the calls in flight, and adds the leader's id and address to every response.
+//! Checks the caller's role, bounds the calls in flight, and adds the leader's id and address to
+//! the response.
 //!
 //! A call counts until its whole response is sent, also when that is a stream. Health checks do not
-//! count, so that an overloaded node can still answer them.
+//! count, so that an overloaded node can still answer them. They need no role either.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use billing_access::Access;
 use billing_proto::status::{LEADER_ADDRESS, LEADER_ID, queue_full};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::util::BoxCloneSyncService;
 use tower::{Layer, Service};
+
+use crate::permissions;
+use crate::revocation::until_revoked;
 
 const UNCOUNTED: &str = "/grpc.health.v1.Health/";
 
@@ -32,6 +39,7 @@ pub struct Admission {
     free: Arc<Semaphore>,
     max: usize,
     leader: LeaderHint,
+    access: Option<Arc<Access>>,
 }
 
 impl Admission {
@@ -41,7 +49,13 @@ impl Admission {
             free: Arc::new(Semaphore::new(calls_max)),
             max: calls_max,
             leader,
+            access: None,
         }
+    }
+
+    /// Checks the role of each caller. `None`: every caller may make every call.
+    pub fn with_access(self, access: Option<Arc<Access>>) -> Admission {
+        Admission { access, ..self }
     }
 
     /// Puts `routes` behind this admission.
@@ -96,9 +110,16 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let admission = self.admission.clone();
         let uncounted = request.uri().path().starts_with(UNCOUNTED);
+        let revoked = match &admission.access {
+            Some(access) if !uncounted => match authorize(access, &mut request) {
+                Ok(revoked) => revoked,
+                Err(refusal) => return Box::pin(async move { Ok(refusal.into_http()) }),
+            },
+            Some(_) | None => None,
+        };
         let permit = match Arc::clone(&admission.free).try_acquire_owned() {
             _ if uncounted => None,
             Ok(permit) => Some(permit),
@@ -115,15 +136,39 @@ where
         // clone takes its place.
         let standby = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, standby);
-        Box::pin(async move {
+        let call = Box::pin(async move {
             let mut response = inner
                 .call(request)
                 .await?
                 .map(|body| with_permit(body, permit));
             admission.hint(&mut response);
             Ok(response)
-        })
+        });
+        match revoked {
+            Some(revoked) => until_revoked(call, revoked),
+            None => call,
+        }
     }
+}
+
+/// Checks the caller's role, and adds the caller to the request's extensions. Returns the signal
+/// that its token was revoked.
+fn authorize(
+    access: &Access,
+    request: &mut Request<Body>,
+) -> Result<Option<CancellationToken>, Status> {
+    let header = request.headers().get(http::header::AUTHORIZATION);
+    let caller = access
+        .identify(
+            request.extensions().get(),
+            header.map(HeaderValue::as_bytes),
+        )
+        .map_err(|error| Status::unauthenticated(error.to_string()))?;
+    let method = request.uri().path().rsplit('/').next().unwrap_or_default();
+    permissions::permit(&caller, method)?;
+    let revoked = caller.revoked().cloned();
+    request.extensions_mut().insert(caller);
+    Ok(revoked)
 }
 
 /// A body that holds the call's permit until it is dropped.

@@ -10,12 +10,17 @@ mod admission;
 mod connect;
 mod connections;
 mod health;
+mod operators;
+mod permissions;
+mod revocation;
 mod serve;
 
 pub use admission::{Admission, ClientApi, LeaderHint};
 pub use connect::{Connector, channel};
 pub use connections::{Acceptor, Connection};
 pub use health::Health;
+pub use operators::serve_operators;
+pub use permissions::{RESOLVE_AS_NOT_CHARGED, permit};
 pub use serve::{
     ChargeHandler, ClusterHandler, InvoiceHandler, LeaseHandler, MESSAGE_BYTES_MAX, RaftHandler,
     client_routes, serve_clients, serve_nodes,

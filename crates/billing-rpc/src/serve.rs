@@ -23,7 +23,7 @@ use crate::connections::Acceptor;
 /// bytes on the wire and 136 in memory, and the items can only be counted after they are decoded.
 pub const MESSAGE_BYTES_MAX: usize = 512 << 10;
 /// Concurrent calls on one connection. HTTP/2 makes the client wait with the next one.
-const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
+pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
 /// The largest metadata of one request.
 const METADATA_BYTES_MAX: u32 = 16 << 10;
 /// A connection is pinged when it was silent for this long, and closed after another

@@ -178,6 +178,7 @@ impl Config {
             "is the address for clients; nodes need their own, such as port 7201",
         )?;
         self.check_peers()?;
+        crate::access::check(settings).map_err(|(key, why)| self.wrong(key, why))?;
         ensure(
             "election_timeout_min",
             settings.election_timeout_min >= 2 * settings.heartbeat,

@@ -5,6 +5,7 @@
 //! the gRPC calls, and `node` replicates the ledger. `settings` declares what an operator can set.
 //! No type of the consensus library is public.
 
+pub mod access;
 pub mod address;
 pub mod cli;
 mod cluster_name;

@@ -14,6 +14,7 @@ use billing_store::{Disk, Identity, StoreError};
 use bytes::Bytes;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::access::{self, AccessSetup};
 use crate::cluster_name::ledger_of;
 use crate::config::{self, Config};
 use crate::exit::Fatal;
@@ -77,7 +78,9 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let settings = &config.settings;
     let connections_max = open_files::connections_that_fit(settings.connections_max)?;
     let client_listener = listen(&env, "listen", &settings.listen).await?;
-    let node_listener = listen(&env, "raft-listen", &settings.raft_listen).await?;
+    let access = AccessSetup::begin(settings, &*client_listener)?;
+    let node_env = access::node_env(settings, &env);
+    let node_listener = listen(&node_env, "raft-listen", &settings.raft_listen).await?;
     let mut http = Http::start(&config, &env).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
@@ -92,6 +95,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
             "this folder holds no log entry yet: if its cluster was never founded, start every founding node with --bootstrap again"
         );
     }
+    let roles = access.finish(settings, &env)?;
     let fail_stop = fail_stop(&disk);
     let node = NodeConfig {
         founding,
@@ -112,7 +116,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
             tracing::info!(signal = name, "ended before the node was started");
             return Ok(());
         }
-        started = Node::start(node, env.clone(), disk, node_listener, fail_stop) => started?,
+        started = Node::start(node, node_env, disk, node_listener, fail_stop) => started?,
     };
     let limits = ClientLimits {
         calls_max: settings.calls_max as usize,
@@ -120,7 +124,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         ..ClientLimits::default()
     };
     let this = node.clone();
-    let mut serving = Serving::start(env.clone(), node, client_listener, limits)
+    let mut serving = Serving::start_with(env.clone(), node, client_listener, limits, roles)
         .await
         .map_err(|error| Fatal::Bug(error.to_string()))?;
     http.serve(&serving);

@@ -5,8 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use billing_access::{Access, OperatorListener, OperatorToken};
 use billing_env::{Env, Listener};
-use billing_rpc::{Admission, ClientApi, Health, serve_clients};
+use billing_rpc::{Admission, ClientApi, Health, serve_clients, serve_operators};
+use futures::{FutureExt, TryFutureExt, future::try_join};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -50,6 +52,14 @@ impl Default for ClientLimits {
     }
 }
 
+/// How a node identifies its callers. By default it checks no roles.
+#[derive(Default)]
+pub struct RoleChecks {
+    pub access: Option<Arc<Access>>,
+    /// The socket where local programs present the operator token.
+    pub operators: Option<(OperatorListener, OperatorToken)>,
+}
+
 /// A node that serves clients.
 pub struct Serving {
     node: Node,
@@ -73,6 +83,17 @@ impl Serving {
         listener: Box<dyn Listener>,
         limits: ClientLimits,
     ) -> io::Result<Serving> {
+        Serving::start_with(env, node, listener, limits, RoleChecks::default()).await
+    }
+
+    /// Like [`Serving::start`], for a node that may check roles.
+    pub async fn start_with(
+        env: Env,
+        node: Node,
+        listener: Box<dyn Listener>,
+        limits: ClientLimits,
+        roles: RoleChecks,
+    ) -> io::Result<Serving> {
         let (waiting, accepting) = (CancellationToken::new(), CancellationToken::new());
         let watchers = Watchers::new(env.clock.clone(), limits.watchers_max, limits.watch_lag_max);
         let backend = Backend::new(node.clone(), env.random.clone(), waiting.clone(), watchers);
@@ -85,7 +106,8 @@ impl Serving {
         let admission = Admission::new(
             limits.calls_max,
             Arc::new(move || hinted.leader_hint().map(|hint| (hint.node, hint.client))),
-        );
+        )
+        .with_access(roles.access);
         let routes = routes.routes();
         let api = admission.api(routes.clone());
         let readiness = watch::Sender::new(Err(STARTING));
@@ -95,14 +117,20 @@ impl Serving {
             health.clone(),
             readiness.clone(),
         ));
-        let served = tokio::spawn(serve_clients(
+        let mut served = serve_clients(
             &env,
             listener,
             limits.connections_max,
             admission,
             routes,
             Box::pin(accepting.clone().cancelled_owned()),
-        ));
+        );
+        if let Some((listener, token)) = roles.operators {
+            let (clock, stop) = (env.clock.clone(), accepting.clone());
+            let operators = serve_operators(listener, token, api.clone(), clock, stop);
+            served = try_join(served, operators.map(Ok)).map_ok(drop).boxed();
+        }
+        let served = tokio::spawn(served);
         Ok(Serving {
             node,
             env,

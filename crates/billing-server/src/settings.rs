@@ -10,6 +10,7 @@ use std::time::Duration;
 use billing_core::LedgerId;
 use clap::{Args, Command, value_parser};
 
+use crate::access::AccessSettings;
 use crate::address::{HttpListen, Peer, host_and_port};
 use crate::telemetry::{self, LogFormat};
 
@@ -61,6 +62,9 @@ pub struct Settings {
     /// Serve plain text beyond this machine. Anyone on that network can then move money
     #[arg(long, env = "BILLINGD_INSECURE")]
     pub insecure: bool,
+
+    #[command(flatten)]
+    pub access: AccessSettings,
 
     /// Time between two heartbeats of the leader, 10ms to 1m
     #[arg(long, value_name = "TIME", env = "BILLINGD_HEARTBEAT", default_value = "250ms",

@@ -118,6 +118,14 @@ impl Node {
         self.running.node.replica.state().ledger.token_last()
     }
 
+    /// The lease on `invoice` in this node's ledger, which may lag.
+    pub(crate) fn lease(
+        &self,
+        invoice: &billing_core::InvoiceId,
+    ) -> Option<billing_core::LeaseView> {
+        self.running.node.replica.state().ledger.lease(invoice)
+    }
+
     /// How long [`Node::propose`] waits for an answer.
     pub(crate) fn call_timeout(&self) -> Duration {
         self.running.node.config.call_timeout

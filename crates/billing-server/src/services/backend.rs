@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use billing_core::{
-    AcquireLease, Actor, Command, FencingToken, Ledger, OutOfBounds, Reply, SessionId,
+    AcquireLease, Actor, Command, FencingToken, Ledger, OutOfBounds, Reply, SessionId, Verdict,
 };
 use billing_env::RandomSource;
 use billing_proto::{Failure, status};
@@ -17,7 +17,7 @@ use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, call_status, out_of_bounds, reply_to};
 use super::watchers::Watchers;
-use super::{caller, tokens};
+use super::{caller::Caller, tokens};
 use crate::node::{Consistency, Node, acquire_waiting};
 
 /// Shared by all services of a node. Cheap to clone.
@@ -67,27 +67,51 @@ impl Backend {
         &self,
         request: Request<R>,
     ) -> Result<Response<R::Response>, Status> {
-        let actor = caller::actor(request.get_ref().caller_name(), request.extensions());
+        let caller = Caller::new(request.extensions());
+        let actor = caller.actor(request.get_ref().caller_name());
         let (command, drawn) = self
-            .command_of(request.into_inner())
+            .command_of(&caller, request.into_inner())
             .map_err(out_of_bounds)?;
-        let reply = self.propose(actor, command, drawn).await;
+        if let Command::ResolveCharge(resolve) = &command
+            && resolve.verdict == Verdict::NotCharged
+        {
+            caller.permit(billing_rpc::RESOLVE_AS_NOT_CHARGED)?;
+        }
+        let reply = self.propose_for(&caller, actor, command, drawn).await;
         Ok(Response::new(R::response(reply.map_err(call_status)?)?))
     }
 
     /// Translates a request to its command. Also returns the id that this node drew for it.
     pub fn command_of<R: LedgerRequest>(
         &self,
+        caller: &Caller,
         request: R,
     ) -> Result<(Command, Option<SessionId>), OutOfBounds> {
         let drawn = Cell::new(None);
         let draw_id = || {
-            let id = self.draw_id();
+            let id = caller.session(self.draw_id());
             drawn.set(Some(SessionId::new(id)));
             id
         };
-        let command = request.command(&draw_id)?;
+        let mut command = request.command(&draw_id)?;
+        caller.scope(&mut command);
         Ok((command, drawn.get()))
+    }
+
+    /// Like [`Backend::propose`]. First refuses a fencing token that the cluster has not granted,
+    /// or that `caller` may not use.
+    pub async fn propose_for(
+        &self,
+        caller: &Caller,
+        actor: Actor,
+        command: Command,
+        drawn: Option<SessionId>,
+    ) -> Result<Reply, Failure> {
+        let needed = tokens::needed_by(&command);
+        tokens::check(needed, self.tokens_granted(needed).await?)
+            .and_then(|()| caller.check_holder(&self.node, &command))
+            .map_err(|out| Failure::Rejected(out.into()))?;
+        self.propose(actor, command, drawn).await
     }
 
     /// Proposes one command and waits until it is applied. An acquire also waits for its lease, for
@@ -101,9 +125,6 @@ impl Backend {
         command: Command,
         drawn: Option<SessionId>,
     ) -> Result<Reply, Failure> {
-        let token = tokens::needed_by(&command);
-        tokens::check(token, self.tokens_granted(token).await?)
-            .map_err(|out| Failure::Rejected(out.into()))?;
         let drawn = drawn.map(|id| (0, id)).into_iter().collect();
         let drawn = DrawnIds::new(self.node.clone(), actor.clone(), drawn);
         let result = self.propose_checked(actor, command).await;

@@ -29,9 +29,13 @@ pub async fn acquire(
 ) -> Result<v1::AcquireLeasesResponse, Status> {
     use v1::acquire_leases_response::{Item, item::Result::Error, item::Result::Granted};
     let actor = caller.actor(common_holder(&request.items));
-    let drawn = draw_ids(backend, &mut request.items);
+    let drawn = draw_ids(backend, caller, &mut request.items);
     let drawn = DrawnIds::new(backend.node.clone(), actor.clone(), drawn);
-    let read = |item: &_| request::acquire_lease(item, || backend.draw_id());
+    let read = |item: &_| {
+        let mut acquire = request::acquire_lease(item, || backend.draw_id())?;
+        caller.scope_acquire(&mut acquire);
+        Ok(acquire)
+    };
     let propose = |actor, acquires: Vec<AcquireLease>| backend.acquire_batch(actor, acquires);
     let results = answer_each(&request.items, read, actor, propose).await?;
     let items = results.map(|result| Item {
@@ -47,11 +51,15 @@ pub async fn acquire(
 
 /// Draws an id for each request that has none. Returns the ids with the positions of their
 /// requests.
-fn draw_ids(backend: &Backend, items: &mut [v1::AcquireLeaseRequest]) -> Vec<(usize, SessionId)> {
+fn draw_ids(
+    backend: &Backend,
+    caller: &Caller,
+    items: &mut [v1::AcquireLeaseRequest],
+) -> Vec<(usize, SessionId)> {
     let mut drawn = Vec::new();
     for (position, item) in items.iter_mut().enumerate() {
         if item.session_id.is_empty() && item.request_id.is_empty() {
-            let id = backend.draw_id();
+            let id = caller.session(backend.draw_id());
             item.request_id = id.to_vec();
             drawn.push((position, SessionId::new(id)));
         }
@@ -69,6 +77,7 @@ pub async fn renew(
     let read = |item: &_| {
         let renew = RenewLease::try_from(item)?;
         tokens::check(renew.token, granted)?;
+        caller.check_lease(&backend.node, &renew.invoice, renew.token)?;
         Ok(renew)
     };
     let propose = |actor, renewals: Vec<RenewLease>| {
@@ -91,9 +100,11 @@ pub async fn release(
     use v1::release_leases_response::{Item, item::Result::Error, item::Result::Released};
     let granted = tokens_granted(backend, request.items.iter().map(|item| item.token)).await?;
     let read = |item: &v1::ReleaseLeaseRequest| {
-        let release = ReleaseLease::try_from(item)?;
-        if let ReleaseLease::ByToken { token, .. } = &release {
+        let mut release = ReleaseLease::try_from(item)?;
+        caller.scope_release(&mut release);
+        if let ReleaseLease::ByToken { invoice, token } = &release {
             tokens::check(*token, granted)?;
+            caller.check_lease(&backend.node, invoice, *token)?;
         }
         Ok(release)
     };

@@ -1,10 +1,15 @@
-//! Names the caller of a command for the audit log: the name that it gives itself, and its address.
-//! The name is no proof of identity, and no rule of the ledger reads it.
+//! The caller of a command, and its name in the audit log. No rule of the ledger reads that name.
+//!
+//! A proved identity is recorded as `ana (10.0.0.7)`. Every other name ends with `@10.0.0.7`, so a
+//! caller cannot choose a name that passes for a proved one.
 
-use billing_access::Origin;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use billing_access::{Origin, Principal};
 use billing_core::Actor;
 use billing_core::limits::TEXT_BYTES_MAX;
-use tonic::Extensions;
+use tonic::{Extensions, Status};
 
 /// The name of a caller that acquires, claims, submits or charges.
 pub const CLIENT: &str = "client";
@@ -14,32 +19,57 @@ pub const OPERATOR: &str = "operator";
 /// The caller of one request, or of all requests on a stream.
 #[derive(Clone)]
 pub struct Caller {
-    extensions: Extensions,
-    /// Most requests are recorded for `client@ADDRESS`, so a stream makes that name once.
-    client: Actor,
+    address: Option<IpAddr>,
+    principal: Option<Arc<Principal>>,
+    /// Most requests have the same actor, so a stream makes it once.
+    usual: OnceLock<Actor>,
 }
 
 impl Caller {
-    pub fn new(extensions: Extensions) -> Caller {
-        let client = actor(CLIENT, &extensions);
-        Caller { extensions, client }
+    pub fn new(extensions: &Extensions) -> Caller {
+        Caller {
+            address: extensions.get::<Origin>().map(|origin| origin.address.ip()),
+            principal: extensions.get().cloned(),
+            usual: OnceLock::new(),
+        }
     }
 
+    /// `None`: this node checks no roles.
+    pub fn principal(&self) -> Option<&Principal> {
+        self.principal.as_deref()
+    }
+
+    /// Refuses a caller whose roles do not allow `method`.
+    pub fn permit(&self, method: &str) -> Result<(), Status> {
+        self.principal()
+            .map_or(Ok(()), |caller| billing_rpc::permit(caller, method))
+    }
+
+    /// The caller for the audit log. `name` counts only on a node that checks no roles.
     pub fn actor(&self, name: &str) -> Actor {
-        if name == CLIENT {
-            self.client.clone()
+        let make = || match self.principal().map(Principal::identity) {
+            Some(Some(identity)) => {
+                joined(identity.name(), self.address.map(|ip| format!(" ({ip})")))
+            }
+            Some(None) => joined("anonymous", self.address.map(|ip| format!("@{ip}"))),
+            None => joined(name, self.address.map(|ip| format!("@{ip}"))),
+        };
+        if name == CLIENT || self.principal.is_some() {
+            self.usual.get_or_init(make).clone()
         } else {
-            actor(name, &self.extensions)
+            make()
         }
     }
 }
 
-/// Returns `name@address`, with the name cut short where both together would be too long.
+/// The caller of a request with these extensions, for the audit log.
 pub fn actor(name: &str, extensions: &Extensions) -> Actor {
-    let address = match extensions.get::<Origin>() {
-        Some(origin) => format!("@{}", origin.address.ip()),
-        None => String::new(),
-    };
+    Caller::new(extensions).actor(name)
+}
+
+/// Cuts the name short where both together would be too long.
+fn joined(name: &str, address: Option<String>) -> Actor {
+    let address = address.unwrap_or_default();
     let room = TEXT_BYTES_MAX.saturating_sub(address.len());
     let mut end = name.len().min(room);
     while !name.is_char_boundary(end) {

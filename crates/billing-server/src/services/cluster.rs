@@ -12,6 +12,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::backend::Backend;
+use super::caller::Caller;
 use super::commands::command_calls;
 use super::{audit, backup, membership};
 use crate::node::Role;
@@ -43,13 +44,19 @@ impl ClusterService for Cluster {
 
     async fn get_identity(
         &self,
-        _request: Request<v1::GetIdentityRequest>,
+        request: Request<v1::GetIdentityRequest>,
     ) -> Result<Response<v1::GetIdentityResponse>, Status> {
+        let caller = Caller::new(request.extensions());
+        let principal = caller.principal();
+        let identity = principal.and_then(|principal| principal.identity());
+        let roles = match principal {
+            Some(principal) => principal.roles().iter().copied().collect(),
+            None => billing_access::Role::Operator.includes().to_vec(),
+        };
         Ok(Response::new(v1::GetIdentityResponse {
-            roles: ["reader", "worker", "gate", "operator"]
-                .map(String::from)
-                .into(),
-            ..Default::default()
+            name: identity.map_or("", |identity| identity.name()).to_owned(),
+            roles: roles.iter().map(ToString::to_string).collect(),
+            roles_checked: principal.is_some(),
         }))
     }
 

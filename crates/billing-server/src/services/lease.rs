@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use billing_core::{Actor, HolderId};
+use billing_core::HolderId;
 use billing_proto::convert::value_or_none;
 use billing_proto::v1::lease_service_server::LeaseService;
 use billing_proto::{Failure, v1};
@@ -11,7 +11,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::backend::Backend;
-use super::caller::{self, CLIENT, Caller};
+use super::caller::{CLIENT, Caller};
 use super::commands::{LedgerRequest, command_calls};
 use super::failures::{item_error, out_of_bounds};
 use super::page::PageRequest;
@@ -40,7 +40,7 @@ impl LeaseService for Leases {
         &self,
         request: Request<Streaming<v1::KeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
-        let actor = caller::actor(CLIENT, request.extensions());
+        let caller = Caller::new(request.extensions());
         let backend = self.0.clone();
         let stopped = backend.stopping();
         // One proposal at a time: requests that arrive meanwhile share the next one, and answers
@@ -48,7 +48,7 @@ impl LeaseService for Leases {
         let answers = request
             .into_inner()
             .ready_chunks(KEEP_ALIVES_PER_PROPOSAL)
-            .then(move |requests| keep_alive(backend.clone(), actor.clone(), requests))
+            .then(move |requests| keep_alive(backend.clone(), caller.clone(), requests))
             .flat_map(stream::iter)
             .take_until(stopped);
         Ok(Response::new(Box::pin(answers)))
@@ -59,7 +59,7 @@ impl LeaseService for Leases {
         request: Request<v1::AcquireLeasesRequest>,
     ) -> Result<Response<v1::AcquireLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::acquire(&self.0, &Caller::new(extensions), request).await?;
+        let response = batch::acquire(&self.0, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -68,7 +68,7 @@ impl LeaseService for Leases {
         request: Request<v1::ReleaseLeasesRequest>,
     ) -> Result<Response<v1::ReleaseLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::release(&self.0, &Caller::new(extensions), request).await?;
+        let response = batch::release(&self.0, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -77,7 +77,7 @@ impl LeaseService for Leases {
         request: Request<v1::RenewLeasesRequest>,
     ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::renew(&self.0, &Caller::new(extensions), request).await?;
+        let response = batch::renew(&self.0, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -136,7 +136,7 @@ impl LeaseService for Leases {
 /// cannot be read.
 async fn keep_alive(
     backend: Backend,
-    actor: Actor,
+    caller: Caller,
     requests: Vec<Result<v1::KeepAliveRequest, Status>>,
 ) -> Vec<Result<v1::KeepAliveResponse, Status>> {
     let mut unreadable = None;
@@ -146,7 +146,8 @@ async fn keep_alive(
         match request {
             Ok(request) => {
                 tags.push(request.tag);
-                commands.push(request.command(&|| backend.draw_id()));
+                let translated = backend.command_of(&caller, request);
+                commands.push(translated.map(|(command, _)| command));
             }
             Err(status) => {
                 unreadable = Some(Err(status));
@@ -154,6 +155,7 @@ async fn keep_alive(
             }
         }
     }
+    let actor = caller.actor(CLIENT);
     let results = backend.propose_each(actor, commands.into_iter()).await;
     let answers = tags.into_iter().zip(results).map(|(tag, result)| {
         let response = result

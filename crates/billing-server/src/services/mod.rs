@@ -17,6 +17,7 @@ mod history;
 mod invoice;
 mod lease;
 mod membership;
+mod ownership;
 pub(crate) mod page;
 mod pipeline;
 mod reads;

@@ -47,7 +47,7 @@ pub fn serve(backend: Backend, request: Request<Streaming<v1::PipelineRequest>>)
     Box::pin(Pipeline {
         stopped: backend.stopping().boxed(),
         backend,
-        caller: Caller::new(extensions),
+        caller: Caller::new(&extensions),
         requests: Some(requests),
         tags: BTreeSet::new(),
         in_flight: FuturesUnordered::new(),
@@ -162,6 +162,28 @@ impl Responder {
             response.tag = self.keep_alive_tag;
         }
         result
+    }
+}
+
+/// The method whose role a request needs.
+fn method_of(message: &Message) -> &'static str {
+    match message {
+        Message::OpenSession(_) => "OpenSession",
+        Message::KeepAlive(_) => "KeepAlive",
+        Message::CloseSession(_) => "CloseSession",
+        Message::AcquireLease(_) => "AcquireLease",
+        Message::ReleaseLease(_) => "ReleaseLease",
+        Message::RenewLease(_) => "RenewLease",
+        Message::AcquireLeases(_) => "AcquireLeases",
+        Message::ReleaseLeases(_) => "ReleaseLeases",
+        Message::RenewLeases(_) => "RenewLeases",
+        Message::GetLease(_) => "GetLease",
+        Message::ClaimInvoices(_) => "ClaimInvoices",
+        Message::GetInvoice(_) => "GetInvoice",
+        Message::BeginCharge(_) => "BeginCharge",
+        Message::AttachProviderObject(_) => "AttachProviderObject",
+        Message::SettleCharge(_) => "SettleCharge",
+        Message::Cancel(_) => "Pipeline",
     }
 }
 
@@ -289,6 +311,15 @@ impl Pipeline {
             let in_use = OutOfBounds::new("tag", "not that of a request that is still unanswered");
             return self.refuse(tag, Failure::Rejected(in_use.into()));
         }
+        if let Err(refusal) = self.caller.permit(method_of(&message)) {
+            let refusal = v1::ItemError {
+                code: refusal.code().into(),
+                message: refusal.message().to_owned(),
+                // A rejection, even without a reason, tells every client that nothing changed.
+                rejection: Some(v1::Rejection::default()),
+            };
+            return self.results.push_back((tag, TaggedResult::Error(refusal)));
+        }
         match message {
             Message::OpenSession(request) => self.command(tag, request, 0, now),
             Message::KeepAlive(request) => {
@@ -348,18 +379,21 @@ impl Pipeline {
     {
         let actor = self.caller.actor(request.caller_name());
         let backend = &self.backend;
-        let (command, drawn) = match backend.command_of(request) {
+        let (command, drawn) = match backend.command_of(&self.caller, request) {
             Ok(translated) => translated,
             Err(out) => return self.refuse(tag, Failure::Rejected(out.into())),
         };
         let waits = matches!(&command, Command::AcquireLease(acquire) if acquire.wait.get() > 0);
         let needs_read = backend.is_new_here(tokens::needed_by(&command));
         if waits || drawn.is_some() || needs_read {
-            let backend = backend.clone();
+            let (backend, caller) = (backend.clone(), self.caller.clone());
             return self.other(tag, 1, waits, async move {
-                let reply = backend.propose(actor, command, drawn).await;
+                let reply = backend.propose_for(&caller, actor, command, drawn).await;
                 R::response(reply.map_err(call_status)?)
             });
+        }
+        if let Err(out) = self.caller.check_holder(&backend.node, &command) {
+            return self.refuse(tag, Failure::Rejected(out.into()));
         }
         match backend.node.push(actor, command) {
             Ok(asked) => {

@@ -10,6 +10,7 @@ mod selection;
 mod shared;
 mod sheet;
 mod source;
+mod token;
 
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub use selection::{Filter, Selection, TimeBound};
 pub use shared::Limit;
 pub use sheet::{Amounts, Dates, InvoiceSheet, Sheet};
 pub use source::{Source, SourceInit, SourceUnit};
+pub use token::Token;
 
 /// The three nodes that `make cluster` starts.
 pub const ENDPOINTS_DEFAULT: &str = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
@@ -128,6 +130,11 @@ pub enum Noun {
     /// The audit log: every change, in a hash chain.
     #[command(subcommand)]
     Audit(Audit),
+    /// Bearer tokens, each with a name and roles. These commands work on a file, and call no node.
+    #[command(subcommand)]
+    Token(Token),
+    /// Show your name and your roles, as a node sees them.
+    Whoami,
     /// Measure how many leases a second the cluster grants and takes back.
     ///
     /// Each caller acquires and releases the lease on an invoice id of its own in a loop, or a

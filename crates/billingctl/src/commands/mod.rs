@@ -24,6 +24,7 @@ mod retry;
 mod signals;
 mod source;
 mod submit;
+mod token;
 mod watch;
 mod watchdog;
 
@@ -42,6 +43,10 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
     if let Noun::Completion { shell } = noun {
         return completion::print(shell, streams.stdout);
     }
+    // The file that --token-file names may not exist yet.
+    if let Noun::Token(verb) = noun {
+        return token::run(verb, global.output, &env, streams);
+    }
     let context = context::Context {
         cluster: Cluster::new(&global, env.clone(), true)?,
         env,
@@ -55,6 +60,8 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
         Noun::Charge(verb) => charge::run(context, verb).await,
         Noun::Cluster(verb) => cluster::run(context, verb).await,
         Noun::Audit(verb) => audit::run(context, verb).await,
+        Noun::Token(verb) => token::run(verb, global.output, &context.env, context.streams),
+        Noun::Whoami => token::whoami(context).await,
         Noun::Bench(bench) => bench::run(context, bench).await,
         Noun::Doctor => doctor::run(context).await,
         Noun::Completion { shell } => completion::print(shell, context.streams.stdout),

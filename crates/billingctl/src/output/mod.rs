@@ -13,6 +13,7 @@ pub mod node;
 mod printer;
 pub mod story;
 mod table;
+pub mod token;
 
 pub use invoice_row::InvoiceRow;
 pub use json::Json;

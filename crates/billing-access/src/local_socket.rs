@@ -1,0 +1,70 @@
+//! Unix sockets that stand in for a loopback TCP port. The kernel tells each end the user of the
+//! other end.
+//!
+//! The sockets are abstract (see unix(7)): like a loopback port, they belong to a network namespace
+//! and vanish with their process. Any user can bind or call any name, so both ends check the user.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use tokio::net::{UnixListener, UnixStream};
+
+pub(crate) const ROOT: u32 = 0;
+
+pub(crate) fn own_uid() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+pub(crate) fn peer_uid(stream: &UnixStream) -> io::Result<u32> {
+    Ok(stream.peer_cred()?.uid())
+}
+
+fn name(purpose: &str, port: SocketAddr) -> String {
+    format!("\0billingd/{purpose}/{port}")
+}
+
+pub(crate) fn bind(purpose: &str, port: SocketAddr) -> io::Result<UnixListener> {
+    UnixListener::bind(name(purpose, port))
+}
+
+/// Connects to the socket that stands in for `address`. Also returns the resolved address.
+pub(crate) async fn connect(purpose: &str, address: &str) -> io::Result<(UnixStream, SocketAddr)> {
+    let ports: Vec<SocketAddr> = match address.strip_prefix("localhost:").map(str::parse::<u16>) {
+        Some(Ok(port)) => vec![
+            (Ipv4Addr::LOCALHOST, port).into(),
+            (Ipv6Addr::LOCALHOST, port).into(),
+        ],
+        Some(Err(_)) | None => address.parse().into_iter().collect(),
+    };
+    let mut failure = io::Error::other(format!("{address} is not a loopback address"));
+    for port in ports.into_iter().filter(|port| port.ip().is_loopback()) {
+        match UnixStream::connect(name(purpose, port)).await {
+            Ok(stream) => return Ok((stream, port)),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Whether the user `uid` listens on the TCP address `port`.
+pub(crate) fn listens(uid: u32, port: SocketAddr) -> io::Result<bool> {
+    const LISTEN: &str = "0A";
+    let (table, octets) = match port {
+        SocketAddr::V4(port) => ("/proc/net/tcp", port.ip().octets().to_vec()),
+        SocketAddr::V6(port) => ("/proc/net/tcp6", port.ip().octets().to_vec()),
+    };
+    // The kernel prints an address as 32-bit words in the machine's byte order.
+    let words = octets.as_chunks::<4>().0.iter();
+    let words = words.map(|word| hex::encode_upper(u32::from_ne_bytes(*word).to_be_bytes()));
+    let wanted = format!("{}:{:04X}", words.collect::<String>(), port.port());
+    for line in io::BufRead::lines(io::BufReader::new(std::fs::File::open(table)?)) {
+        let line = line?;
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        if let [_, local, _, LISTEN, _, _, _, owner, ..] = fields[..]
+            && local == wanted
+        {
+            return Ok(owner.parse() == Ok(uid));
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,78 @@
+//! Which role may call which method. A method that the table does not name is refused.
+
+use billing_access::Principal;
+use billing_access::Role::{self, Gate, Node, Operator, Reader, Worker};
+use tonic::Status;
+
+/// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
+/// names are unique among the services of the client port.
+fn roles_for(method: &str) -> Option<&'static [Role]> {
+    Some(match method {
+        "GetIdentity" => &[],
+        // Each request on a Pipeline is checked under the name of its own method.
+        "Pipeline"
+        | "GetStatus"
+        | "GetLease"
+        | "ListLeases"
+        | "WatchLeases"
+        | "GetInvoice"
+        | "ListInvoices"
+        | "FindInvoices"
+        | "GetInvoiceHistory"
+        | "ReadAuditLog"
+        | "ServerReflectionInfo" => &[Reader],
+        "OpenSession" | "KeepAlive" | "CloseSession" | "ClaimInvoices" | "AcquireLease"
+        | "AcquireLeases" | "RenewLease" | "RenewLeases" | "ReleaseLease" | "ReleaseLeases" => {
+            &[Worker]
+        }
+        "BeginCharge" | "AttachProviderObject" | "SettleCharge" | "PostponeInvoice" => &[Gate],
+        // `billing-worker` follows the user's database and the file of payers with these.
+        "SubmitInvoices" | "WithdrawInvoice" | "RequeueInvoice" | "RetryInvoice" => &[Gate],
+        // Webhooks and `reconcile --fix` record what the provider reports with these.
+        "MarkInvoicePaid" | "StrikePayment" | "ResolveCharge" => &[Gate],
+        // `billingd join` calls these.
+        "AddLearner" | "PromoteMember" => &[Operator, Node],
+        RESOLVE_AS_NOT_CHARGED
+        | "CancelInvoice"
+        | "ForgetProviderObject"
+        | "ForceRelease"
+        | "PauseProvider"
+        | "AllowCharges"
+        | "RemoveMember"
+        | "TransferLeader"
+        | "TakeSnapshot"
+        | "Backup" => &[Operator],
+        _ => return None,
+    })
+}
+
+/// This verdict allows a new charge without proof, so it needs more than its method does.
+pub const RESOLVE_AS_NOT_CHARGED: &str = "ResolveCharge with not_charged";
+
+/// Refuses a caller that may not call `method`, such as `AcquireLease`.
+pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
+    let Some(needed) = roles_for(method) else {
+        return Err(Status::unimplemented("this node does not know the method"));
+    };
+    if needed.is_empty() || needed.iter().any(|role| caller.roles().contains(role)) {
+        return Ok(());
+    }
+    let needed: Vec<&str> = needed.iter().map(|role| role.as_str()).collect();
+    let needs = format!("{method} needs the role {}", needed.join(" or "));
+    let roles = Role::list(caller.roles());
+    Err(match (caller.identity(), roles.as_str()) {
+        (Some(identity), "") => {
+            Status::permission_denied(format!("{needs}; {} has no role", identity.name()))
+        }
+        (Some(identity), _) => {
+            Status::permission_denied(format!("{needs}; {} has {roles}", identity.name()))
+        }
+        (None, "") => Status::unauthenticated(format!(
+            "{needs}; the caller presented no certificate and no token"
+        )),
+        (None, _) => Status::permission_denied(format!(
+            "{needs}; a caller without the operator token has {roles}. \
+             Only root and the node's Unix user can read that token"
+        )),
+    })
+}

@@ -1,0 +1,129 @@
+//! The settings that switch roles on, and what a node sets up for them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use billing_access::{Access, OperatorListener, OperatorToken, SameUserNet, TokenFile};
+use billing_env::{Env, Listener, loopback_or_insecure};
+use clap::Args;
+
+use crate::exit::Fatal;
+use crate::server::RoleChecks;
+use crate::settings::Settings;
+
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct AccessSettings {
+    /// The hashes of bearer tokens, from `billingctl token create`. Every caller then needs a token
+    /// or a certificate. The node reloads the file when it changes
+    #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_HASHES")]
+    pub token_hashes: Option<PathBuf>,
+
+    /// For one machine without certificates: keep a token in the data folder, and refuse the
+    /// operator's calls without it. billingctl finds the token if its user can read the folder
+    #[arg(long, env = "BILLINGD_OPERATOR_TOKEN")]
+    pub operator_token: bool,
+}
+
+fn has_tls(_settings: &Settings) -> bool {
+    false
+}
+
+/// Whether the node checks roles, and has no certificates that protect its port for nodes.
+fn has_roles_without_tls(settings: &Settings) -> bool {
+    let access = &settings.access;
+    (access.operator_token || access.token_hashes.is_some()) && !has_tls(settings)
+}
+
+/// Checks these settings against the others. The error has the wrong setting's key, and the reason.
+pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
+    let operator_token = settings.access.operator_token;
+    if operator_token && has_tls(settings) {
+        let why = "is for nodes without TLS: give the operator a certificate or a bearer token";
+        return Err(("operator_token", why.to_owned()));
+    }
+    let peers = settings.peers.iter().map(|peer| &peer.raft);
+    let remote = peers
+        .chain([&settings.raft_listen])
+        .chain(operator_token.then_some(&settings.listen))
+        .find(|address| loopback_or_insecure(address, false).is_err());
+    match remote {
+        Some(address) if has_roles_without_tls(settings) => Err((
+            if operator_token {
+                "operator_token"
+            } else {
+                "token_hashes"
+            },
+            format!(
+                "works without TLS only on one machine, and {address} is not a loopback address: \
+                 `billingctl cluster init-tls` makes certificates"
+            ),
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The environment in which the node listens for other nodes, and calls them.
+pub fn node_env(settings: &Settings, env: &Env) -> Env {
+    let mut env = env.clone();
+    if has_roles_without_tls(settings) {
+        env.net = Arc::new(SameUserNet);
+    }
+    env
+}
+
+/// Reads the file of `--token-hashes`. Without that setting there are no tokens.
+pub fn read_tokens(settings: &Settings) -> Result<TokenFile, Fatal> {
+    let Some(path) = &settings.access.token_hashes else {
+        return Ok(TokenFile::default());
+    };
+    TokenFile::read(path).map_err(|error| {
+        Fatal::Settings(format!(
+            "cannot use {} (--token-hashes): {error}; `billingctl token create` writes this file",
+            path.display()
+        ))
+    })
+}
+
+/// The part of the setup that precedes the data folder, so that a mistake leaves no folder behind.
+pub struct AccessSetup {
+    tokens: TokenFile,
+    operators: Option<OperatorListener>,
+}
+
+impl AccessSetup {
+    pub fn begin(settings: &Settings, clients: &dyn Listener) -> Result<AccessSetup, Fatal> {
+        let bind = || OperatorListener::bind(clients.local_addr()?);
+        let operators = settings.access.operator_token.then(bind).transpose();
+        Ok(AccessSetup {
+            tokens: read_tokens(settings)?,
+            operators: operators
+                .map_err(|error| Fatal::address("listen", &settings.listen, &error))?,
+        })
+    }
+
+    /// Call this once the data folder is open.
+    pub fn finish(self, settings: &Settings, env: &Env) -> Result<RoleChecks, Fatal> {
+        let open = || OperatorToken::open(&settings.data_dir, &*env.random);
+        let token = settings.access.operator_token.then(open).transpose();
+        let token = token.map_err(|error| {
+            Fatal::Settings(format!(
+                "cannot use the file operator-token in {}: {error}; without the file, the node \
+                 makes a new token",
+                settings.data_dir.display()
+            ))
+        })?;
+        let hashes = &settings.access.token_hashes;
+        let access = Arc::new(match (&token, hashes.is_some() || has_tls(settings)) {
+            (token, true) => Access::new(self.tokens, token.as_ref()),
+            (Some(token), false) => Access::operator_only(token),
+            (None, false) => return Ok(RoleChecks::default()),
+        });
+        if let Some(path) = hashes {
+            tokio::spawn(access.clone().follow(path.clone(), env.clock.clone()));
+        }
+        Ok(RoleChecks {
+            access: Some(access),
+            operators: self.operators.zip(token),
+        })
+    }
+}
