@@ -74,8 +74,8 @@ test-faults: debug ## cut networks, wrong clocks, power cuts; names the tests th
 demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
 	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
 
-cluster: debug ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; Ctrl-C ends all
-	@target/debug/billing-demo cluster --data '$(DATA)'
+cluster: debug ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; OPERATOR_TOKEN=1 makes you the only operator; Ctrl-C ends all
+	@target/debug/billing-demo cluster --data '$(DATA)' $(if $(filter-out 0,$(OPERATOR_TOKEN)),--operator-token)
 
 bench: build bench-binary ## pairs, hand-offs, charges and held leases beside the disk's fdatasync rate (BENCH='pairs --rounds 1')
 	@target/release/billing-bench $(BENCH) --json target/bench.json

@@ -118,7 +118,7 @@ impl OperatorListener {
 pub struct OperatorNet(Arc<dyn Net>);
 
 impl OperatorNet {
-    /// `env` with this network in front of its own. Not for clients that use TLS.
+    /// `env` with this network in front of its own.
     #[must_use]
     pub fn around(env: &Env) -> Env {
         Env {

@@ -65,6 +65,9 @@ enum Demo {
         /// Log filter, such as info or billing_server=debug
         #[arg(long, default_value = "info")]
         log: String,
+        /// Refuse the operator's calls of other Unix users, as `billingd --operator-token` does
+        #[arg(long)]
+        operator_token: bool,
     },
 }
 
@@ -89,7 +92,11 @@ fn main() -> ExitCode {
                 let source = file.map_or(Source::Generate(invoices), Source::File);
                 charge_run(source, usize::from(workers), folder).await
             }
-            Demo::Cluster { data, log } => cluster(data, log).await,
+            Demo::Cluster {
+                data,
+                log,
+                operator_token,
+            } => cluster(data, log, operator_token).await,
         }
     });
     done.unwrap_or_else(|error| failed(&error))
@@ -160,12 +167,15 @@ fn kept(temporary: tempfile::TempDir, folder: &std::path::Path) {
     eprintln!("demo: logs and data are kept in {}", folder.display());
 }
 
-async fn cluster(data: PathBuf, log: String) -> Result<ExitCode> {
+async fn cluster(data: PathBuf, log: String, operator_token: bool) -> Result<ExitCode> {
     let mut options = ClusterOptions::new(data);
     options.ports = vec![7101, 7102, 7103, 7201, 7202, 7203];
     options.to_terminal = true;
     options.http = true;
     options.log = log;
+    if operator_token {
+        options.flags.push("--operator-token".to_owned());
+    }
     let mut cluster = Cluster::spawn(options)?;
     let mut restart: Vec<(usize, Instant)> = Vec::new();
     eprintln!(

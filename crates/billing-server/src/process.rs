@@ -45,7 +45,12 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
         .enable_all()
         .build()
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
-    runtime.block_on(live(config, join, Env::real()))
+    // A node that joins presents the operator token of the member that it calls.
+    let env = match settings.access.operator_token {
+        true => billing_access::OperatorNet::around(&Env::real()),
+        false => Env::real(),
+    };
+    runtime.block_on(live(config, join, env))
 }
 
 /// Ends the process on a panic in any thread, since the rest of the node must not go on without the

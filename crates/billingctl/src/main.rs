@@ -5,6 +5,7 @@ use std::{
     process::ExitCode,
 };
 
+use billing_access::OperatorNet;
 use billing_env::Env;
 use billingctl::{Streams, TimeZone, run};
 
@@ -18,7 +19,7 @@ fn main() -> ExitCode {
         .filter(|columns| *columns > 0);
     let exit = run(
         std::env::args_os(),
-        Env::real(),
+        OperatorNet::around(&Env::real()),
         Streams {
             stdin: &mut io::stdin().lock(),
             stdout: &mut BufWriter::new(stdout.lock()),
