@@ -18,7 +18,10 @@ const DEPENDENCIES: [(&str, &[&str]); 23] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
-    ("billing-explain", &["billing-core", "billing-proto"]),
+    (
+        "billing-explain",
+        &["billing-core", "billing-proto", "billing-sheets"],
+    ),
     (
         "billing-page",
         &[

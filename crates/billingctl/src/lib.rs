@@ -16,7 +16,6 @@ mod output;
 mod progress;
 mod refusal;
 mod survey;
-mod text;
 
 use std::{
     ffi::OsString,
@@ -24,6 +23,7 @@ use std::{
 };
 
 use billing_env::Env;
+use billing_explain::text;
 use clap::{CommandFactory, FromArgMatches};
 
 use crate::{args::Cli, failure::Problem};

@@ -3,7 +3,7 @@
 
 use billing_core::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
 
-use crate::text::{quoted, span};
+use crate::text::quoted;
 
 /// A message to the operator.
 #[derive(Debug)]
@@ -15,53 +15,8 @@ pub struct Message {
 
 /// Adds the next command where one helps.
 pub fn explained(rejection: &Rejection) -> Message {
-    let what = match rejection {
-        Rejection::HeldByOther {
-            invoice,
-            holder,
-            expires_in_ms,
-        } => {
-            format!(
-                "invoice {invoice} is held by {holder} for another {}",
-                span(*expires_in_ms)
-            )
-        }
-        Rejection::GrantsNotYet { in_ms } => {
-            format!(
-                "no lease is granted for another {} after a bootstrap or restore",
-                span(*in_ms)
-            )
-        }
-        Rejection::NotDue { invoice, due_in_ms } => {
-            format!(
-                "invoice {invoice} is not due for another {}",
-                span(*due_in_ms)
-            )
-        }
-        Rejection::Closing {
-            invoice,
-            number,
-            look_up_in_ms,
-        } => {
-            format!(
-                "attempt {number} of invoice {invoice} is closing: a look-up counts in {}",
-                span(*look_up_in_ms)
-            )
-        }
-        Rejection::TooEarly { invoice, in_ms } => {
-            format!(
-                "the provider may still complete a request for invoice {invoice} for another {}",
-                span(*in_ms)
-            )
-        }
-        Rejection::ClocksDisagree { apart_ms } => format!(
-            "the wall clocks of the nodes are {} apart, and no node can tell which is right",
-            span(*apart_ms)
-        ),
-        other => other.to_string(),
-    };
     Message {
-        what,
+        what: billing_explain::refusal::in_words(rejection),
         next: next_after(rejection),
     }
 }

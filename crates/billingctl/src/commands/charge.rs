@@ -1,6 +1,7 @@
 //! `billingctl charge ...`: charges and payments that need an operator, and the operator's
 //! decisions about them. References are checked before they are recorded.
 
+use billing_explain::invoice::same_kind;
 use billing_proto::v1::{self, InvoiceStatus, resolve_charge_request::Charged};
 use futures::{StreamExt, TryStreamExt};
 
@@ -162,7 +163,7 @@ async fn refuse_other_object(
     if other_attempt || recorded || object.is_empty() || object == reference {
         return Ok(());
     }
-    if object_kind(&object).is_some() && object_kind(&object) == object_kind(reference) {
+    if same_kind(&object, reference) {
         return Err(Problem::refused(
             format!(
                 "the open attempt of invoice {invoice_id} pays through {object}, not through {reference}"
@@ -176,11 +177,6 @@ async fn refuse_other_object(
         "note: the open attempt pays through {object}; check at the provider that {reference} belongs to it"
     ));
     Ok(())
-}
-
-/// `pi` for `pi_3MtwBw`. None: the id has no prefix.
-fn object_kind(id: &str) -> Option<&str> {
-    id.split_once('_').map(|(kind, _)| kind)
 }
 
 /// The key of the open attempt, or else of the last one. The ledger records a payment under a key

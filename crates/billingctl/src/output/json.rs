@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+pub use billing_explain::text::time;
 use billing_proto::v1;
 use serde::{Serialize, Serializer};
 use serde_json::Number;
@@ -114,14 +115,6 @@ impl<T: Into<Json>> From<Vec<T>> for Json {
 /// Lower-case hex.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// RFC 3339 in UTC. A time beyond the calendar is shown as its seconds since 1970.
-pub fn time(stamp: &prost_types::Timestamp) -> String {
-    match jiff::Timestamp::new(stamp.seconds, stamp.nanos) {
-        Ok(time) => time.to_string(),
-        Err(_) => format!("unix {}s", stamp.seconds),
-    }
 }
 
 /// `PAID` for INVOICE_STATUS_PAID.

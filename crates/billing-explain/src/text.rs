@@ -2,6 +2,7 @@
 
 use billing_core::Currency;
 use billing_sheets::Money;
+pub use billing_sheets::grouped;
 
 /// `1,250.00 EUR`. A currency that only a newer server knows stays in minor units.
 pub fn money(minor: u128, currency: &str) -> String {
@@ -27,6 +28,14 @@ pub fn span(ms: u64) -> String {
     match ms % unit / below {
         0 => format!("{}{name}", ms / unit),
         rest => format!("{}{name} {rest}{below_name}", ms / unit),
+    }
+}
+
+/// RFC 3339 in UTC. A time beyond the calendar is shown as its seconds since 1970.
+pub fn time(stamp: &prost_types::Timestamp) -> String {
+    match jiff::Timestamp::new(stamp.seconds, stamp.nanos) {
+        Ok(time) => time.to_string(),
+        Err(_) => format!("unix {}s", stamp.seconds),
     }
 }
 
