@@ -1,1 +1,59 @@
 //! The web page of a node: the charge run, its invoices, and the actions of the operator.
+//!
+//! The page is a gRPC client of its own node, and calls it with the viewer's identity. So the node
+//! checks the roles, and the audit log names the viewer. See docs/operate/page.md.
+
+mod actions;
+mod api;
+mod guard;
+mod progress;
+mod routes;
+mod sign_ins;
+mod views;
+mod visit;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use billing_env::Env;
+
+pub use api::NodeApi;
+
+/// How browsers reach the page.
+#[derive(Clone)]
+pub struct Options {
+    /// Whether the listener uses TLS.
+    pub tls: bool,
+    /// The configured addresses, as `host:port`. Without TLS, the page answers only under their
+    /// host names, `localhost` and IP addresses.
+    pub addresses: Vec<String>,
+}
+
+/// The state that all requests share.
+struct Site {
+    node: NodeApi,
+    env: Env,
+    options: Options,
+    sign_ins: Mutex<sign_ins::SignIns>,
+    history: Mutex<progress::History>,
+}
+
+/// Serves the page on all paths. Each request must have a [`billing_access::Origin`] extension.
+///
+/// Spawns a task that samples the invoice counts until the router is dropped.
+pub fn router(node: NodeApi, env: Env, options: Options) -> axum::Router {
+    let site = Arc::new(Site {
+        node,
+        env,
+        options,
+        sign_ins: Mutex::default(),
+        history: Mutex::default(),
+    });
+    tokio::spawn(progress::keep_sampling(Arc::downgrade(&site)));
+    axum::Router::new()
+        .fallback(routes::respond)
+        .with_state(site)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -39,6 +39,7 @@ pub(crate) struct Http {
     /// The operator named no address.
     by_default: bool,
     insecure: bool,
+    page: billing_page::Options,
     started: Arc<OnceLock<StartedNode>>,
 }
 
@@ -80,6 +81,7 @@ impl Http {
             env: env.clone(),
             by_default: settings.http_listen.is_none(),
             insecure: settings.insecure,
+            page: page_options(settings),
             started,
         })
     }
@@ -100,7 +102,7 @@ impl Http {
         // The firewall in front of such a cluster may not cover a port that an upgrade opens.
         let page = match self.insecure && self.by_default {
             true => Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF)),
-            false => page(serving, &self.env),
+            false => billing_page::router(serving.api(), self.env.clone(), self.page.clone()),
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),
@@ -117,8 +119,16 @@ impl Http {
     }
 }
 
-fn page(_serving: &Serving, _env: &Env) -> Router {
-    Router::new()
+fn page_options(settings: &Settings) -> billing_page::Options {
+    let mut addresses = vec![settings.listen.clone()];
+    addresses.extend(settings.peers.iter().map(|peer| peer.client.clone()));
+    if let Some(HttpListen::At(address)) = &settings.http_listen {
+        addresses.push(address.clone());
+    }
+    billing_page::Options {
+        tls: false,
+        addresses,
+    }
 }
 
 fn connections(acceptor: Acceptor) -> Connections {

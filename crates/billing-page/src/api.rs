@@ -1,0 +1,134 @@
+//! Calls the node's gRPC services in this process, in the name of one viewer.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use billing_access::Origin;
+use billing_env::Clock;
+use billing_proto::v1::{
+    self, InvoiceStatus, charge_service_client::ChargeServiceClient,
+    cluster_service_client::ClusterServiceClient, invoice_service_client::InvoiceServiceClient,
+    lease_service_client::LeaseServiceClient,
+};
+use futures::future::{BoxFuture, Either, select};
+use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
+use tonic::{Status, body::Body};
+use tower::{Service, util::BoxCloneSyncService};
+
+/// A node that the leader does not confirm in this time counts as cut off.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The services of a node, behind its check of roles.
+pub type NodeApi = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
+/// Adds the viewer's identity to each call.
+#[derive(Clone)]
+pub struct Api {
+    pub node: NodeApi,
+    pub origin: Origin,
+    pub authorization: Option<HeaderValue>,
+}
+
+impl Service<Request<Body>> for Api {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.node.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        request.extensions_mut().insert(self.origin.clone());
+        if let Some(value) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
+        self.node.call(request)
+    }
+}
+
+impl Api {
+    pub fn cluster(&self) -> ClusterServiceClient<Api> {
+        ClusterServiceClient::new(self.clone())
+    }
+
+    pub fn invoices(&self) -> InvoiceServiceClient<Api> {
+        InvoiceServiceClient::new(self.clone())
+    }
+
+    pub fn charges(&self) -> ChargeServiceClient<Api> {
+        ChargeServiceClient::new(self.clone())
+    }
+
+    pub fn leases(&self) -> LeaseServiceClient<Api> {
+        LeaseServiceClient::new(self.clone())
+    }
+
+    pub async fn identity(&self) -> Result<v1::GetIdentityResponse, Status> {
+        let request = v1::GetIdentityRequest {};
+        Ok(self.cluster().get_identity(request).await?.into_inner())
+    }
+
+    pub async fn status(&self) -> Result<v1::GetStatusResponse, Status> {
+        let request = v1::GetStatusRequest {};
+        Ok(self.cluster().get_status(request).await?.into_inner())
+    }
+
+    /// Makes one linearizable read. If it succeeds, later reads of the node's own copy are current.
+    pub async fn catch_up(&self, clock: &dyn Clock) -> bool {
+        let request = v1::ListLeasesRequest {
+            page_size: 1,
+            ..Default::default()
+        };
+        let read = within(clock, CATCH_UP_TIME_MAX, self.leases().list_leases(request)).await;
+        matches!(read, Some(Ok(_)))
+    }
+
+    pub async fn invoice(
+        &self,
+        id: &str,
+        stale_ok: bool,
+    ) -> Result<v1::GetInvoiceResponse, Status> {
+        let request = v1::GetInvoiceRequest {
+            invoice_id: id.to_owned(),
+            stale_ok,
+        };
+        Ok(self.invoices().get_invoice(request).await?.into_inner())
+    }
+
+    /// The first invoices with this status, from the node's own copy.
+    pub async fn first_invoices(
+        &self,
+        status: InvoiceStatus,
+        page_size: u32,
+    ) -> Result<Vec<v1::GetInvoiceResponse>, Status> {
+        let request = v1::ListInvoicesRequest {
+            status: status.into(),
+            page_size,
+            stale_ok: true,
+            ..Default::default()
+        };
+        let page = self.invoices().list_invoices(request).await?;
+        Ok(page.into_inner().invoices)
+    }
+}
+
+/// The number of invoices with this status.
+pub fn count(node: &v1::GetStatusResponse, status: InvoiceStatus) -> u64 {
+    let found = node.invoices.iter().find(|row| row.status() == status);
+    found.map_or(0, |row| row.count)
+}
+
+/// `None`: the time ran out, and `work` was dropped.
+pub async fn within<T>(
+    clock: &dyn Clock,
+    time: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    match select(pin!(work), clock.sleep(time)).await {
+        Either::Left((result, _)) => Some(result),
+        Either::Right(_) => None,
+    }
+}

@@ -1,0 +1,190 @@
+//! Turns an HTTP request into a view, an action or a sign-in.
+
+use std::sync::Arc;
+
+use axum::body::to_bytes;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use billing_access::Origin;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, SET_COOKIE};
+use http::{HeaderValue, Method, StatusCode, request::Parts, uri::Authority};
+use jiff::tz::TimeZone;
+use tonic::{Code, Status};
+
+use crate::api::Api;
+use crate::sign_ins::SIGN_IN_TIME;
+use crate::views::{self, layout, sign_in};
+use crate::visit::{Fields, Visit, cookie, time_zone};
+use crate::{Site, guard, lock};
+
+/// A larger form is refused with 413.
+const FORM_BYTES_MAX: usize = 16 << 10;
+
+pub async fn respond(State(site): State<Arc<Site>>, request: Request) -> Response {
+    let mut response = route(&site, request).await;
+    guard::add_response_headers(response.headers_mut());
+    response
+}
+
+async fn route(site: &Site, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let host = match guard::check(&site.options, &head.method, &head.headers) {
+        Ok(host) => host,
+        Err(why) => return (StatusCode::FORBIDDEN, why).into_response(),
+    };
+    let Some(origin) = head.extensions.get::<Origin>().cloned() else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let Ok(body) = to_bytes(body, FORM_BYTES_MAX).await else {
+        let why = "The form is too large or incomplete. Nothing was changed.";
+        return (StatusCode::PAYLOAD_TOO_LARGE, why).into_response();
+    };
+    let form = Fields::parse(&body);
+    let cookie = SignInCookie::read(site, &host, &head);
+    let authorization = head.headers.get(AUTHORIZATION).cloned();
+    let api = Api {
+        node: site.node.clone(),
+        origin,
+        authorization: cookie.authorization().or(authorization),
+    };
+    let asset =
+        |kind: &'static str, text: &'static str| ([(CONTENT_TYPE, kind)], text).into_response();
+    let url = head.uri.path_and_query().map_or("/", |url| url.as_str());
+    match (head.method.as_str(), head.uri.path()) {
+        ("GET", "/page.css") => asset("text/css", include_str!("../assets/page.css")),
+        ("GET", "/page.js") => asset("text/javascript", include_str!("../assets/page.js")),
+        ("GET", "/icon.svg") => asset("image/svg+xml", include_str!("../assets/icon.svg")),
+        ("GET", "/sign-in") => sign_in::form(StatusCode::OK, "/", ""),
+        ("POST", "/sign-in") => begin_sign_in(api, &cookie, &form).await,
+        ("POST", "/sign-out") => cookie.replace(None, "/"),
+        ("GET" | "HEAD", _) | ("POST", "/action") => {
+            let shown = show(site, api, &head, url, &form).await;
+            shown.unwrap_or_else(|status| refuse(&status, &cookie, url))
+        }
+        _ => StatusCode::METHOD_NOT_ALLOWED.into_response(),
+    }
+}
+
+async fn show(
+    site: &Site,
+    api: Api,
+    head: &Parts,
+    url: &str,
+    form: &Fields,
+) -> Result<Response, Status> {
+    let visit = Visit {
+        identity: api.identity().await?,
+        is_current: api.catch_up(&*site.env.clock).await,
+        node: api.status().await?,
+        site,
+        api,
+        url,
+        query: Fields::parse(head.uri.query().unwrap_or_default().as_bytes()),
+        now_ms: site.env.clock.wall_ms(),
+        zone: time_zone(&head.headers).unwrap_or(TimeZone::UTC),
+        shown_version: guard::header(&head.headers, "shown-version"),
+    };
+    let shown = match head.uri.path() {
+        "/" => views::overview::show(&visit).await,
+        "/invoices" => views::list::show(&visit).await,
+        "/search" => views::list::search(&visit).await,
+        "/invoice" => views::invoice::show(&visit).await,
+        "/cluster" => views::cluster::show(&visit).await,
+        "/action" => views::action::show(&visit, form, head.method == Method::POST).await,
+        _ => Err(Status::not_found("this address has no page")),
+    };
+    Ok(shown.unwrap_or_else(|status| layout::error(Some(&visit), &status)))
+}
+
+/// The response to a viewer whom the node does not let read.
+fn refuse(status: &Status, cookie: &SignInCookie<'_>, url: &str) -> Response {
+    match status.code() {
+        Code::Unauthenticated => {
+            cookie.end();
+            let why = cookie
+                .id
+                .map_or("", |_| "Your sign-in has ended. Nothing was changed.");
+            sign_in::form(StatusCode::UNAUTHORIZED, url, why)
+        }
+        Code::PermissionDenied => sign_in::form(StatusCode::FORBIDDEN, url, status.message()),
+        _ => layout::error(None, status),
+    }
+}
+
+async fn begin_sign_in(mut api: Api, cookie: &SignInCookie<'_>, form: &Fields) -> Response {
+    let next = Some(form.get("next"))
+        .filter(|next| is_own_url(next))
+        .unwrap_or("/");
+    let refused = || {
+        sign_in::form(
+            StatusCode::UNAUTHORIZED,
+            next,
+            "This node does not know that token.",
+        )
+    };
+    let Ok(mut bearer) = HeaderValue::try_from(format!("Bearer {}", form.get("token").trim()))
+    else {
+        return refused();
+    };
+    bearer.set_sensitive(true);
+    api.authorization = Some(bearer);
+    // The token must be valid by itself.
+    api.origin.certificate = None;
+    match api.identity().await {
+        Ok(identity) if !identity.name.is_empty() => cookie.replace(api.authorization, next),
+        Err(status) if status.code() != Code::Unauthenticated => layout::error(None, &status),
+        Ok(_) | Err(_) => refused(),
+    }
+}
+
+/// Browsers read `//host` and `/\host` as another site, and skip tabs and line breaks.
+fn is_own_url(url: &str) -> bool {
+    matches!(url.as_bytes(), [b'/', b'a'..=b'z', ..])
+        && url.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+struct SignInCookie<'a> {
+    site: &'a Site,
+    /// Contains the port, so that nodes on one machine do not replace each other's cookie.
+    name: String,
+    id: Option<u128>,
+}
+
+impl<'a> SignInCookie<'a> {
+    fn read(site: &'a Site, host: &Authority, head: &Parts) -> SignInCookie<'a> {
+        let prefix = if site.options.tls { "__Host-" } else { "" };
+        let name = format!("{prefix}billingd-{}", host.port_u16().unwrap_or(0));
+        let id = cookie(&head.headers, &name).and_then(|id| u128::from_str_radix(id, 16).ok());
+        SignInCookie { site, name, id }
+    }
+
+    fn authorization(&self) -> Option<HeaderValue> {
+        lock(&self.site.sign_ins).authorization(self.id?, self.site.env.clock.boottime())
+    }
+
+    fn end(&self) {
+        if let Some(id) = self.id {
+            lock(&self.site.sign_ins).end(id);
+        }
+    }
+
+    /// Ends the present sign-in, begins another if there is a token, and redirects to `next`.
+    fn replace(&self, authorization: Option<HeaderValue>, next: &str) -> Response {
+        self.end();
+        let Site {
+            env,
+            options,
+            sign_ins,
+            ..
+        } = self.site;
+        let (id, age_s) = authorization.map_or((0, 0), |authorization| {
+            let id = u128::from_le_bytes(env.random.id());
+            lock(sign_ins).begin(id, authorization, env.clock.boottime());
+            (id, SIGN_IN_TIME.as_secs())
+        });
+        let (name, secure) = (&self.name, if options.tls { "; Secure" } else { "" });
+        let cookie =
+            format!("{name}={id:x}; Path=/; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}");
+        ([(SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+    }
+}

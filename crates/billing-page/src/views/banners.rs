@@ -1,0 +1,49 @@
+//! Conditions of the cluster that every view shows. A screen reader announces their changes, so
+//! they contain no figure that changes by the second.
+
+use billing_core::limits::ALL_PROVIDERS;
+use maud::{Markup, html};
+
+use super::{action::button, parts::banner};
+use crate::{actions::Action, visit::Visit};
+
+const DAY_S: u64 = 86_400;
+
+pub fn all(visit: &Visit<'_>) -> Markup {
+    let node = &visit.node;
+    let plain = |tone, title, text| banner(tone, title, text, html! {});
+    html! {
+        @if !visit.is_current {
+            (plain("bad", "No leader answers this node.",
+                "These figures may be old. Open another node's page, or run billingctl doctor."))
+        }
+        @if node.disk_full {
+            (plain("bad", "This node's disk is full.",
+                "Free some space. While most disks are full, no charge begins."))
+        } @else if (1..DAY_S).contains(&node.disk_full_in_s) {
+            (plain("warn", "This node's disk will be full within a day.", "Free some space."))
+        }
+        @if node.wall_clock_alarm {
+            (plain("warn", "This node's clock is off by more than 30 seconds.", "Check NTP."))
+        }
+        @if node.ledger_id.is_empty() {
+            (plain("warn", "This node has no ledger yet.", "Start all nodes of the cluster."))
+        } @else if !node.charges_allowed {
+            (banner("warn", "Charges are not allowed yet.",
+                "An operator must first compare the ledger with the provider's records.",
+                button(visit, Action::Allow, "")))
+        }
+        @if node.grants_in_ms > 0 {
+            (plain("warn", "No lease is granted yet.",
+                "Leases of an earlier cluster must end first. That takes up to five minutes."))
+        }
+        @for provider in &node.paused_providers {
+            @let title = match provider.as_str() {
+                ALL_PROVIDERS => "All charges are paused.".to_owned(),
+                name => format!("Charges at {name} are paused."),
+            };
+            (banner("warn", &title, "Outcomes of earlier requests are still recorded.",
+                button(visit, Action::Resume, provider)))
+        }
+    }
+}

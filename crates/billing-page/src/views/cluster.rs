@@ -1,0 +1,105 @@
+//! The nodes and the leases, as this node sees them.
+
+use axum::response::Response;
+use billing_explain::text::{bytes, clean, counted, grouped, span, tenths_of_ms};
+use billing_proto::v1;
+use maud::{Markup, html};
+use tonic::Status;
+
+use super::layout;
+use super::parts::{PAGE_ROWS, empty, fact, pager};
+use crate::visit::{Visit, invoice_url};
+
+pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
+    let request = v1::ListLeasesRequest {
+        page_size: PAGE_ROWS,
+        page_token: visit.query.get("page").to_owned(),
+        stale_ok: true,
+        ..Default::default()
+    };
+    let page = visit.api.leases().list_leases(request).await?.into_inner();
+    let node = &visit.node;
+    let content = html! {
+        div.heading { h1 { "Cluster" } }
+        div.columns { (members(node)) (this_node(node)) }
+        section.card {
+            h2 { "Leases " span.count { (grouped(node.leases)) } }
+            p.note {
+                (counted(node.sessions, "open session")) ", "
+                (counted(node.waiters, "waiting request"))
+            }
+            @if page.leases.is_empty() {
+                (empty("No leases.", "A worker holds one for each invoice that it works on."))
+            } @else {
+                table {
+                    thead { tr { th { "Invoice" } th { "Holder" } th.number { "Ends in" } } }
+                    tbody {
+                        @for v1::Lease { invoice_id: id, holder, expires_in_ms, .. } in &page.leases {
+                            tr data-key=(id) {
+                                th scope="row" { a href=(invoice_url(id)) { (id) } }
+                                td { (clean(holder)) }
+                                td.number { (span(*expires_in_ms)) }
+                            }
+                        }
+                    }
+                }
+            }
+            (pager(visit, "/cluster", &[], &page.next_page_token))
+        }
+    };
+    Ok(layout::live(visit, "Cluster", content))
+}
+
+fn members(node: &v1::GetStatusResponse) -> Markup {
+    let leads = node.role() == v1::NodeRole::Leader;
+    html! {
+        section.card {
+            h2 { "Nodes " span.count { (node.members.len()) } }
+            p.note {
+                @if leads { "A node whose lag keeps growing is down or cut off." }
+                @else { "Only the leader's page shows whether the other nodes keep up." }
+            }
+            table {
+                thead { tr {
+                    th { "Node" } th { "Role" } @if leads { th.number { "Lag in entries" } }
+                } }
+                tbody {
+                    @for member in &node.members {
+                        tr data-key=(member.node_id) {
+                            th scope="row" {
+                                "Node " (member.node_id) small { (clean(&member.client_address)) }
+                            }
+                            td {
+                                @if member.node_id == node.leader_id { span.badge.good { "Leader" } }
+                                @else if member.voter { span.badge { "Voter" } }
+                                @else { span.badge { "Learner" } }
+                            }
+                            @let lag = node.committed_index.saturating_sub(member.matched_index);
+                            @if leads { td.number { (grouped(lag)) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn this_node(node: &v1::GetStatusResponse) -> Markup {
+    let (free, size) = (bytes(node.disk_free_bytes), bytes(node.disk_size_bytes));
+    html! {
+        section.card {
+            h2 { "This is node " (node.node_id) }
+            dl.facts {
+                (fact("Version", &node.version))
+                (fact("Raft term", &grouped(node.term)))
+                (fact("Applied entries", &grouped(node.applied_index)))
+                (fact("Data", &bytes(node.data_bytes)))
+                @if node.disk_size_bytes > 0 { (fact("Free space", &format!("{free} of {size}"))) }
+                @if node.fsync_p50_us > 0 {
+                    (fact("Disk sync, median", &tenths_of_ms(node.fsync_p50_us)))
+                    (fact("Disk sync, p99", &tenths_of_ms(node.fsync_p99_us)))
+                }
+            }
+        }
+    }
+}

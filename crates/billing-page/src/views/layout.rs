@@ -1,0 +1,119 @@
+//! The frame around every view. assets/page.js refreshes the elements with `data-live`.
+
+use axum::response::{Html, IntoResponse, Response};
+use billing_explain::text::clean;
+use http::StatusCode;
+use maud::{DOCTYPE, Markup, html};
+use tonic::{Code, Status};
+
+use super::{banners, parts::sentence};
+use crate::visit::Visit;
+
+const NAVIGATION: [(&str, &str); 3] = [
+    ("/", "Overview"),
+    ("/invoices", "Invoices"),
+    ("/cluster", "Cluster"),
+];
+
+/// A view that refreshes itself.
+pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+    let main = html! {
+        div.freshness {
+            span #connection role="status" {}
+            span #read-at data-live data-current[visit.is_current] {
+                "Read at " (visit.local_time(visit.now_ms))
+            }
+            button #pause .plain type="button" hidden { "Pause updates" }
+            noscript { a href="" { "Reload" } }
+        }
+        p #done .banner.good tabindex="-1" {
+            "The cluster accepted your request. This page shows the result."
+        }
+        div #banners data-live aria-live="polite" { (banners::all(visit)) }
+        div #content data-live { (content) }
+    };
+    page(Some(visit), StatusCode::OK, title, main)
+}
+
+/// Without a `visit`, the page shows nothing about the cluster.
+pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Markup) -> Response {
+    let document = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                title { (clean(title)) " · billingd" }
+                link rel="icon" href="/icon.svg";
+                link rel="stylesheet" href="/page.css";
+                script type="module" src="/page.js" {}
+            }
+            body {
+                header {
+                    a.skip href="#main" { "Skip to content" }
+                    a.brand href="/" { img src="/icon.svg" alt=""; "billingd" }
+                    @if let Some(visit) = visit { (menu(visit)) }
+                }
+                main #main { (main) }
+                @if let Some(Visit { node, .. }) = visit {
+                    footer #footer data-live {
+                        "Ledger " (node.ledger_id) " · node " (node.node_id)
+                        " · billingd " (node.version)
+                    }
+                }
+            }
+        }
+    };
+    (code, Html(document.into_string())).into_response()
+}
+
+fn menu(visit: &Visit<'_>) -> Markup {
+    let path = visit.url.split('?').next();
+    html! {
+        nav aria-label="Main" {
+            @for (to, name) in NAVIGATION {
+                a href=(to) aria-current=[(path == Some(to)).then_some("page")] { (name) }
+            }
+        }
+        form role="search" action="/search" {
+            input type="search" name="q" required maxlength="128" autocapitalize="off"
+                spellcheck="false" aria-label="Invoice or customer id"
+                placeholder="Invoice or customer id";
+            button { "Search" }
+        }
+        div #viewer data-live {
+            span {
+                bdi { (clean(&visit.identity.name)) } " "
+                small {
+                    @if !visit.identity.roles_checked { "roles are off" }
+                    @else if visit.is_operator() { "operator" }
+                    @else { "read only" }
+                }
+            }
+            @if visit.api.authorization.is_some() {
+                form method="post" action="/sign-out" { button.plain { "Sign out" } }
+            } @else if !visit.is_operator() {
+                a href="/sign-in" { "Sign in" }
+            }
+        }
+    }
+}
+
+/// Says why a request failed before it could change anything.
+pub fn error(visit: Option<&Visit<'_>>, status: &Status) -> Response {
+    let (code, title) = match status.code() {
+        Code::NotFound => (StatusCode::NOT_FOUND, "Not found"),
+        Code::InvalidArgument => (StatusCode::BAD_REQUEST, "Not a valid request"),
+        Code::PermissionDenied | Code::Unauthenticated => (StatusCode::FORBIDDEN, "Not allowed"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "The node cannot answer"),
+    };
+    let main = html! {
+        div.card.dialog {
+            h1 { (title) }
+            p { (sentence(status.message())) " Nothing was changed." }
+            p { a href="/" { "Go to the overview" } }
+        }
+    };
+    page(visit, code, title, main)
+}

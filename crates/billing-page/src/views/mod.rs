@@ -1,0 +1,12 @@
+//! The HTML. maud escapes all text. Text from users also passes `clean`, so that it cannot reverse
+//! the text around it.
+
+pub mod action;
+mod banners;
+pub mod cluster;
+pub mod invoice;
+pub mod layout;
+pub mod list;
+pub mod overview;
+mod parts;
+pub mod sign_in;

@@ -1,0 +1,213 @@
+//! The first view: progress and pace of the run, and the invoices that need attention.
+
+use axum::response::Response;
+use billing_core::limits::ALL_PROVIDERS;
+use billing_explain::invoice::{next_attempt_in_ms, payments};
+use billing_explain::text::{grouped, span};
+use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
+use maud::{Markup, html};
+use tonic::Status;
+
+use super::parts::{banner, costly, empty, invoice_table, status_key, status_name, status_url};
+use super::{action::button, layout};
+use crate::progress::{CHART_BARS, PROCESSED, Progress, Sample};
+use crate::{actions::Action, api::count, lock, visit::Visit};
+
+const ROWS_SHOWN: usize = 5;
+/// The invoices in REVIEW that a refresh searches for unexpected payments.
+const REVIEWS_READ: u32 = 200;
+/// The PENDING invoices that are read once a minute to explain why a run stands still.
+const PENDING_READ: u32 = 1_000;
+
+pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
+    let Visit { api, node, .. } = visit;
+    let run = lock(&visit.site.history).progress(Sample::new(node, visit.now_ms));
+    let mut reviews = api
+        .first_invoices(InvoiceStatus::Review, REVIEWS_READ)
+        .await?;
+    reviews.sort_by_key(|state| payments(state).is_empty());
+    let doubts = api
+        .first_invoices(InvoiceStatus::InDoubt, ROWS_SHOWN as u32)
+        .await?;
+    let failed = api
+        .first_invoices(InvoiceStatus::Failed, ROWS_SHOWN as u32)
+        .await?;
+    let paused = node
+        .paused_providers
+        .iter()
+        .any(|name| name == ALL_PROVIDERS);
+    let outlook = outlook(visit, &run, paused).await?;
+    let content = html! {
+        div #alarms aria-live="polite" {
+            @if reviews.first().is_some_and(|state| !payments(state).is_empty()) {
+                (banner("bad", "The provider reported an unexpected payment.",
+                    "An operator must keep it or refund it.",
+                    html! { a.button href="#REVIEW" { "Show invoices" } }))
+            }
+        }
+        div.heading {
+            h1 { "Charge run" }
+            @if !paused { (button(visit, Action::Pause, "")) }
+        }
+        div.columns { (progress(visit, &run)) (pace(&run, outlook)) }
+        (attention(visit, InvoiceStatus::Review, &reviews, "Needs a decision",
+            "No worker continues these invoices until an operator decides.",
+            "No invoice waits for an operator."))
+        (attention(visit, InvoiceStatus::InDoubt, &doubts, "In doubt",
+            "Workers ask the provider again. Do not charge these customers by hand.",
+            "No charge is in doubt."))
+        (attention(visit, InvoiceStatus::Failed, &failed, "Failed",
+            "From this run and earlier ones. Correct the cause, then retry or cancel.",
+            "No invoice has failed."))
+    };
+    Ok(layout::live(visit, "Charge run", content))
+}
+
+fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
+    let done: u64 = run.processed.iter().sum();
+    let total = done + run.open;
+    let share = |count: u64| format!("{:.2}%", count as f64 * 100.0 / total as f64);
+    html! {
+        section.card {
+            h2 { "Progress" }
+            @if let Some(percent) = (done * 100).checked_div(total) {
+                p.figure {
+                    strong { (percent) "%" } " "
+                    (grouped(done)) " of " (grouped(total)) " invoices processed"
+                }
+                svg.bar aria-hidden="true" {
+                    @for (n, status) in PROCESSED.into_iter().enumerate() {
+                        rect data-status=(status_key(status)) height="100%"
+                            x=(share(run.processed[..n].iter().sum()))
+                            width=(share(run.processed[n])) {}
+                    }
+                }
+                dl.legend {
+                    @for (status, count) in PROCESSED.into_iter().zip(run.processed) {
+                        div data-status=(status_key(status)) {
+                            dt { (status_name(status)) } dd { (grouped(count)) }
+                        }
+                    }
+                    div { dt { "Open" } dd { (grouped(run.open)) } }
+                }
+            } @else {
+                (empty("No invoice is open.", "The next run appears here when invoices arrive."))
+            }
+            details.note {
+                summary {
+                    "Counted since " (visit.local_time(run.since_wall_ms))
+                    @if run.saw_beginning { ", when the run began" }
+                    @else { ", when this node started" }
+                }
+                p {
+                    "A run begins when more new invoices arrive than were still open. The figures "
+                    "show how much each status has grown since then, or since this node started. "
+                    "Open counts all invoices that are pending, with a worker or in doubt, even if "
+                    "they wait for a retry or their due date. "
+                    a href="/invoices" { "Invoices" } " has the totals of all months."
+                }
+            }
+        }
+    }
+}
+
+fn pace(run: &Progress, outlook: Markup) -> Markup {
+    let peak = run.bars.iter().copied().max().unwrap_or(0);
+    let minutes = run.chart_span.as_secs() / 60;
+    html! {
+        section.card.pace {
+            h2 { "Pace" }
+            p.figure {
+                strong { (run.per_minute.map_or("–".into(), grouped)) } " invoices a minute"
+            }
+            (outlook)
+            svg.chart role="img" viewBox={ "0 0 " (CHART_BARS * 10 - 3) " 64" }
+                preserveAspectRatio="none"
+                aria-label={ "Pace over " (minutes) " min, at most " (grouped(peak)) " a minute" } {
+                @for age in 0..CHART_BARS {
+                    @let pace = run.bars.get(age).copied().unwrap_or(0);
+                    @let height = 2 + pace * 62 / peak.max(1);
+                    rect.idle[pace == 0] x=((CHART_BARS - 1 - age) * 10) y=(64 - height)
+                        width="7" height=(height) rx="1" {}
+                }
+            }
+            p.axis aria-hidden="true" {
+                span { (minutes) " min ago" } span { "peak " (grouped(peak)) } span { "now" }
+            }
+        }
+    }
+}
+
+/// The time left, or why the run stands still.
+async fn outlook(visit: &Visit<'_>, run: &Progress, paused: bool) -> Result<Markup, Status> {
+    let node = &visit.node;
+    let is_idle =
+        node.leases == 0 && (node.sessions == 0 || run.bars.iter().take(3).all(|pace| *pace == 0));
+    let text: String = match run.per_minute {
+        _ if !visit.is_current => "The time left is not known.".into(),
+        _ if run.open == 0 => "Nothing is left to charge.".into(),
+        _ if paused || !node.charges_allowed => "The run waits for an operator.".into(),
+        _ if is_idle => {
+            let version = format!("{} {}", visit.now_ms / 60_000, run.open.ilog2());
+            return costly(visit, &version, why_idle(visit)).await;
+        }
+        None | Some(0) => "The time left is not known yet.".into(),
+        Some(pace) if run.open < pace => "Less than a minute left at this pace.".into(),
+        Some(pace) => format!(
+            "About {} left at this pace.",
+            span(run.open.div_ceil(pace) * 60_000)
+        ),
+    };
+    Ok(html! { p.outlook { (text) } })
+}
+
+async fn why_idle(visit: &Visit<'_>) -> Result<Markup, Status> {
+    let pending = visit
+        .api
+        .first_invoices(InvoiceStatus::Pending, PENDING_READ)
+        .await?;
+    let waits = pending
+        .iter()
+        .filter_map(|state| next_attempt_in_ms(state, visit.now_ms));
+    Ok(html! {
+        p.outlook {
+            @match waits.min() {
+                None => "Only invoices in doubt are left.",
+                Some(0) => "Invoices are due, and no worker is charging.",
+                Some(ms) if pending.len() < PENDING_READ as usize => {
+                    "No pending invoice is due before " (visit.local_time(visit.now_ms + ms)) "."
+                }
+                Some(_) => {
+                    "None of the first " (grouped(PENDING_READ)) " pending invoices is due."
+                }
+            }
+        }
+    })
+}
+
+fn attention(
+    visit: &Visit<'_>,
+    status: InvoiceStatus,
+    invoices: &[GetInvoiceResponse],
+    title: &str,
+    advice: &str,
+    if_none: &str,
+) -> Markup {
+    let total = grouped(count(&visit.node, status));
+    html! {
+        section.card id=(status_key(status)) {
+            div.heading {
+                div {
+                    h2 { (title) " " span.count { (total) } }
+                    p.note { @if invoices.is_empty() { (if_none) } @else { (advice) } }
+                }
+                @if count(&visit.node, status) > ROWS_SHOWN as u64 {
+                    a href=(status_url(status)) { "Show all " (total) }
+                }
+            }
+            @if !invoices.is_empty() {
+                (invoice_table(visit, &invoices[..invoices.len().min(ROWS_SHOWN)]))
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! One request of a viewer: its parameters, the viewer's roles and time zone, and the node's status.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use billing_access::Role;
+use billing_proto::v1;
+use http::{HeaderMap, header::COOKIE};
+use jiff::tz::{Offset, TimeZone};
+
+use crate::{Site, api::Api};
+
+pub struct Visit<'a> {
+    pub site: &'a Site,
+    pub api: Api,
+    /// The path and the query.
+    pub url: &'a str,
+    pub query: Fields,
+    pub identity: v1::GetIdentityResponse,
+    pub node: v1::GetStatusResponse,
+    /// Whether the leader has confirmed that this node is up to date.
+    pub is_current: bool,
+    pub now_ms: u64,
+    pub zone: TimeZone,
+    /// In a refresh: the version of the costly section that the browser shows.
+    pub shown_version: Option<&'a str>,
+}
+
+impl Visit<'_> {
+    pub fn is_operator(&self) -> bool {
+        self.identity
+            .roles
+            .iter()
+            .any(|role| role == Role::Operator.as_str())
+    }
+
+    pub fn local_time(&self, unix_ms: u64) -> String {
+        billing_explain::text::local(unix_ms, &self.zone)
+    }
+}
+
+/// The fields of a query or a form.
+pub struct Fields(Vec<(String, String)>);
+
+impl Fields {
+    pub fn parse(bytes: &[u8]) -> Fields {
+        Fields(form_urlencoded::parse(bytes).into_owned().collect())
+    }
+
+    /// Empty if the field is missing.
+    pub fn get(&self, name: &str) -> &str {
+        let found = self.0.iter().find(|(key, _)| key == name);
+        found.map_or("", |(_, value)| value)
+    }
+}
+
+/// Leaves out empty fields. Ids go into the query, because a browser resolves `..` in a path.
+pub fn url(path: &str, fields: &[(&str, &str)]) -> String {
+    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(fields)
+        .finish();
+    match query.is_empty() {
+        true => path.to_owned(),
+        false => format!("{path}?{query}"),
+    }
+}
+
+pub fn invoice_url(id: &str) -> String {
+    url("/invoice", &[("id", id)])
+}
+
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    // Another program on this host may have set a cookie that is not ASCII.
+    let lines = headers.get_all(COOKIE).iter();
+    lines
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|pair| str::from_utf8(pair).ok())
+        .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Reads a cookie such as `Europe/Berlin|3600`. A machine without time zone data uses the offset.
+pub fn time_zone(headers: &HeaderMap) -> Option<TimeZone> {
+    let (name, offset_s) = cookie(headers, "billingd-zone")?.split_once('|')?;
+    let offset = Offset::from_seconds(offset_s.parse().ok()?).ok()?;
+    Some(TimeZone::get(name).unwrap_or(TimeZone::fixed(offset)))
+}
+
+/// A short text that changes with `value`. It is no secret, and proves nothing.
+pub fn version_of(value: impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    format!("{:x}", hasher.finish())
+}
