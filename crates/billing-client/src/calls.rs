@@ -4,7 +4,7 @@
 //! fails or is refused does not change that, so the call then ends with [`Failure::Unknown`],
 //! unless its request gets the same response each time.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 
 use billing_core::rule;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime};
@@ -12,10 +12,12 @@ use billing_proto::{
     Failure,
     status::{never_connected, not_applied},
 };
+use billing_tls::HandshakeError;
 use bytes::Bytes;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status};
 
 use crate::{
+    access::Channel,
     client::Client,
     nodes::Node,
     pipe::PipeResult,
@@ -291,6 +293,7 @@ impl Client {
         let mut doubt: Option<Status> = None;
         let mut back_off = BackOff::default();
         let mut followed_leader = false;
+        let mut failed_handshakes = BTreeSet::new();
         loop {
             let left = time_left(clock, begun_at, limits.call);
             let timeout = match repeat {
@@ -331,12 +334,19 @@ impl Client {
                         }
                     });
                 }
-                Failure::NotApplied(status) => {
+                Failure::NotApplied(mut status) => {
                     log_failure(method, &node, &status);
                     if never_connected(&status) {
                         nodes.failed(&node);
                     } else if !found_leader {
                         nodes.cannot_serve(&node);
+                    }
+                    // One node with a bad certificate is like one that is down.
+                    if let Some(why) = HandshakeError::find(&status) {
+                        failed_handshakes.insert(node.address.clone());
+                        if nodes.all_configured_in(&failed_handshakes) {
+                            status = Status::unauthenticated(format!("{}: {why}", node.address));
+                        }
                     }
                     // With other codes (not implemented, not allowed) another attempt fails too.
                     if !matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) {

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use billing_env::Env;
 use billing_proto::Failure;
+use billing_tls::{Credentials, Tls, Token};
 use tonic::Status;
 
 use crate::{
@@ -72,12 +73,19 @@ impl Client {
     pub fn env(&self) -> &Env {
         &self.inner.env
     }
+
+    /// The certificates that the client uses. `None`: it speaks plain text.
+    #[must_use]
+    pub fn tls(&self) -> Option<&Tls> {
+        self.inner.nodes.credentials.tls.as_ref()
+    }
 }
 
 /// The settings of a [`Client`]. Only the endpoints have no default.
 #[derive(Debug)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
+    credentials: Credentials,
     env: Env,
     drift: f64,
     margin: Duration,
@@ -91,6 +99,7 @@ impl Default for ClientBuilder {
     fn default() -> ClientBuilder {
         ClientBuilder {
             endpoints: Vec::new(),
+            credentials: Credentials::default(),
             env: Env::real(),
             drift: DRIFT_DEFAULT,
             margin: MARGIN_DEFAULT,
@@ -106,11 +115,33 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds nodes of one cluster, as `host:port` or `http://host:port`. One is enough; with more,
-    /// the client also works while a node is down.
+    /// Adds nodes of one cluster, as `host:port`, `http://host:port` or, with [`Self::tls`],
+    /// `https://host:port`. One is enough; with more, the client also works while a node is down.
     #[must_use]
     pub fn endpoints<E: Into<String>>(mut self, endpoints: impl IntoIterator<Item = E>) -> Self {
         self.endpoints.extend(endpoints.into_iter().map(Into::into));
+        self
+    }
+
+    /// Uses TLS for every node, however its endpoint is written; default: plain text.
+    #[must_use]
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.credentials.tls = Some(tls);
+        self
+    }
+
+    /// Sends a bearer token with every call. Without [`Self::tls`], the client then calls only
+    /// loopback addresses.
+    #[must_use]
+    pub fn token(mut self, token: Token) -> Self {
+        self.credentials.token = Some(token);
+        self
+    }
+
+    /// Sets or clears both [`Self::tls`] and [`Self::token`].
+    #[must_use]
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.credentials = credentials;
         self
     }
 
@@ -153,7 +184,8 @@ impl ClientBuilder {
         self
     }
 
-    /// How long connecting to a node may take; default 1 s.
+    /// How long connecting to a node may take; default 1 s. A TLS handshake may take twice as long
+    /// again.
     #[must_use]
     pub fn connect_timeout(mut self, connect: Duration) -> Self {
         self.connect_timeout = connect;
@@ -183,7 +215,7 @@ impl ClientBuilder {
         let endpoints = self
             .endpoints
             .iter()
-            .map(|endpoint| address(endpoint))
+            .map(|endpoint| address(endpoint, &self.credentials))
             .collect::<Result<Vec<_>, _>>()?;
         if endpoints.is_empty() {
             return Err(BuildError::NoEndpoints);
@@ -192,7 +224,13 @@ impl ClientBuilder {
         if !(1..=CONNECTIONS_MAX).contains(&connections) {
             return Err(BuildError::Connections { connections });
         }
-        let nodes = Nodes::new(&self.env, endpoints, self.connect_timeout, self.connections);
+        let nodes = Nodes::new(
+            &self.env,
+            self.credentials,
+            endpoints,
+            self.connect_timeout,
+            self.connections,
+        );
         let margin = SafetyMargin {
             drift: self.drift,
             fixed: self.margin,
@@ -212,17 +250,13 @@ impl ClientBuilder {
 }
 
 /// The `host:port` of an endpoint.
-fn address(endpoint: &str) -> Result<Arc<str>, BuildError> {
+fn address(endpoint: &str, credentials: &Credentials) -> Result<Arc<str>, BuildError> {
     let wrong = || BuildError::Endpoint {
         endpoint: endpoint.to_owned(),
     };
-    if endpoint.starts_with("https://") {
-        return Err(BuildError::Tls {
-            endpoint: endpoint.to_owned(),
-        });
-    }
-    let address = endpoint
-        .strip_prefix("http://")
+    let https = endpoint.strip_prefix("https://");
+    let address = https
+        .or(endpoint.strip_prefix("http://"))
         .unwrap_or(endpoint)
         .trim_end_matches('/');
     let uri: http::Uri = format!("http://{address}").parse().map_err(|_| wrong())?;
@@ -231,6 +265,11 @@ fn address(endpoint: &str) -> Result<Arc<str>, BuildError> {
         || !matches!(uri.path(), "" | "/")
     {
         return Err(wrong());
+    }
+    if (https.is_some() && credentials.tls.is_none()) || !credentials.may_call(address) {
+        return Err(BuildError::Tls {
+            endpoint: endpoint.to_owned(),
+        });
     }
     Ok(Arc::from(address))
 }
@@ -247,9 +286,10 @@ pub enum BuildError {
         /// As it was given.
         endpoint: String,
     },
-    /// An endpoint begins with `https://`.
+    /// An endpoint needs [`ClientBuilder::tls`]: it begins with `https://`, or it would receive the
+    /// token on another machine.
     #[error(
-        "endpoint {endpoint:?}: this version speaks plain HTTP/2 only, as http://host:port or host:port"
+        "endpoint {endpoint:?} needs TLS, as https:// and a token for another machine do: name the cluster's authority (--cacert, or ClientBuilder::tls)"
     )]
     Tls {
         /// As it was given.

@@ -18,6 +18,7 @@ use billing_proto::Failure;
 use tokio::sync::mpsc;
 
 use crate::{
+    access::is_denied,
     calls::TimeLimits,
     client::Client,
     deadline::{Deadline, Loss},
@@ -133,6 +134,10 @@ async fn keep_alive(state: Arc<SessionState>, opened_at: BootTime) {
             Err(Failure::Rejected(rejection)) => {
                 tracing::warn!(session = %state.id, %rejection, "keep-alive refused");
                 state.check_refusal(&rejection);
+                last_at = env.clock.boottime();
+            }
+            Err(failure) if is_denied(&failure) => {
+                tracing::warn!(session = %state.id, %failure, "keep-alive denied");
                 last_at = env.clock.boottime();
             }
             Err(failure @ (Failure::NotApplied(_) | Failure::Unknown(_))) => {

@@ -56,6 +56,7 @@
 
 #![warn(missing_docs)]
 
+mod access;
 mod attempt;
 mod audit;
 mod background;
@@ -79,10 +80,12 @@ mod unary;
 mod wait;
 mod watch;
 
+pub use access::is_denied;
 pub use attempt::ChargeAttempt;
 pub use backup::Backup;
 pub use billing_core::{FencingToken, Outcome, Rejection, SessionId, Terms};
 pub use billing_proto::{Failure, v1};
+pub use billing_tls::{Credentials, CredentialsError, Tls, Token};
 pub use charges::Begun;
 pub use client::{BuildError, Client, ClientBuilder};
 pub use deadline::Loss;

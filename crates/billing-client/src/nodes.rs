@@ -4,20 +4,21 @@
 //! Does not use tonic's load balancer, which takes a dead endpoint for a ready one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use billing_env::{Clock, Env, MonoTime, Net};
+use billing_env::{Env, MonoTime};
 use billing_proto::status::LEADER_ADDRESS;
+use billing_tls::Credentials;
 use hyper_util::rt::TokioIo;
 use tonic::{
     metadata::MetadataMap,
-    transport::{Channel, Endpoint, Uri},
+    transport::{Endpoint, Uri},
 };
 
-use crate::pipe::Pipe;
+use crate::{access::Channel, pipe::Pipe};
 
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
 /// configured endpoints never are.
@@ -36,8 +37,8 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 pub(crate) struct Nodes {
-    net: Arc<dyn Net>,
-    clock: Arc<dyn Clock>,
+    env: Env,
+    pub credentials: Credentials,
     connect_timeout: Duration,
     options: ConnectionOptions,
     state: Mutex<State>,
@@ -156,6 +157,7 @@ impl Node {
 impl Nodes {
     pub fn new(
         env: &Env,
+        credentials: Credentials,
         configured: Vec<Arc<str>>,
         connect_timeout: Duration,
         options: ConnectionOptions,
@@ -172,8 +174,8 @@ impl Nodes {
             generations: 0,
         };
         Nodes {
-            net: env.net.clone(),
-            clock: env.clock.clone(),
+            env: env.clone(),
+            credentials,
             connect_timeout,
             options,
             state: Mutex::new(state),
@@ -186,6 +188,11 @@ impl Nodes {
             .iter()
             .map(ToString::to_string)
             .collect()
+    }
+
+    pub fn all_configured_in(&self, addresses: &BTreeSet<Arc<str>>) -> bool {
+        let configured = &self.state().configured;
+        configured.iter().all(|address| addresses.contains(address))
     }
 
     pub fn leader(&self) -> Option<String> {
@@ -205,14 +212,14 @@ impl Nodes {
     fn choose(&self, pipelined: bool) -> Arc<Node> {
         let mut state = self.state();
         if !state.avoided.is_empty() {
-            let now = self.clock.monotonic();
+            let now = self.env.clock.monotonic();
             state
                 .avoided
                 .retain(|_, avoidance| now < avoidance.forgotten_at());
         }
         let address = match &state.leader {
             Some(leader) => leader.clone(),
-            None => state.next_endpoint(self.clock.monotonic()),
+            None => state.next_endpoint(self.env.clock.monotonic()),
         };
         self.connection(&mut state, address, pipelined)
     }
@@ -280,20 +287,29 @@ impl Nodes {
     /// Connects with the first call. Must be called inside a tokio runtime, on which the connection
     /// then runs.
     fn channel(&self, address: &str) -> Channel {
-        let net = self.net.clone();
+        let (env, credentials) = (self.env.clone(), self.credentials.clone());
+        let timeout = self.connect_timeout;
         let host_port: Arc<str> = Arc::from(address);
         let connector = tower::service_fn(move |_: Uri| {
-            let connecting = net.connect(&host_port);
+            let connecting = credentials.connect(&env, &host_port, timeout);
             async move { connecting.await.map(TokioIo::new) }
         });
-        endpoint(address)
-            .connect_timeout(self.connect_timeout)
+        let endpoint = match self.credentials.tls {
+            // TLS has its own time-out, whose error proves that nothing was sent.
+            Some(_) => endpoint(address),
+            None => endpoint(address).connect_timeout(timeout),
+        };
+        let connection = endpoint
             .http2_keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .connect_with_connector_lazy(connector)
+            .connect_with_connector_lazy(connector);
+        Channel {
+            connection,
+            token: self.credentials.token.clone(),
+        }
     }
 
     /// Follows the leader that a response names in its metadata, unless that node has just failed.
@@ -310,12 +326,16 @@ impl Nodes {
         if address.is_empty() {
             return false;
         }
-        let now = self.clock.monotonic();
+        let now = self.env.clock.monotonic();
         let mut state = self.state();
         let known = state.leader.as_deref() == Some(address);
         let avoided = state.is_avoided(address, now);
         // With an invalid address every call would first fail to connect.
-        if known || avoided || format!("http://{address}").parse::<Uri>().is_err() {
+        if known
+            || avoided
+            || !self.credentials.may_call(address)
+            || format!("http://{address}").parse::<Uri>().is_err()
+        {
             return false;
         }
         state.leader = Some(Arc::from(address));
@@ -325,7 +345,7 @@ impl Nodes {
     /// The node did not respond: the next attempts go to others, and later ones use a new
     /// connection.
     pub fn failed(&self, node: &Node) {
-        let now = self.clock.monotonic();
+        let now = self.env.clock.monotonic();
         let mut state = self.state();
         state.pass_over(&node.address);
         let known = state.avoided.get(&node.address).copied();
@@ -407,7 +427,13 @@ mod tests {
             pipelined: true,
         };
         let configured = vec![Arc::from("127.0.0.1:1")];
-        Nodes::new(&Env::real(), configured, Duration::from_secs(1), options)
+        Nodes::new(
+            &Env::real(),
+            Credentials::default(),
+            configured,
+            Duration::from_secs(1),
+            options,
+        )
     }
 
     #[tokio::test]
@@ -423,7 +449,7 @@ mod tests {
         let request = PipelineRequest::GetLease(v1::GetLeaseRequest::default());
         let timeout = Duration::from_secs(60);
         let result = pipe
-            .call(&*nodes.clock, request, Delivery::default(), timeout)
+            .call(&*nodes.env.clock, request, Delivery::default(), timeout)
             .await;
         assert!(matches!(result, PipeResult::Failed(_)));
         let next = nodes.next_pipelined();

@@ -25,9 +25,13 @@ use billing_proto::{
 use futures::{Stream, stream};
 use prost::Message;
 use tokio::sync::oneshot;
-use tonic::{Code, Status, metadata::MetadataMap, transport::Channel};
+use tonic::{Code, Status, metadata::MetadataMap};
 
-use crate::{unary::missing, wait::within};
+use crate::{
+    access::{Channel, denies},
+    unary::missing,
+    wait::within,
+};
 
 /// Requests that are not sent yet. Full: the next one fails at once as not applied.
 const QUEUED_MAX: usize = 16_384;
@@ -398,6 +402,9 @@ impl End {
             End::Unsupported => PipeResult::Unsupported,
             // Keeps its source, by which calls.rs sees that no connection was made.
             End::NotOpened(status) if billing_proto::status::never_connected(status) => {
+                PipeResult::Failed(Failure::NotApplied(status.clone()))
+            }
+            End::NotOpened(status) | End::Broken(status) if denies(status.code()) => {
                 PipeResult::Failed(Failure::NotApplied(status.clone()))
             }
             End::NotOpened(status) | End::Broken(status) => {

@@ -9,9 +9,10 @@ use billing_proto::{
         pipeline_response::Result as PipelineResponse,
     },
 };
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 use crate::{
+    access::{Channel, item_failure},
     pipe::Delivery,
     unary::{self, CallFuture, Unary, missing},
 };
@@ -54,7 +55,7 @@ macro_rules! pipelined {
             fn unwrap(response: PipelineResponse) -> Result<Self::Response, Failure> {
                 match response {
                     PipelineResponse::$kind(response) => Ok($($unbox)?response),
-                    PipelineResponse::Error(error) => Err(error.into()),
+                    PipelineResponse::Error(error) => Err(item_failure(error)),
                     _ => Err(missing("result of the request's kind")), // Later releases may add kinds.
                 }
             }
@@ -105,7 +106,7 @@ impl Pipelined for v1::KeepAliveRequest {
     fn unwrap(response: PipelineResponse) -> Result<v1::Session, Failure> {
         match response {
             PipelineResponse::KeepAlive(response) => renewed(response),
-            PipelineResponse::Error(error) => Err(error.into()),
+            PipelineResponse::Error(error) => Err(item_failure(error)),
             _ => Err(missing("result of the request's kind")), // Later releases may add kinds.
         }
     }
@@ -129,7 +130,7 @@ impl Pipelined for v1::KeepAliveRequest {
 fn renewed(response: v1::KeepAliveResponse) -> Result<v1::Session, Failure> {
     match response.result {
         Some(keep_alive_response::Result::Session(session)) => Ok(session),
-        Some(keep_alive_response::Result::Error(error)) => Err(error.into()),
+        Some(keep_alive_response::Result::Error(error)) => Err(item_failure(error)),
         None => Err(missing("result")),
     }
 }

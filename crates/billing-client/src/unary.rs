@@ -15,8 +15,9 @@ use tonic::{
     Request, Response, Status,
     client::Grpc,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-    transport::Channel,
 };
+
+use crate::access::Channel;
 
 /// One call on its way.
 pub(crate) type CallFuture<T> = BoxFuture<'static, Result<Response<T>, Status>>;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use billing_env::Env;
 use billing_proto::raft::Payload;
 use billing_proto::raft::raft_service_client::RaftServiceClient;
 use billing_rpc::Connector;
+use billing_tls::{HandshakeError, Tls};
 use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use super::codec;
 use super::folders::{FolderId, Folders};
@@ -66,7 +68,8 @@ pub enum Lane {
 #[error("no connection: {0}")]
 pub struct NotConnected(#[from] io::Error);
 
-/// True when the call certainly never reached the other node.
+/// True when the call certainly never reached the other node, or was refused unread: a node with
+/// TLS answers a plain one with UNAUTHENTICATED.
 pub fn never_sent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -75,13 +78,14 @@ pub fn never_sent(status: &Status) -> bool {
         }
         source = error.source();
     }
-    false
+    status.code() == Code::Unauthenticated
 }
 
 /// Connections to the other nodes. Each is opened at its first use and kept.
 #[derive(Clone)]
 pub struct Links {
     env: Env,
+    tls: Option<Tls>,
     me: Arc<OwnIntroduction>,
     folders: Folders,
     channels: Arc<Mutex<Channels>>,
@@ -139,9 +143,10 @@ impl fmt::Debug for Links {
 }
 
 impl Links {
-    pub fn new(env: Env, me: Arc<OwnIntroduction>, folders: Folders) -> Links {
+    pub fn new(env: Env, tls: Option<Tls>, me: Arc<OwnIntroduction>, folders: Folders) -> Links {
         Links {
             env,
+            tls,
             me,
             folders,
             channels: Arc::default(),
@@ -176,13 +181,13 @@ impl Links {
         {
             return Ok(channel.clone());
         }
-        let channel = open(&self.env, address)?;
+        let channel = open(&self.env, self.tls.clone(), address)?;
         channels.insert((node, lane), (address.to_owned(), channel.clone()));
         Ok(channel)
     }
 }
 
-fn open(env: &Env, address: &str) -> Result<Channel, Status> {
+fn open(env: &Env, tls: Option<Tls>, address: &str) -> Result<Channel, Status> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| {
         Status::invalid_argument(format!("{address} is no address of a node: {error}"))
     })?;
@@ -195,7 +200,34 @@ fn open(env: &Env, address: &str) -> Result<Channel, Status> {
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES);
-    let connector = Connector::new(tower::service_fn(move |_| {
+    let connector = match tls {
+        Some(tls) => tls_connector(env, tls, address),
+        None => plain_connector(env, address),
+    };
+    Ok(billing_rpc::channel(&endpoint, connector))
+}
+
+/// Warns of the first refused handshake in a row.
+fn tls_connector(env: Env, tls: Tls, address: String) -> Connector {
+    let warned = Arc::new(AtomicBool::new(false));
+    Connector::new(tower::service_fn(move |_| {
+        let connecting = tls.connect(&env, &address, CONNECT_TIMEOUT);
+        let (address, warned) = (address.clone(), warned.clone());
+        async move {
+            let io = connecting.await.map_err(|error| {
+                if HandshakeError::find(&error).is_some() && !warned.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(address, %error, "no TLS connection to another node");
+                }
+                NotConnected(error)
+            })?;
+            warned.store(false, Ordering::Relaxed);
+            Ok(TokioIo::new(io))
+        }
+    }))
+}
+
+fn plain_connector(env: Env, address: String) -> Connector {
+    Connector::new(tower::service_fn(move |_| {
         let connecting = env.net.connect(&address);
         let clock = env.clock.clone();
         // Not tonic's own connect time-out, because its error does not say that the call was never
@@ -209,8 +241,7 @@ fn open(env: &Env, address: &str) -> Result<Channel, Status> {
                 }
             }
         }
-    }));
-    Ok(billing_rpc::channel(&endpoint, connector))
+    }))
 }
 
 /// A client for one other node that adds the introduction to every call.
@@ -305,7 +336,7 @@ mod tests {
             net: Arc::new(Silent),
             ..Env::real()
         };
-        let channel = open(&env, "127.0.0.1:1").expect("an address");
+        let channel = open(&env, None, "127.0.0.1:1").expect("an address");
         let mut client = RaftServiceClient::new(channel);
         let answer = client.vote(Payload::default()).await;
         let status = answer.expect_err("nobody is there");

@@ -7,7 +7,6 @@
 //! HTTP/2 pings detect dead connections.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,10 +14,13 @@ use std::time::Duration;
 
 use billing_access::Origin;
 use billing_env::{BoxFuture, BoxIo, Clock, Listener};
+use billing_tls::{Port, Tls};
 use futures::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::server::Connected;
+
+use crate::handshakes::Handshakes;
 
 const PREFACE_WITHIN: Duration = Duration::from_secs(10);
 const PREFACE_BYTES: usize = 24;
@@ -37,6 +39,8 @@ pub struct Acceptor {
     /// A connection was refused and logged. Further ones are not logged until half of the places
     /// are free again.
     refusing: bool,
+    /// `None`: plain text.
+    handshakes: Option<Handshakes>,
 }
 
 impl Acceptor {
@@ -54,7 +58,15 @@ impl Acceptor {
             free: Arc::new(Semaphore::new(max)),
             max,
             refusing: false,
+            handshakes: None,
         }
+    }
+
+    /// With `tls`, a connection is handed on after its handshake. It counts from its first moment.
+    #[must_use]
+    pub fn tls(mut self, tls: Option<Tls>, port: Port) -> Acceptor {
+        self.handshakes = tls.map(|tls| Handshakes::new(tls, port, self.clock.clone()));
+        self
     }
 
     /// The accepted connections, as tonic's `serve_with_incoming_shutdown` takes them. The stream
@@ -75,17 +87,28 @@ impl Acceptor {
 
     async fn accept(&mut self) -> io::Result<Connection> {
         loop {
-            let (io, from) = self.listener.accept().await?;
+            let (io, from) = match &mut self.handshakes {
+                None => self.listener.accept().await?,
+                Some(handshakes) => tokio::select! {
+                    biased;
+                    connection = handshakes.succeeded() => return Ok(connection),
+                    accepted = self.listener.accept() => accepted?,
+                },
+            };
             match Arc::clone(&self.free).try_acquire_owned() {
                 Ok(permit) => {
                     self.refusing &= self.free.available_permits() < self.max / 2;
-                    return Ok(Connection {
+                    let connection = Connection {
                         io,
-                        from,
+                        origin: from.into(),
                         missing: PREFACE_BYTES,
                         preface_timeout: Some(self.clock.sleep(PREFACE_WITHIN)),
                         _permit: permit,
-                    });
+                    };
+                    match &mut self.handshakes {
+                        None => return Ok(connection),
+                        Some(handshakes) => handshakes.begin(connection),
+                    }
                 }
                 Err(_) if self.refusing => {}
                 Err(_) => {
@@ -103,8 +126,8 @@ impl Acceptor {
 
 /// An accepted connection. It counts until it is dropped.
 pub struct Connection {
-    io: BoxIo,
-    from: SocketAddr,
+    pub(crate) io: BoxIo,
+    pub(crate) origin: Origin,
     /// Bytes of the preface that have not arrived yet.
     missing: usize,
     /// `None` once the preface has arrived.
@@ -116,7 +139,7 @@ impl Connected for Connection {
     type ConnectInfo = Origin;
 
     fn connect_info(&self) -> Origin {
-        self.from.into()
+        self.origin.clone()
     }
 }
 
@@ -175,6 +198,7 @@ impl AsyncWrite for Connection {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::sync::Mutex;
 
     use billing_env::{BootTime, MonoTime, RealClock};

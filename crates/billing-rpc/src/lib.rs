@@ -9,6 +9,7 @@
 mod admission;
 mod connect;
 mod connections;
+mod handshakes;
 mod health;
 mod operators;
 mod permissions;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::{BoxFuture, Env, Listener};
+use billing_env::BoxFuture;
 use billing_proto::raft::{Payload, raft_service_server as raft};
 use billing_proto::v1::{
     self, charge_service_server as charge, cluster_service_server as cluster,
@@ -25,7 +25,7 @@ pub const MESSAGE_BYTES_MAX: usize = 512 << 10;
 /// Concurrent calls on one connection. HTTP/2 makes the client wait with the next one.
 pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
 /// The largest metadata of one request.
-const METADATA_BYTES_MAX: u32 = 16 << 10;
+pub(crate) const METADATA_BYTES_MAX: u32 = 16 << 10;
 /// A connection is pinged when it was silent for this long, and closed after another
 /// [`PING_TIMEOUT`] without an answer.
 const PING_EVERY: Duration = Duration::from_secs(10);
@@ -85,17 +85,14 @@ pub fn client_routes(
     routes
 }
 
-/// Serves `routes` to clients on `listener` until `stop` resolves, then finishes the calls in
+/// Serves `routes` to clients until `stop` resolves, then finishes the calls in
 /// flight. That may take long; the caller drops the future to cut them off.
 pub fn serve_clients(
-    env: &Env,
-    listener: Box<dyn Listener>,
-    connections_max: usize,
+    acceptor: Acceptor,
     admission: Admission,
     routes: Routes,
     stop: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, io::Result<()>> {
-    let acceptor = Acceptor::new(listener, env.clock.clone(), "client", connections_max);
     let served = Server::builder()
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
@@ -109,16 +106,13 @@ pub fn serve_clients(
     Box::pin(async move { served.await.map_err(io::Error::other) })
 }
 
-/// Serves other nodes on `listener` until `stop` resolves, then finishes the calls in flight.
+/// Serves other nodes until `stop` resolves, then finishes the calls in flight.
 pub fn serve_nodes(
-    env: &Env,
-    listener: Box<dyn Listener>,
-    connections_max: usize,
+    acceptor: Acceptor,
     handler: RaftHandler,
     message_bytes_max: usize,
     stop: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, io::Result<()>> {
-    let acceptor = Acceptor::new(listener, env.clock.clone(), "node", connections_max);
     let service = raft::RaftServiceServer::new(handler)
         .max_decoding_message_size(message_bytes_max)
         .max_encoding_message_size(message_bytes_max);

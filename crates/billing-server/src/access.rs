@@ -24,20 +24,16 @@ pub struct AccessSettings {
     pub operator_token: bool,
 }
 
-fn has_tls(_settings: &Settings) -> bool {
-    false
-}
-
 /// Whether the node checks roles, and has no certificates that protect its port for nodes.
 fn has_roles_without_tls(settings: &Settings) -> bool {
     let access = &settings.access;
-    (access.operator_token || access.token_hashes.is_some()) && !has_tls(settings)
+    (access.operator_token || access.token_hashes.is_some()) && !settings.tls.is_on()
 }
 
 /// Checks these settings against the others. The error has the wrong setting's key, and the reason.
 pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     let operator_token = settings.access.operator_token;
-    if operator_token && has_tls(settings) {
+    if operator_token && settings.tls.is_on() {
         let why = "is for nodes without TLS: give the operator a certificate or a bearer token";
         return Err(("operator_token", why.to_owned()));
     }
@@ -113,7 +109,7 @@ impl AccessSetup {
             ))
         })?;
         let hashes = &settings.access.token_hashes;
-        let access = Arc::new(match (&token, hashes.is_some() || has_tls(settings)) {
+        let access = Arc::new(match (&token, hashes.is_some() || settings.tls.is_on()) {
             (token, true) => Access::new(self.tokens, token.as_ref()),
             (Some(token), false) => Access::operator_only(token),
             (None, false) => return Ok(RoleChecks::default()),

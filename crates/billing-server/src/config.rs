@@ -43,6 +43,8 @@ pub struct NodeArgs {
     pub no_prior_charges: bool,
 }
 
+const HOW_TO_USE_TLS: &str =
+    "For TLS, pass --cacert, --cert and --key; `billingctl cluster init-tls` creates the files.";
 const NEW_CLUSTER: &str = "A new cluster";
 
 /// How a new cluster is founded. Only flags can say so: a file or the environment would repeat it
@@ -155,12 +157,27 @@ impl Config {
         })
     }
 
+    /// Where others reach this node, if `peers` or the membership says so. They may use another
+    /// host than the one on which it listens.
+    pub fn advertised(&self) -> Option<Peer> {
+        let own = self.own();
+        let listed =
+            self.source("peers") != Some(&Source::Default) && self.settings.peers.contains(&own);
+        let recorded = ["listen", "raft_listen"]
+            .iter()
+            .all(|key| self.source(key) == Some(&Source::Membership));
+        (listed || recorded).then_some(own)
+    }
+
     fn check(&self) -> Result<(), ConfigError> {
         let settings = &self.settings;
         let ensure = |key, holds: bool, why: &str| match holds {
             true => Ok(()),
             false => Err(self.wrong(key, why)),
         };
+        if let Some(key) = settings.tls.missing() {
+            return Err(self.wrong(key, "TLS needs all of --cacert, --cert and --key"));
+        }
         let mut addresses = vec![
             ("listen", &settings.listen),
             ("raft_listen", &settings.raft_listen),
@@ -169,8 +186,8 @@ impl Config {
             addresses.push(("http_listen", address));
         }
         for (key, address) in addresses {
-            billing_env::loopback_or_insecure(address, settings.insecure)
-                .map_err(|why| self.wrong(key, why))?;
+            billing_env::loopback_or_insecure(address, settings.insecure || settings.tls.is_on())
+                .map_err(|why| self.wrong(key, format!("{why} {HOW_TO_USE_TLS}")))?;
         }
         ensure(
             "raft_listen",

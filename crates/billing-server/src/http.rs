@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use billing_env::{BoxIo, Env};
 use billing_observe::{Connections, HttpServer, probes};
 use billing_rpc::Acceptor;
+use billing_tls::{Port, Tls};
 use futures::StreamExt;
 use http::StatusCode;
 use tokio::runtime::Handle;
@@ -52,13 +53,19 @@ struct StartedNode {
 impl Http {
     /// Opens the port and answers probes. Only an address that the operator named can fail: a node
     /// that started before it had this port must still start.
-    pub(crate) async fn start(config: &Config, env: &Env) -> Result<Http, Fatal> {
+    pub(crate) async fn start(
+        config: &Config,
+        env: &Env,
+        tls: Option<&Tls>,
+    ) -> Result<Http, Fatal> {
         let settings = &config.settings;
         let started = Arc::new(OnceLock::new());
         let listen = async |address: &str| {
             let max = open_files::http_connections_that_fit(settings.connections_max);
-            let clock = env.clock.clone();
-            let accept = move |listener| connections(Acceptor::new(listener, clock, "HTTP", max));
+            let (clock, tls) = (env.clock.clone(), tls.cloned());
+            let accept = move |listener| {
+                connections(Acceptor::new(listener, clock, "HTTP", max).tls(tls, Port::Http))
+            };
             let server = HttpServer::start(address, max, accept, router(&started)).await;
             server.map_err(|error| Fatal::address("http-listen", address, &error))
         };
@@ -80,8 +87,8 @@ impl Http {
             server,
             env: env.clone(),
             by_default: settings.http_listen.is_none(),
-            insecure: settings.insecure,
             page: page_options(settings),
+            insecure: settings.insecure && tls.is_none(),
             started,
         })
     }
@@ -126,7 +133,7 @@ fn page_options(settings: &Settings) -> billing_page::Options {
         addresses.push(address.clone());
     }
     billing_page::Options {
-        tls: false,
+        tls: settings.tls.is_on(),
         addresses,
     }
 }

@@ -3,7 +3,7 @@
 //! command may be repeated at any point. The cluster decides whether the node may join. A node that
 //! has lost its disk cannot rejoin under its old id.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
@@ -12,11 +12,12 @@ use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
 use billing_store::{Disk, Identity, StoreError};
+use billing_tls::{Credentials, HandshakeError, Tls, Token};
 use bytes::Bytes;
 use clap::Args;
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::address::host_and_port;
 use crate::cluster_name::ledger_of;
@@ -62,6 +63,11 @@ pub struct JoinArgs {
     /// Allow an even number of voters, as on the way from three to five
     #[arg(long)]
     pub allow_even: bool,
+
+    /// A file with a bearer token that may change the members. With TLS, the node's own certificate
+    /// is enough
+    #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_FILE")]
+    pub token_file: Option<PathBuf>,
 }
 
 impl JoinArgs {
@@ -89,6 +95,8 @@ impl JoinArgs {
 
 enum CallFailed {
     Refused(Rejection),
+    /// Every member failed because of a certificate or the token. With the error of each.
+    Denied(String),
     /// No member answered, or none knew the outcome. With the error of each member.
     Unanswered(String),
 }
@@ -96,17 +104,38 @@ enum CallFailed {
 /// The members of the cluster, called by the joining node.
 struct Members<'a> {
     env: &'a Env,
+    credentials: Credentials,
     addresses: Vec<String>,
 }
 
-impl Members<'_> {
+impl<'a> Members<'a> {
+    fn new(join: &JoinArgs, env: &'a Env, tls: Option<&Tls>) -> Result<Members<'a>, Fatal> {
+        let token = join.token_file.as_ref().map(Token::read).transpose();
+        Ok(Members {
+            env,
+            credentials: Credentials {
+                tls: tls.cloned(),
+                token: token.map_err(|error| Fatal::Settings(error.to_string()))?,
+            },
+            addresses: join.cluster.clone(),
+        })
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.credentials.token {
+            token.authorize(request.metadata_mut().as_mut());
+        }
+        request
+    }
+
     fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let net = self.env.net.clone();
+        let (env, credentials) = (self.env.clone(), self.credentials.clone());
         let address = address.to_owned();
         let connector = Connector::new(tower::service_fn(move |_| {
-            let connecting = net.connect(&address);
+            let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
             async move { Ok(TokioIo::new(connecting.await?)) }
         }));
         let channel = billing_rpc::channel(&endpoint.connect_timeout(STATUS_TIMEOUT), connector);
@@ -114,20 +143,22 @@ impl Members<'_> {
     }
 
     /// Calls one member after another until one answers. The call must be safe to repeat.
-    async fn call<T, Fut>(
+    async fn call<R: Clone, T, Fut>(
         &self,
         timeout: Duration,
-        call: impl Fn(ClusterServiceClient<Channel>) -> Fut,
+        message: &R,
+        call: impl Fn(ClusterServiceClient<Channel>, Request<R>) -> Fut,
     ) -> Result<T, CallFailed>
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let mut errors = Vec::new();
+        let mut all_denied = true;
         for address in &self.addresses {
             let answered = match self.client(address) {
                 Ok(client) => tokio::select! {
                     biased;
-                    answered = call(client) => answered,
+                    answered = call(client, self.request(message.clone())) => answered,
                     () = self.env.clock.sleep(timeout) => Err(Status::deadline_exceeded("no answer in time")),
                 },
                 Err(status) => Err(status),
@@ -137,21 +168,26 @@ impl Members<'_> {
                 Err(status) => match Failure::from(status) {
                     Failure::Rejected(rejection) => return Err(CallFailed::Refused(rejection)),
                     Failure::NotApplied(status) | Failure::Unknown(status) => {
+                        all_denied &= is_denied(&status);
                         errors.push(format!("{address}: {}", status.message()));
                     }
                 },
             }
         }
-        Err(CallFailed::Unanswered(errors.join("; ")))
+        Err(match all_denied {
+            true => CallFailed::Denied(errors.join("; ")),
+            false => CallFailed::Unanswered(errors.join("; ")),
+        })
     }
 
     /// The cluster's status as the leader sees it. Without a known leader, as the member that
     /// answered sees it.
     async fn status(&mut self) -> Result<v1::GetStatusResponse, CallFailed> {
-        let get = |mut client: ClusterServiceClient<Channel>| async move {
-            client.get_status(v1::GetStatusRequest {}).await
+        let get = |mut client: ClusterServiceClient<Channel>, request| async move {
+            client.get_status(request).await
         };
-        let any = self.call(STATUS_TIMEOUT, get).await?;
+        let request = &v1::GetStatusRequest {};
+        let any = self.call(STATUS_TIMEOUT, request, get).await?;
         for member in &any.members {
             if !self.addresses.contains(&member.client_address) {
                 self.addresses.push(member.client_address.clone());
@@ -162,10 +198,21 @@ impl Members<'_> {
         }
         let leader = Members {
             env: self.env,
+            credentials: self.credentials.clone(),
             addresses: vec![any.leader_address.clone()],
         };
-        Ok(leader.call(STATUS_TIMEOUT, get).await.unwrap_or(any))
+        Ok(leader
+            .call(STATUS_TIMEOUT, request, get)
+            .await
+            .unwrap_or(any))
     }
+}
+
+fn is_denied(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unauthenticated | Code::PermissionDenied
+    ) || HandshakeError::find(status).is_some()
 }
 
 fn member(status: &v1::GetStatusResponse, node: u64) -> Option<&v1::Member> {
@@ -178,12 +225,15 @@ fn refused(rejection: &Rejection) -> Fatal {
 
 /// Adds this node to the cluster as a learner, then creates its folder. Opens the folder if a
 /// former `join` has created it.
-pub async fn enter(join: &JoinArgs, config: &Config, env: &Env, own: &Peer) -> Result<Disk, Fatal> {
+pub async fn enter(
+    join: &JoinArgs,
+    config: &Config,
+    env: &Env,
+    tls: Option<&Tls>,
+    own: &Peer,
+) -> Result<Disk, Fatal> {
     let (path, node) = (config.settings.data_dir.as_path(), config.settings.node_id);
-    let mut members = Members {
-        env,
-        addresses: join.cluster.clone(),
-    };
+    let mut members = Members::new(join, env, tls)?;
     let found = billing_store::inspect(path)?;
     if found.is_none() {
         check_unused(path, node)?;
@@ -193,13 +243,14 @@ pub async fn enter(join: &JoinArgs, config: &Config, env: &Env, own: &Peer) -> R
         match members.status().await {
             Ok(status) => break status,
             Err(CallFailed::Refused(rejection)) => return Err(refused(&rejection)),
-            Err(CallFailed::Unanswered(why)) if found.is_some() => {
+            Err(CallFailed::Unanswered(why) | CallFailed::Denied(why)) if found.is_some() => {
                 tracing::warn!(
                     why,
                     "the cluster does not answer; this node has its folder and starts"
                 );
                 return Ok(billing_store::open(path, node, None)?);
             }
+            Err(CallFailed::Denied(why)) => return Err(Fatal::NotJoined(why)),
             Err(CallFailed::Unanswered(why)) => wait(env, begun, why).await?,
         }
     };
@@ -230,9 +281,8 @@ pub async fn enter(join: &JoinArgs, config: &Config, env: &Env, own: &Peer) -> R
     };
     let begun = env.clock.monotonic();
     let added = loop {
-        let add = &add;
-        let added = members.call(CHANGE_TIMEOUT, |mut client| async move {
-            client.add_learner(Request::new(add.clone())).await
+        let added = members.call(CHANGE_TIMEOUT, &add, |mut client, request| async move {
+            client.add_learner(request).await
         });
         match added.await {
             Ok(added) => break added,
@@ -242,6 +292,7 @@ pub async fn enter(join: &JoinArgs, config: &Config, env: &Env, own: &Peer) -> R
                 ..
             })) => wait(env, begun, detail).await?,
             Err(CallFailed::Refused(rejection)) => return Err(refused(&rejection)),
+            Err(CallFailed::Denied(why)) => return Err(Fatal::NotJoined(why)),
             Err(CallFailed::Unanswered(why)) => wait(env, begun, why).await?,
         }
     };
@@ -290,10 +341,7 @@ fn check_unused(path: &Path, node: u64) -> Result<(), Fatal> {
 /// Logs the progress of the new node, and gets it a vote once it has caught up, if the operator
 /// wants one for it. Returns when the node has joined.
 pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal> {
-    let mut members = Members {
-        env,
-        addresses: join.cluster.clone(),
-    };
+    let mut members = Members::new(join, env, node.tls())?;
     let mut checks = 0;
     loop {
         let here = node.status();
@@ -354,12 +402,12 @@ async fn promote(join: &JoinArgs, node: u64, members: &Members<'_>) -> Result<()
         replaces: join.replaces.unwrap_or(0),
         allow_even: join.allow_even,
     };
-    let promote = &promote;
-    let promoted = members.call(CHANGE_TIMEOUT, |mut client| async move {
-        client.promote_member(Request::new(*promote)).await
+    let promoted = members.call(CHANGE_TIMEOUT, &promote, |mut client, request| async move {
+        client.promote_member(request).await
     });
     match promoted.await {
         Ok(_) => Ok(()),
+        Err(CallFailed::Denied(why)) => Err(Fatal::NotJoined(why)),
         Err(CallFailed::Unanswered(why)) => {
             tracing::info!(why, "joining: not promoted yet");
             Ok(())

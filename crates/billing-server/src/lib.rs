@@ -29,5 +29,6 @@ pub mod services;
 pub mod settings;
 pub mod sources;
 pub mod telemetry;
+pub mod tls;
 
 pub use raft::FORMAT;

@@ -24,7 +24,10 @@ fn main() -> ExitCode {
             join.check(&config)?;
             process::run(config, Some(join))
         }),
-        CliCommand::CheckConfig(node) => load(*node).map(|config| print!("{}", config.explain())),
+        CliCommand::CheckConfig(node) => load(*node).and_then(|config| {
+            print!("{}", config.explain());
+            config.settings.tls.load(config.advertised()).map(drop)
+        }),
         CliCommand::Restore {
             file,
             restore_id,

@@ -81,17 +81,24 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         false => None,
     };
     let settings = &config.settings;
+    let tls = settings.tls.load(match join {
+        Some(_) => Some(config.own()),
+        None => config.advertised(),
+    })?;
     let connections_max = open_files::connections_that_fit(settings.connections_max)?;
     let client_listener = listen(&env, "listen", &settings.listen).await?;
     let access = AccessSetup::begin(settings, &*client_listener)?;
     let node_env = access::node_env(settings, &env);
     let node_listener = listen(&node_env, "raft-listen", &settings.raft_listen).await?;
-    let mut http = Http::start(&config, &env).await?;
+    let mut http = Http::start(&config, &env, tls.as_ref()).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
     let (disk, founding) = match (opened, &join, &own) {
         (Some(disk), _, _) => (disk, None),
-        (None, Some(join), Some(own)) => (join::enter(join, &config, &env, own).await?, None),
+        (None, Some(join), Some(own)) => (
+            join::enter(join, &config, &env, tls.as_ref(), own).await?,
+            None,
+        ),
         (None, _, _) => open_folder(&config, &env).await?,
     };
     let ledger = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
@@ -104,6 +111,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let fail_stop = fail_stop(&disk);
     let node = NodeConfig {
         founding,
+        tls,
         heartbeat: settings.heartbeat,
         election_timeout_min: settings.election_timeout_min,
         election_timeout_max: settings.election_timeout_max,
@@ -138,6 +146,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         listen = own.as_ref().map(|own| own.client.as_str()),
         raft_listen = own.as_ref().map(|own| own.raft.as_str()),
         data_dir = %settings.data_dir.display(),
+        tls = settings.tls.is_on(),
         version = env!("CARGO_PKG_VERSION"),
         "started"
     );

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use billing_access::{Access, OperatorListener, OperatorToken};
 use billing_env::{Env, Listener};
-use billing_rpc::{Admission, ClientApi, Health, serve_clients, serve_operators};
+use billing_rpc::{Acceptor, Admission, ClientApi, Health, serve_clients, serve_operators};
+use billing_tls::Port;
 use futures::{FutureExt, TryFutureExt, future::try_join};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -117,10 +118,10 @@ impl Serving {
             health.clone(),
             readiness.clone(),
         ));
+        let clock = env.clock.clone();
+        let acceptor = Acceptor::new(listener, clock, "client", limits.connections_max);
         let mut served = serve_clients(
-            &env,
-            listener,
-            limits.connections_max,
+            acceptor.tls(node.tls().cloned(), Port::Clients),
             admission,
             routes,
             Box::pin(accepting.clone().cancelled_owned()),

@@ -13,6 +13,7 @@ use clap::{Args, Command, value_parser};
 use crate::access::AccessSettings;
 use crate::address::{HttpListen, Peer, host_and_port};
 use crate::telemetry::{self, LogFormat};
+use crate::tls::TlsSettings;
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct Settings {
@@ -59,7 +60,10 @@ pub struct Settings {
     #[arg(long, value_name = "NAME", env = "BILLINGD_LEDGER_ID")]
     pub ledger_id: Option<LedgerId>,
 
-    /// Serve plain text beyond this machine. Anyone on that network can then move money
+    #[command(flatten)]
+    pub tls: TlsSettings,
+
+    /// Without TLS, serve plain text beyond this machine. Anyone on that network can then move money
     #[arg(long, env = "BILLINGD_INSECURE")]
     pub insecure: bool,
 

@@ -1,1 +1,22 @@
-//! TLS for clients and nodes, with certificates that are reloaded when their files change.
+//! TLS for clients and nodes, with certificates that are reloaded when their files change. See
+//! docs/operate/tls.md.
+
+#![warn(missing_docs)]
+
+mod accept;
+mod certificate;
+mod connect;
+mod credentials;
+mod error;
+mod files;
+#[cfg(feature = "flags")]
+mod flags;
+mod reload;
+mod stream;
+
+pub use accept::{Accepted, Port};
+pub use credentials::{Credentials, Token};
+pub use error::{CredentialsError, HandshakeError};
+#[cfg(feature = "flags")]
+pub use flags::{ClientFlags, ClientVariables};
+pub use reload::Tls;

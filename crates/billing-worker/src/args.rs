@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use billing_client::Client;
 use billing_env::loopback_or_insecure;
 use billing_gate::{Api, Endpoint, GateConfig, Payer, Payers, Profile, SHIPPED, SecretKey};
+use billing_tls::{ClientFlags, ClientVariables};
 use billing_worker::RunOptions;
 use clap::Parser;
 
@@ -185,13 +187,32 @@ pub struct Args {
     payment_method: String,
 
     #[command(flatten)]
+    credentials: ClientFlags<Variables>,
+
+    #[command(flatten)]
     pub source: crate::source::SourceArgs,
 
     #[command(flatten)]
     pub webhooks: WebhookArgs,
 }
 
+/// The environment variables of the flags for TLS and identity.
+#[derive(Clone, Debug)]
+pub struct Variables;
+
+impl ClientVariables for Variables {
+    const CACERT: &str = "BILLING_WORKER_CACERT";
+    const CERT: &str = "BILLING_WORKER_CERT";
+    const KEY: &str = "BILLING_WORKER_KEY";
+    const TOKEN_FILE: &str = "BILLING_WORKER_TOKEN_FILE";
+}
+
 impl Args {
+    pub fn client(&self) -> anyhow::Result<Client> {
+        let builder = Client::builder().endpoints(self.endpoints.iter().cloned());
+        Ok(builder.credentials(self.credentials.load()?).build()?)
+    }
+
     /// Without `--payers`, takes the payers that the `--source` file names.
     pub fn with_source_payers(mut self) -> anyhow::Result<Args> {
         if self.payers.is_none() {

@@ -15,7 +15,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use billing_client::Client;
 use billing_env::Env;
 use billing_gate::Gate;
 use billing_worker::{Ending, InvoicesWithoutPayer, Run, Stopper, Tally};
@@ -52,9 +51,7 @@ fn start(args: &Args) -> anyhow::Result<u8> {
         return command.run(args);
     }
     let gate = Arc::new(Gate::new(Env::real(), args.gate()?)?);
-    let client = Client::builder()
-        .endpoints(args.endpoints.iter().cloned())
-        .build()?;
+    let client = args.client()?;
     let options = args.run_options()?;
     // One thread is enough: the worker mostly waits for the network.
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{
-    Claimed, ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, v1,
+    Claimed, ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
 };
 use billing_core::{InvoiceId, Rejection};
 use billing_env::MonoTime;
@@ -67,6 +67,14 @@ pub enum Ending {
     /// The cluster or the provider refuses all charges, for this reason.
     Refused(String),
     LimitReached,
+}
+
+impl Ending {
+    /// The cluster does not accept the worker's certificate, token or roles.
+    fn denied(failure: &Failure) -> Ending {
+        let status = billing_client::types::Status::from(failure.clone());
+        Ending::Refused(status.message().to_owned())
+    }
 }
 
 /// One charge run.
@@ -160,7 +168,13 @@ impl Run {
         };
         loop {
             let session = tokio::select! {
-                session = self.open_session() => session?,
+                session = self.open_session() => match session {
+                    Err(failure) if is_denied(&failure) => {
+                        self.finish_charges(&mut work).await;
+                        return Ok(Ending::denied(&failure));
+                    }
+                    session => session?,
+                },
                 () = stop.received() => {
                     self.finish_charges(&mut work).await;
                     return Ok(Ending::Stopped);
@@ -225,6 +239,7 @@ impl Run {
                 {
                     return Err(Failure::Rejected(rejection));
                 }
+                Err(failure) if is_denied(&failure) => return Err(failure),
                 Err(failure) => failure,
             };
             if self.options.until_empty && clock.monotonic().since(since) >= self.options.patience {
@@ -342,6 +357,7 @@ impl Run {
                 tracing::info!(%rejection, "claim refused");
                 return NextStep::Pause(FAILED_PAUSE);
             }
+            Err(failure) if is_denied(&failure) => return NextStep::End(Ending::denied(&failure)),
             Err(failure) => {
                 tracing::warn!(%failure, "no answer to a claim; trying again");
                 return NextStep::Pause(FAILED_PAUSE);
@@ -435,6 +451,9 @@ impl Run {
             Outcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
                 tracing::warn!(%rejection, "the cluster refuses all charges");
                 NextStep::Pause(REFUSED_PAUSE)
+            }
+            Outcome::NotBegun(failure) if is_denied(&failure) => {
+                NextStep::End(Ending::denied(&failure))
             }
             Outcome::NotBegun(_) => NextStep::Pause(FAILED_PAUSE),
             _ => NextStep::Continue,

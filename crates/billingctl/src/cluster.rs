@@ -1,10 +1,16 @@
 //! The cluster that `--endpoints` names: billing-client, and quick errors when no node answers.
 
-use std::{future::ready, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::ready,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-use billing_client::{AcquireOptions, Client, LeaseGuard};
+use billing_client::{AcquireOptions, BuildError, Client, CredentialsError, LeaseGuard, is_denied};
 use billing_env::Env;
 use billing_proto::{Failure, v1};
+use billing_tls::HandshakeError;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::sync::OnceCell;
 
@@ -20,12 +26,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub const IS_IT_RUNNING: &str = "is it running? `make cluster` starts three nodes; others are named by --endpoints or BILLINGCTL_ENDPOINTS";
 
 pub struct Cluster {
-    client: Client,
+    /// Commands that call no node must work with unusable credentials: one of them renews these.
+    client: Result<Client, CredentialsError>,
     endpoints: Vec<String>,
     env: Env,
     timeout: Duration,
     /// Whether any endpoint accepts connections. Unset before the first call.
     reachable: OnceCell<bool>,
+    /// The nodes that failed because of a certificate, a token or a role, with the reason.
+    denials: Mutex<BTreeMap<String, String>>,
 }
 
 impl Cluster {
@@ -39,23 +48,24 @@ impl Cluster {
                 "three to seven are a cluster",
             ));
         }
-        let client = Client::builder()
+        let builder = Client::builder()
             .endpoints(endpoints.iter().cloned())
             .env(env.clone())
             .unary_only(unary_only)
             .deadline(global.timeout)
             // A node that hangs must leave time to ask another one.
-            .attempt(global.timeout / 3)
-            .build()
-            .map_err(|error| {
-                Problem::failed(error.to_string(), "write --endpoints host:port,host:port")
-            })?;
+            .attempt(global.timeout / 3);
+        let client = match global.credentials.load() {
+            Ok(credentials) => Ok(builder.credentials(credentials).build()?),
+            Err(error) => Err(error),
+        };
         Ok(Cluster {
+            endpoints: client.as_ref().map_or(endpoints, Client::endpoints),
             client,
-            endpoints,
             env,
             timeout: global.timeout,
             reachable: OnceCell::new(),
+            denials: Mutex::default(),
         })
     }
 
@@ -63,15 +73,31 @@ impl Cluster {
         &self.endpoints
     }
 
+    /// The client, whether or not a node answers.
+    pub fn configured_client(&self) -> Result<&Client, Problem> {
+        let client = self.client.as_ref();
+        client.map_err(|error| Problem::failed(error.to_string(), ""))
+    }
+
+    /// Whether a node runs, but a certificate, a token or a role kept billingctl from using it.
+    pub fn was_denied(&self) -> bool {
+        !self.denials().is_empty()
+    }
+
+    fn denials(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.denials.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The client, for any call. Fails at once when no endpoint accepts connections: the client
     /// itself would retry until its deadline.
     pub async fn client(&self) -> Result<Client, Problem> {
+        let client = self.configured_client()?;
         match self
             .reachable
             .get_or_init(|| self.accepts_connections())
             .await
         {
-            true => Ok(self.client.clone()),
+            true => Ok(client.clone()),
             false => Err(self.no_node_answers().await),
         }
     }
@@ -87,22 +113,37 @@ impl Cluster {
 
     /// Names each endpoint and the reason why it cannot be used.
     pub async fn no_node_answers(&self) -> Problem {
+        if let Err(problem) = self.configured_client() {
+            return problem;
+        }
         let connects = self
             .endpoints
             .iter()
             .map(|endpoint| self.connect_error(endpoint));
         let errors = join_all(connects).await;
         let width = self.endpoints.iter().map(String::len).max().unwrap_or(0);
-        let mut what = "no node answers".to_owned();
+        let (mut what, next) = match self.was_denied() {
+            true => ("no node can be used".to_owned(), ""),
+            false => ("no node answers".to_owned(), IS_IT_RUNNING),
+        };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
+            let error = error.or_else(|| self.denials().get(endpoint).cloned());
             let error = error.unwrap_or_else(|| "answers again".to_owned());
             what.push_str(&format!("\n  {endpoint:width$}  {error}"));
         }
-        Problem::failed(what, IS_IT_RUNNING)
+        Problem::failed(what, next)
     }
 
     /// None: the endpoint accepts connections.
     async fn connect_error(&self, endpoint: &str) -> Option<String> {
+        if let Ok(Some(tls)) = self.client.as_ref().map(Client::tls) {
+            let connected = tls.connect(&self.env, endpoint, CONNECT_TIMEOUT).await;
+            let error = connected.err()?;
+            if let Some(why) = HandshakeError::find(&error) {
+                self.denials().insert(endpoint.to_owned(), why.to_string());
+            }
+            return Some(io_message(&error));
+        }
         tokio::select! {
             biased;
             connected = self.env.net.connect(endpoint) => connected.err().map(|error| io_message(&error)),
@@ -114,8 +155,15 @@ impl Cluster {
 
     /// The status that one node reports. The error is one line.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, String> {
-        let status = self.client.status_of(address).await;
-        status.map_err(|failure| one_line(&failure))
+        let client = self.configured_client().map_err(Problem::what)?;
+        client.status_of(address).await.map_err(|failure| {
+            let why = one_line(&failure);
+            if is_denied(&failure) || HandshakeError::find(&tonic::Status::from(failure)).is_some()
+            {
+                self.denials().insert(address.to_owned(), why.clone());
+            }
+            why
+        })
     }
 
     /// The leader's status. Without a leader that of any node.
@@ -138,7 +186,8 @@ impl Cluster {
         address: &str,
         patience: Duration,
     ) -> Result<v1::TakeSnapshotResponse, String> {
-        let taken = self.client.take_snapshot_of(address, patience).await;
+        let client = self.configured_client().map_err(Problem::what)?;
+        let taken = client.take_snapshot_of(address, patience).await;
         taken.map_err(|failure| one_line(&failure))
     }
 
@@ -168,6 +217,16 @@ impl Cluster {
                 "it may be held until its TTL has passed: billingctl lease get {invoice_id}"
             )),
         })
+    }
+}
+
+impl From<BuildError> for Problem {
+    fn from(error: BuildError) -> Problem {
+        let next = match error {
+            BuildError::Tls { .. } => "pass --cacert, or set BILLINGCTL_CACERT",
+            _ => "write --endpoints host:port,host:port",
+        };
+        Problem::failed(error.to_string(), next)
     }
 }
 

@@ -153,9 +153,9 @@ impl From<Failure> for Problem {
                     Code::Unimplemented => {
                         "the server is of another version: compare `billingctl --version` with `cluster status`"
                     }
-                    Code::Unauthenticated | Code::PermissionDenied => {
-                        "ask an operator for the role that this needs"
-                    }
+                    // The message says which certificate or token is needed.
+                    Code::Unauthenticated => "",
+                    Code::PermissionDenied => "ask an operator for the role that this needs",
                     Code::ResourceExhausted => "repeat later; nothing changed",
                     _ => {
                         "nothing changed; `billingctl cluster status` shows how the nodes are, then repeat"

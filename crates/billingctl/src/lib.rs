@@ -4,6 +4,7 @@
 //! [`run`] is the whole program. Tests call it with arguments and streams of their own.
 
 mod args;
+mod authority;
 mod cluster;
 mod commands;
 mod doctor;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use billing_core::{LedgerId, TtlMs};
+use billing_tls::Tls;
 
 use crate::raft::bounds::CALL_TIMEOUT;
 use crate::raft::{Offload, Peer};
@@ -17,6 +18,8 @@ pub struct NodeConfig {
     pub members: BTreeMap<u64, Peer>,
     /// Set at the first start of every founding member.
     pub founding: Option<Founding>,
+    /// For all ports, and for calls to other nodes. `None`: plain text.
+    pub tls: Option<Tls>,
     pub heartbeat: Duration,
     pub election_timeout_min: Duration,
     pub election_timeout_max: Duration,
@@ -43,6 +46,7 @@ impl NodeConfig {
             node,
             members,
             founding: None,
+            tls: None,
             heartbeat: Duration::from_millis(225),
             election_timeout_min: Duration::from_millis(1_000),
             election_timeout_max: Duration::from_millis(1_300),

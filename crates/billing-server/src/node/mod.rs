@@ -126,6 +126,11 @@ impl Node {
         self.running.node.replica.state().ledger.lease(invoice)
     }
 
+    /// The certificates of this node. `None`: it speaks plain text.
+    pub fn tls(&self) -> Option<&billing_tls::Tls> {
+        self.running.node.config.tls.as_ref()
+    }
+
     /// How long [`Node::propose`] waits for an answer.
     pub(crate) fn call_timeout(&self) -> Duration {
         self.running.node.config.call_timeout

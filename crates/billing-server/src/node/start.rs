@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use billing_env::{Env, Listener};
-use billing_rpc::serve_nodes;
+use billing_rpc::{Acceptor, serve_nodes};
 use billing_store::{Disk, LogDisk, SnapshotStore};
+use billing_tls::Port;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{Semaphore, watch};
@@ -111,7 +112,7 @@ pub(super) async fn start(
     let mut drawn = [0; 8];
     env.random.fill(&mut drawn);
     let folders = Folders::open(disk.log.clone(), FolderId(drawn)).await?;
-    let links = Links::new(env.clone(), me.clone(), folders.clone());
+    let links = Links::new(env.clone(), config.tls.clone(), me.clone(), folders.clone());
     let clock = LeaderClock::new(config.node, env.clock.clone());
     let replica = Arc::new(Replica::new(clock, fail_stop.clone()));
     let succession = Succession::default();
@@ -355,10 +356,10 @@ async fn serve(
     deaf: Arc<watch::Sender<bool>>,
 ) {
     let mut closes = deaf.subscribe();
+    let clock = node.env.clock.clone();
+    let acceptor = Acceptor::new(listener, clock, "node", NODE_CONNECTIONS_MAX);
     let served = serve_nodes(
-        &node.env,
-        listener,
-        NODE_CONNECTIONS_MAX,
+        acceptor.tls(node.config.tls.clone(), Port::Nodes),
         Arc::new(service),
         PEER_MESSAGE_BYTES_MAX,
         Box::pin(async move { until_true(&mut closes).await }),

@@ -117,6 +117,7 @@ pub(crate) async fn run(peers: Arc<Peers>, succession: Succession) {
 }
 
 /// Keeps a connection to the leader, and campaigns while its port refuses. Never returns.
+/// The connection makes no TLS handshake, so a refused certificate cannot look like a dead leader.
 async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader) {
     let node = &*peers.node;
     let mut pause = Duration::ZERO;

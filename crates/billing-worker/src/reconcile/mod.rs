@@ -91,9 +91,7 @@ impl ReconcileArgs {
         )?;
         let gate = Gate::new(env, worker.gate()?)?;
         gate.check_lists_charges()?;
-        let client = Client::builder()
-            .endpoints(worker.endpoints.iter().cloned())
-            .build()?;
+        let client = worker.client()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;

@@ -201,7 +201,7 @@ impl Source {
         })
     }
 
-    /// Repeats `step` until it succeeds, or has failed for `patience`.
+    /// Repeats `step` until it succeeds, is denied, or has failed for `patience`.
     async fn retry<T, F: Future<Output = Result<T>>>(
         &self,
         what: &str,
@@ -217,7 +217,8 @@ impl Source {
             };
             let now = clock.monotonic();
             let failing_for = now.since(*failing_since.get_or_insert(now));
-            if patience.is_some_and(|patience| failing_for >= patience) {
+            let denied = error.downcast_ref().is_some_and(billing_client::is_denied);
+            if denied || patience.is_some_and(|patience| failing_for >= patience) {
                 return Err(error.context(format!("cannot {what}")));
             }
             tracing::warn!("cannot {what}; trying again: {error:#}");

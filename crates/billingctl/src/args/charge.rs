@@ -101,6 +101,10 @@ pub struct Resolve {
     /// attempt.
     #[arg(long, value_name = "KEY", required_unless_present = "charged")]
     pub key: Option<String>,
+    /// The private key of --cert, since --key has another meaning here.
+    // It has the id of the global --key, so clap leaves that flag out and passes this value up.
+    #[arg(long, value_name = "FILE", help_heading = "TLS and identity")]
+    pub tls_key: Option<std::path::PathBuf>,
     /// The money has moved. REFERENCE is the provider's id of the payment or of its charge.
     #[arg(long, group = "word", value_name = "REFERENCE")]
     pub charged: Option<String>,

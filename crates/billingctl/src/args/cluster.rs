@@ -6,6 +6,7 @@ use std::time::Duration;
 use billing_proto::restore::RestoreId;
 use clap::{Args, Subcommand};
 
+use super::certificates::{INIT_TLS_EXAMPLES, ISSUE_CERT_EXAMPLES, InitTls, IssueCert};
 use super::shared::{Reason, host_port, timeout};
 
 const ADD_EXAMPLES: &str = "\
@@ -114,6 +115,17 @@ pub enum Cluster {
     /// is charged before `billingctl cluster allow-charges`.
     #[command(after_help = RESTORE_EXAMPLES)]
     Restore(Restore),
+    /// Create a private certificate authority, and a certificate for each node.
+    ///
+    /// Writes ca.crt, ca.key, node-ID.crt and node-ID.key, and prints the commands that start the
+    /// nodes. Needs no cluster, and overwrites no file.
+    #[command(after_help = INIT_TLS_EXAMPLES)]
+    InitTls(InitTls),
+    /// Issue or renew the certificate of a node, a person or a program.
+    ///
+    /// Signs with the authority that init-tls created. Needs no cluster.
+    #[command(after_help = ISSUE_CERT_EXAMPLES)]
+    IssueCert(IssueCert),
     /// Allow charges after a restore, or after a bootstrap that was not the first. Audited.
     ///
     /// Charges that are newer than the backup are not in the ledger, and could be made again.

@@ -2,6 +2,7 @@
 
 mod audit;
 mod bench;
+mod certificates;
 mod charge;
 mod cluster;
 mod invoice;
@@ -14,13 +15,15 @@ mod token;
 
 use std::time::Duration;
 
+use billing_tls::{ClientFlags, ClientVariables};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-use shared::{host_port, timeout};
+use shared::{endpoint, timeout};
 
 pub use audit::Audit;
 pub use bench::{Bench, Mode};
+pub use certificates::{InitTls, IssueCert, NodeHosts};
 pub use charge::{Charge, Resolve};
 pub use cluster::{Add, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use invoice::{Cancel, Generate, Invoice, List, Paid, Retry};
@@ -82,7 +85,7 @@ pub struct Cli {
 pub struct Global {
     /// The nodes, as `host:port` separated by commas. Each of them answers any request.
     #[arg(
-        long, global = true, value_name = "LIST", value_delimiter = ',', value_parser = host_port,
+        long, global = true, value_name = "LIST", value_delimiter = ',', value_parser = endpoint,
         env = "BILLINGCTL_ENDPOINTS", hide_env_values = true, default_value = ENDPOINTS_DEFAULT
     )]
     pub endpoints: Vec<String>,
@@ -94,6 +97,20 @@ pub struct Global {
     /// How long to retry one call (`500ms`, `10s`, `2m`).
     #[arg(long, global = true, value_name = "SPAN", value_parser = timeout, default_value = "10s")]
     pub timeout: Duration,
+
+    #[command(flatten)]
+    pub credentials: ClientFlags<Variables>,
+}
+
+/// The environment variables of the flags for TLS and identity.
+#[derive(Clone, Debug)]
+pub struct Variables;
+
+impl ClientVariables for Variables {
+    const CACERT: &str = "BILLINGCTL_CACERT";
+    const CERT: &str = "BILLINGCTL_CERT";
+    const KEY: &str = "BILLINGCTL_KEY";
+    const TOKEN_FILE: &str = "BILLINGCTL_TOKEN_FILE";
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -39,10 +39,20 @@ pub fn span(text: &str) -> Result<Duration, String> {
         .map_err(|error| format!("{error}; write a number and its unit: 500ms, 30s, 5m"))
 }
 
+/// As [`host_port`], but keeps `https://`, with which the client insists on TLS.
+pub fn endpoint(text: &str) -> Result<String, String> {
+    let address = host_port(text)?;
+    match text.trim().starts_with("https://") {
+        true => Ok(format!("https://{address}")),
+        false => Ok(address),
+    }
+}
+
 pub fn host_port(text: &str) -> Result<String, String> {
     let text = text
         .trim()
         .trim_start_matches("http://")
+        .trim_start_matches("https://")
         .trim_end_matches('/');
     match text.rsplit_once(':') {
         Some((host, port))

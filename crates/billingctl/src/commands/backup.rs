@@ -225,6 +225,8 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
             .arg(&restore.file)
             .args(["--node-id", &node.to_string(), "--peers", &restore.peers])
             .args(["--restore-id", &id.to_string()])
+            // A restore opens no port, so it needs no certificate for addresses beyond loopback.
+            .arg("--insecure")
             .arg("--data-dir")
             .arg(folder)
             .output()

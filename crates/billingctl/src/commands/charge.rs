@@ -113,6 +113,13 @@ async fn resolve(
     context: &mut Context<'_, '_>,
     resolve: Resolve,
 ) -> Result<(String, InvoiceStatus), Problem> {
+    let credentials = &context.options.credentials;
+    if credentials.cert.is_some() && credentials.tls_key.is_none() {
+        return Err(Problem::failed(
+            "the private key of --cert is missing: in this command, --key is the idempotency key",
+            "pass --tls-key FILE, or set BILLINGCTL_KEY",
+        ));
+    }
     let Resolve {
         invoice_id,
         key,
@@ -122,6 +129,7 @@ async fn resolve(
         currency,
         other_reference,
         evidence,
+        tls_key: _,
     } = resolve;
     if let Some(reference) = charged.as_ref().filter(|_| !other_reference) {
         refuse_used_reference(&context.cluster, &invoice_id, reference).await?;

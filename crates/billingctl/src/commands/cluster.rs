@@ -8,7 +8,7 @@ use billing_proto::v1::{self, InvoiceStatus};
 use futures::{StreamExt, future::join_all};
 
 use super::{
-    backup,
+    backup, certificates,
     context::{Context, PAGE_ROWS},
     members,
 };
@@ -35,6 +35,8 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Backup { out, force } => backup::backup(context, out, force).await,
         Verb::Verify { file } => backup::verify(context, &file),
         Verb::Restore(restore) => backup::restore(context, restore).await,
+        Verb::InitTls(init) => certificates::init_tls(context, &init),
+        Verb::IssueCert(issue) => certificates::issue_cert(context, &issue),
         Verb::AllowCharges { evidence } => {
             context
                 .cluster
@@ -159,6 +161,7 @@ async fn providers_in_use(client: &Client) -> Result<BTreeSet<String>, Problem> 
 
 async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let cluster = &context.cluster;
+    cluster.configured_client()?;
     // All at the same time, so that an endpoint that hangs does not delay the others.
     let nodes = cluster.endpoints().iter().map(|endpoint| async move {
         Node {
@@ -180,7 +183,7 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     for problem in &problems {
         context.say(&format!("! {problem}"));
     }
-    if unreachable {
+    if unreachable && !context.cluster.was_denied() {
         context.say(&format!("next: {IS_IT_RUNNING}"));
     }
     Ok(if healthy { Exit::Done } else { Exit::Failed })

@@ -4,6 +4,7 @@
 mod attempt;
 pub mod audit;
 pub mod backup;
+pub mod certificate;
 pub mod csv;
 pub mod invoice;
 mod invoice_row;

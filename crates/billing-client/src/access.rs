@@ -1,0 +1,54 @@
+//! Sends the client's token with each call, and recognizes failures that only other credentials
+//! can solve.
+
+use std::task::{Context, Poll};
+
+use billing_proto::{Failure, v1};
+use billing_tls::Token;
+use tonic::{Code, Status, body::Body, transport};
+use tower::Service;
+
+/// Whether the call failed because of a certificate, a token or a missing role. Nothing was
+/// applied, and a retry fails too until an operator acts.
+#[must_use]
+pub fn is_denied(failure: &Failure) -> bool {
+    matches!(failure, Failure::NotApplied(status) if denies(status.code()))
+}
+
+pub(crate) fn denies(code: Code) -> bool {
+    matches!(code, Code::Unauthenticated | Code::PermissionDenied)
+}
+
+/// The failure of one request in a stream or a batch. A node checks roles before it handles the
+/// request.
+pub(crate) fn item_failure(error: v1::ItemError) -> Failure {
+    let code = Code::from(error.code);
+    match denies(code) && error.rejection.is_none() {
+        true => Failure::NotApplied(Status::new(code, error.message)),
+        false => error.into(),
+    }
+}
+
+/// A connection to one node that adds the token to each call.
+#[derive(Clone)]
+pub(crate) struct Channel {
+    pub connection: transport::Channel,
+    pub token: Option<Token>,
+}
+
+impl Service<http::Request<Body>> for Channel {
+    type Response = http::Response<Body>;
+    type Error = transport::Error;
+    type Future = transport::channel::ResponseFuture;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.connection.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        if let Some(token) = &self.token {
+            token.authorize(request.headers_mut());
+        }
+        self.connection.call(request)
+    }
+}

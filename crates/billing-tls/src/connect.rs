@@ -1,0 +1,68 @@
+//! The caller's side of a handshake with a node.
+
+use std::io;
+use std::time::Duration;
+
+use billing_env::{BoxFuture, BoxIo, Env};
+use rustls::pki_types::ServerName;
+use tokio::io::AsyncBufReadExt;
+use tokio_rustls::TlsConnector;
+
+use crate::error::{HandshakeError, NOT_A_NODE, explain_handshake};
+use crate::{Tls, certificate, stream};
+
+impl Tls {
+    /// Connects to a node's gRPC port, and returns once both ends have accepted each other. TCP may
+    /// take `timeout`, and the handshake twice as long, since it needs two round trips.
+    pub fn connect(
+        &self,
+        env: &Env,
+        address: &str,
+        timeout: Duration,
+    ) -> BoxFuture<'static, io::Result<BoxIo>> {
+        let (tls, env, address) = (self.clone(), env.clone(), address.to_owned());
+        Box::pin(async move {
+            let host = server_name(&address)?;
+            let io = within(&env, timeout, env.net.connect(&address)).await?;
+            let secured = within(&env, timeout.saturating_mul(2), tls.handshake(io, host)).await;
+            secured.map_err(|error| explain_handshake(error, "node"))
+        })
+    }
+
+    async fn handshake(self, io: BoxIo, host: ServerName<'static>) -> io::Result<BoxIo> {
+        let loaded = self.loaded();
+        let connector = TlsConnector::from(loaded.client.clone());
+        let mut stream = connector.connect(host.clone(), io).await?;
+        if !certificate::is_node(stream.get_ref().1.peer_certificates().unwrap_or_default()) {
+            return Err(HandshakeError(format!("the server's certificate {NOT_A_NODE}")).into());
+        }
+        // In TLS 1.3 the client finishes before the node has checked the client's certificate. A
+        // request sent now would get an unknown outcome if the node refuses. So wait for the node's
+        // HTTP/2 settings, which it sends unasked.
+        if stream.fill_buf().await?.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(stream::watched(self, loaded, stream.into(), Some(host)))
+    }
+}
+
+async fn within(
+    env: &Env,
+    timeout: Duration,
+    step: impl Future<Output = io::Result<BoxIo>>,
+) -> io::Result<BoxIo> {
+    tokio::select! {
+        biased;
+        done = step => done,
+        () = env.clock.sleep(timeout) => {
+            Err(io::Error::new(io::ErrorKind::TimedOut, format!("did not answer within {timeout:?}")))
+        }
+    }
+}
+
+/// The host of `host:port`.
+pub(crate) fn server_name(address: &str) -> Result<ServerName<'static>, HandshakeError> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        .map_err(|_| HandshakeError(format!("{host:?} is neither a DNS name nor an IP address")))
+}

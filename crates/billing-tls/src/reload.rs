@@ -1,0 +1,154 @@
+//! Follows the certificate files, and closes connections whose peer is no longer trusted.
+//!
+//! A thread does both, so that a slow file system never blocks a runtime. It compares the files'
+//! bytes, which works for a rename, a write in place and a swapped symbolic link alike.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use std::{fmt, thread};
+
+use crate::error::CredentialsError;
+use crate::files::{Contents, Files, Loaded};
+use crate::stream::Peer;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// The trusted authorities, and optionally an own certificate with its key. Changes of their files
+/// take effect within two seconds. Cheap to clone.
+#[derive(Clone)]
+pub struct Tls(Arc<Shared>);
+
+struct Shared {
+    files: Files,
+    loaded: Mutex<Arc<Loaded>>,
+    /// One for each open connection whose peer presented a certificate.
+    peers: Mutex<Vec<Peer>>,
+}
+
+impl Tls {
+    /// For a client that presents no certificate. `cacert` holds the trusted authorities as PEM.
+    pub fn new(cacert: impl AsRef<Path>) -> Result<Tls, CredentialsError> {
+        Tls::start(Files {
+            cacert: cacert.as_ref().to_owned(),
+            own: None,
+            node_addresses: None,
+        })
+    }
+
+    /// For a client that presents the certificate in `cert`. Any intermediate certificates follow
+    /// it in the same file.
+    pub fn mutual(
+        cacert: impl AsRef<Path>,
+        cert: impl AsRef<Path>,
+        key: impl AsRef<Path>,
+    ) -> Result<Tls, CredentialsError> {
+        Tls::start(Files {
+            cacert: cacert.as_ref().to_owned(),
+            own: Some((cert.as_ref().to_owned(), key.as_ref().to_owned())),
+            node_addresses: None,
+        })
+    }
+
+    /// For a node that others reach at `addresses` (`host:port`). Refuses a certificate that other
+    /// nodes with the same authorities would refuse, now and at each reload.
+    pub fn for_node(
+        cacert: &Path,
+        cert: &Path,
+        key: &Path,
+        addresses: Vec<String>,
+    ) -> Result<Tls, CredentialsError> {
+        Tls::start(Files {
+            cacert: cacert.to_owned(),
+            own: Some((cert.to_owned(), key.to_owned())),
+            node_addresses: Some(addresses),
+        })
+    }
+
+    fn start(files: Files) -> Result<Tls, CredentialsError> {
+        let shared = Arc::new(Shared {
+            loaded: Mutex::new(Arc::new(files.load(files.read()?)?)),
+            files,
+            peers: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&shared);
+        thread::Builder::new()
+            .name("certificates".to_owned())
+            .spawn(move || follow(&weak))
+            .map_err(|error| CredentialsError(format!("cannot start a thread: {error}")))?;
+        Ok(Tls(shared))
+    }
+
+    /// When the own certificate in use, or one of its intermediates, expires, in Unix seconds.
+    #[must_use]
+    pub fn certificate_expires_unix(&self) -> Option<i64> {
+        self.loaded().certificate_expires_unix
+    }
+
+    /// When the authority of the own certificate expires, in Unix seconds. Without an own
+    /// certificate, when the last authority expires.
+    #[must_use]
+    pub fn authority_expires_unix(&self) -> i64 {
+        self.loaded().authority_expires_unix
+    }
+
+    pub(crate) fn loaded(&self) -> Arc<Loaded> {
+        lock(&self.0.loaded).clone()
+    }
+
+    pub(crate) fn watch(&self, peer: Peer) {
+        lock(&self.0.peers).push(peer);
+    }
+
+    fn reload(&self, contents: &Contents) -> Result<(), CredentialsError> {
+        if *contents != self.loaded().contents {
+            let loaded = self.0.files.load(contents.clone())?;
+            let expires_unix = loaded.certificate_expires_unix;
+            *lock(&self.0.loaded) = Arc::new(loaded);
+            tracing::info!(expires_unix, "certificates reloaded");
+        }
+        Ok(())
+    }
+
+    fn check_peers(&self) {
+        let loaded = self.loaded();
+        // Handshakes must not wait for the lock while thousands of signatures are verified.
+        let mut peers = std::mem::take(&mut *lock(&self.0.peers));
+        peers.retain_mut(|peer| peer.stays_open(&loaded));
+        lock(&self.0.peers).append(&mut peers);
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Tls").field(&self.0.files).finish()
+    }
+}
+
+/// Runs until the last [`Tls`] is dropped.
+fn follow(shared: &Weak<Shared>) {
+    let mut previous = None;
+    let mut warned = false;
+    loop {
+        thread::sleep(CHECK_EVERY);
+        let Some(tls) = shared.upgrade().map(Tls) else {
+            return;
+        };
+        let read = tls.0.files.read();
+        // Files count once two reads agree, since an operator replaces them one after another.
+        // Refused files are tried again, because a certificate may become valid later.
+        if previous.as_ref() != Some(&read) {
+            (previous, warned) = (Some(read), false);
+        } else if let Err(error) = read.and_then(|contents| tls.reload(&contents))
+            && !warned
+        {
+            warned = true;
+            tracing::warn!(%error, "the previous certificates stay in use");
+        }
+        tls.check_peers();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,143 @@
+//! A TLS connection that fails once its peer's certificate has expired or lost its authority. TLS
+//! itself checks a certificate only in the handshake, and our connections last for months.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+
+use billing_env::BoxIo;
+use futures::task::AtomicWaker;
+use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::TlsStream;
+
+use crate::error::explain_certificate;
+use crate::files::{Loaded, now_unix};
+use crate::{Tls, certificate};
+
+/// The other end of an open connection.
+pub(crate) struct Peer {
+    chain: Vec<CertificateDer<'static>>,
+    /// `None`: the peer is the client.
+    host: Option<ServerName<'static>>,
+    expires_unix: i64,
+    verified_by: Arc<Loaded>,
+    close: Weak<CloseSignal>,
+}
+
+#[derive(Default)]
+struct CloseSignal {
+    closed: AtomicBool,
+    reader: AtomicWaker,
+}
+
+impl Peer {
+    /// Closes the connection if a new handshake would refuse the peer's certificate.
+    pub fn stays_open(&mut self, loaded: &Arc<Loaded>) -> bool {
+        let Some(close) = self.close.upgrade() else {
+            return false;
+        };
+        if Arc::ptr_eq(&self.verified_by, loaded) && now_unix() <= self.expires_unix {
+            return true;
+        }
+        self.verified_by = loaded.clone();
+        let Err(error) = loaded.verify(&self.chain, self.host.as_ref()) else {
+            return true;
+        };
+        let identity = certificate::identity(&self.chain);
+        tracing::info!(
+            peer = identity.as_ref().map(|identity| identity.name()),
+            "closing a connection: the certificate that opened it {}",
+            explain_certificate(&error)
+        );
+        close.closed.store(true, Ordering::Release);
+        close.reader.wake();
+        false
+    }
+}
+
+struct WatchedStream {
+    stream: TlsStream<BoxIo>,
+    close: Arc<CloseSignal>,
+    /// Keeps the thread alive that checks the peer.
+    _tls: Tls,
+}
+
+/// Has `tls` check the peer of `stream` from now on. `host`: the peer is the server of that name.
+pub(crate) fn watched(
+    tls: Tls,
+    verified_by: Arc<Loaded>,
+    stream: TlsStream<BoxIo>,
+    host: Option<ServerName<'static>>,
+) -> BoxIo {
+    let close = Arc::default();
+    if let Some(chain) = stream.get_ref().1.peer_certificates() {
+        tls.watch(Peer {
+            chain: chain.to_vec(),
+            host,
+            expires_unix: certificate::expires_unix(chain).unwrap_or(i64::MIN),
+            verified_by,
+            close: Arc::downgrade(&close),
+        });
+    }
+    Box::new(WatchedStream {
+        stream,
+        close,
+        _tls: tls,
+    })
+}
+
+impl WatchedStream {
+    fn open(&mut self) -> io::Result<Pin<&mut TlsStream<BoxIo>>> {
+        match self.close.closed.load(Ordering::Acquire) {
+            true => Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "the certificate of this connection is no longer valid",
+            )),
+            false => Ok(Pin::new(&mut self.stream)),
+        }
+    }
+}
+
+impl AsyncRead for WatchedStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.close.reader.register(cx.waker());
+        self.open()?.poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for WatchedStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.open()?.poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.open()?.poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.open()?.poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.open()?.poll_shutdown(cx)
+    }
+}

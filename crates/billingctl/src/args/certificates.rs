@@ -1,0 +1,107 @@
+//! The arguments of `billingctl cluster init-tls` and `issue-cert`.
+
+use std::{net::IpAddr, path::PathBuf, time::Duration};
+
+use billing_access::{NAME_BYTES_MAX, Role};
+use clap::Args;
+use rustls::pki_types::DnsName;
+
+use super::shared::timeout;
+
+pub const INIT_TLS_EXAMPLES: &str = "\
+Examples:
+  billingctl cluster init-tls --dir tls --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
+  billingctl cluster init-tls --dir tls --node 1=billing-1.example,10.0.0.1";
+
+pub const ISSUE_CERT_EXAMPLES: &str = "\
+Examples:
+  billingctl cluster issue-cert --dir tls --name ana --roles operator
+  billingctl cluster issue-cert --dir tls --name worker-1 --roles worker,gate
+  billingctl cluster issue-cert --dir tls --node 4=10.0.0.4
+  billingctl cluster issue-cert --dir tls --node 1=10.0.0.1 --renew";
+
+#[derive(Debug, Args)]
+pub struct InitTls {
+    /// A node's id, and the DNS names or IP addresses at which it is reached. Once for each node.
+    #[arg(long = "node", value_name = "ID=HOST,...", required = true, value_parser = node_hosts)]
+    pub nodes: Vec<NodeHosts>,
+    #[command(flatten)]
+    pub options: CertificateOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct IssueCert {
+    /// For a node: its id, and the DNS names or IP addresses at which it is reached.
+    #[arg(
+        long = "node", value_name = "ID=HOST,...", value_parser = node_hosts,
+        required_unless_present = "name", conflicts_with_all = ["name", "roles"]
+    )]
+    pub nodes: Vec<NodeHosts>,
+    /// For a person or a program: its name in the audit log, and the name of the two files.
+    #[arg(long, value_name = "NAME", requires = "roles", value_parser = client_name)]
+    pub name: Option<String>,
+    /// The roles of --name, separated by commas: reader, worker, gate, operator.
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = client_role)]
+    pub roles: Vec<Role>,
+    /// Replace the certificate and the key if they exist. Copies of the old ones stay valid.
+    #[arg(long)]
+    pub renew: bool,
+    #[command(flatten)]
+    pub options: CertificateOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct CertificateOptions {
+    /// The folder of the authority (ca.crt, ca.key) and of the certificates.
+    #[arg(long, value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long each certificate is valid, at most until the authority's ten years end.
+    #[arg(long, value_name = "SPAN", value_parser = timeout, default_value = "365d")]
+    pub valid_for: Duration,
+}
+
+#[derive(Clone, Debug)]
+pub struct NodeHosts {
+    pub id: u64,
+    /// At least one.
+    pub hosts: Vec<String>,
+}
+
+fn node_hosts(text: &str) -> Result<NodeHosts, String> {
+    let parts = text.split_once('=');
+    let Some((Ok(id @ 1..), hosts)) = parts.map(|(id, hosts)| (id.parse(), hosts)) else {
+        return Err("write ID=HOST with an id from 1, such as 1=10.0.0.1".to_owned());
+    };
+    let host = |host: &str| match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) if !ip.is_unspecified() => Ok(ip.to_string()),
+        Err(_) if DnsName::try_from(host).is_ok() => Ok(host.trim_end_matches('.').to_owned()),
+        Ok(_) | Err(_) => Err(format!(
+            "{host:?} is no host: write the node's DNS name or IP address, without a port"
+        )),
+    };
+    let hosts = hosts.split(',').map(host).collect::<Result<_, _>>()?;
+    Ok(NodeHosts { id, hosts })
+}
+
+fn client_name(name: &str) -> Result<String, String> {
+    let allowed = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
+    if name.len() > NAME_BYTES_MAX
+        || !name.starts_with(char::is_alphanumeric)
+        || !name.chars().all(allowed)
+    {
+        return Err(format!(
+            "write up to {NAME_BYTES_MAX} bytes of letters, digits and -_.@, and begin with a letter or a digit"
+        ));
+    }
+    // Some file systems ignore case.
+    let lower = name.to_lowercase();
+    if lower == "ca" || lower.starts_with("node-") {
+        return Err("`ca` and `node-...` are the names of the authority and the nodes".to_owned());
+    }
+    Ok(name.to_owned())
+}
+
+fn client_role(text: &str) -> Result<Role, &'static str> {
+    let role = text.parse().ok().filter(|role| *role != Role::Node);
+    role.ok_or("write reader, worker, gate or operator; for a node, use --node ID=HOST")
+}

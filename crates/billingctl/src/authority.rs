@@ -1,0 +1,140 @@
+//! A private certificate authority, and the certificates that it signs. Touches no file.
+
+use std::{error::Error, time::Duration};
+
+use billing_access::Role;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+};
+use time::OffsetDateTime;
+use x509_parser::pem::Pem;
+
+use crate::args::NodeHosts;
+
+const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(3_653 * 24 * 3_600);
+/// A new certificate must also work on a machine whose clock is behind.
+const BACKDATED_BY: Duration = Duration::from_secs(3_600);
+/// Every node's certificate names them, for probes and tunnels on the node's own machine.
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+/// The holder of a certificate.
+#[derive(Clone)]
+pub struct Subject {
+    pub name: String,
+    pub roles: Vec<&'static str>,
+    /// Empty unless it is a node.
+    pub hosts: Vec<String>,
+}
+
+impl Subject {
+    pub fn client(name: &str, roles: &[Role]) -> Subject {
+        Subject {
+            name: name.to_owned(),
+            roles: roles.iter().map(|role| role.as_str()).collect(),
+            hosts: Vec::new(),
+        }
+    }
+
+    pub fn node(node: &NodeHosts) -> Subject {
+        let loopback = LOOPBACK_HOSTS.map(String::from).into_iter();
+        let loopback = loopback.filter(|host| !node.hosts.contains(host));
+        Subject {
+            name: format!("node-{}", node.id),
+            roles: vec![Role::Node.as_str()],
+            hosts: node.hosts.iter().cloned().chain(loopback).collect(),
+        }
+    }
+}
+
+/// A new certificate with its new ECDSA P-256 key.
+pub struct Issued {
+    pub subject: Subject,
+    pub certificate_pem: String,
+    pub key_pem: String,
+    pub expires: OffsetDateTime,
+}
+
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    expires: OffsetDateTime,
+}
+
+impl Authority {
+    /// `id` goes into the name, so that two authorities can be told apart.
+    pub fn create(id: u64, now: OffsetDateTime) -> Result<(Authority, Issued), rcgen::Error> {
+        let expires = now + AUTHORITY_VALID_FOR;
+        let mut params = params(&format!("billingd authority {id:016x}"), &[], now, expires)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let own = Issued {
+            subject: Subject::client("ca", &[]),
+            certificate_pem: params.self_signed(&key)?.pem(),
+            key_pem: key.serialize_pem(),
+            expires,
+        };
+        let issuer = Issuer::new(params, key);
+        Ok((Authority { issuer, expires }, own))
+    }
+
+    /// Finds the authority of `key_pem` in `bundle_pem`, which holds two while one is replaced.
+    pub fn open(
+        bundle_pem: &str,
+        key_pem: &str,
+        now: OffsetDateTime,
+    ) -> Result<Authority, Box<dyn Error>> {
+        let key = KeyPair::from_pem(key_pem)
+            .map_err(|_| "ca.key is no PKCS #8 private key without a passphrase")?;
+        for pem in Pem::iter_from_buffer(bundle_pem.as_bytes()) {
+            let pem = pem?;
+            let certificate = pem.parse_x509()?;
+            let public_key = &certificate.public_key().subject_public_key.data;
+            let expires = certificate.validity().not_after.to_datetime();
+            if **public_key == *key.public_key_raw() && certificate.is_ca() && now < expires {
+                let issuer = Issuer::from_ca_cert_der(&pem.contents.as_slice().into(), key)?;
+                return Ok(Authority { issuer, expires });
+            }
+        }
+        Err("ca.crt has expired, or ca.key is not its key".into())
+    }
+
+    pub fn issue(
+        &self,
+        subject: Subject,
+        now: OffsetDateTime,
+        valid_for: Duration,
+    ) -> Result<Issued, rcgen::Error> {
+        let expires = self.expires.min(now + valid_for.min(AUTHORITY_VALID_FOR));
+        let mut params = params(&subject.name, &subject.hosts, now, expires)?;
+        let name = &mut params.distinguished_name;
+        name.push(DnType::OrganizationName, subject.roles.join(","));
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.insert_extended_key_usage(ExtendedKeyUsagePurpose::ClientAuth);
+        if !subject.hosts.is_empty() {
+            params.insert_extended_key_usage(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        Ok(Issued {
+            subject,
+            certificate_pem: params.signed_by(&key, &self.issuer)?.pem(),
+            key_pem: key.serialize_pem(),
+            expires,
+        })
+    }
+}
+
+fn params(
+    name: &str,
+    hosts: &[String],
+    now: OffsetDateTime,
+    expires: OffsetDateTime,
+) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    (params.not_before, params.not_after) = (now - BACKDATED_BY, expires);
+    Ok(params)
+}
