@@ -26,6 +26,7 @@ use http::header::HeaderMap;
 
 use crate::config::{GateConfig, GateError, terms};
 use crate::http::Connections;
+use crate::metrics::GateMetrics;
 use crate::outcome::Outcome;
 use crate::pace::{RequestPace, Slowed};
 use crate::payers::{Payer, PayerChoice, Payers};
@@ -59,6 +60,7 @@ pub struct Gate {
     /// Headers of every request, with the credential.
     headers: HeaderMap,
     pace: RequestPace,
+    metrics: GateMetrics,
     payers: RwLock<Payers>,
     payments: payments_cache::PaymentsCache,
     terms: Terms,
@@ -167,6 +169,7 @@ impl Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?)?,
             headers: provider.headers(&config.key)?,
             pace: RequestPace::new(env.clone(), config.rates()),
+            metrics: GateMetrics::new(),
             payers: RwLock::new(config.payers.clone()),
             payments: payments_cache::PaymentsCache::default(),
             env,
@@ -189,6 +192,16 @@ impl Gate {
     /// What slows charges down at the moment. None: the provider does not.
     pub fn slowed(&self) -> Option<Slowed> {
         self.pace.slowed()
+    }
+
+    /// Requests a second that the gate sends at most. None: there is no limit.
+    pub fn rate_limit(&self) -> Option<f64> {
+        Some(self.config.rates().all).filter(|rate| rate.is_finite())
+    }
+
+    /// What the gate has counted since its start.
+    pub fn metrics(&self) -> &GateMetrics {
+        &self.metrics
     }
 
     /// Replaces the payers. Attempts that have begun keep their payment method.

@@ -2,6 +2,8 @@
 
 mod listener;
 mod probes;
+mod scrape;
 
 pub use listener::{Connections, HttpServer, plain_connections};
 pub use probes::probes;
+pub use scrape::Scrape;

@@ -30,6 +30,7 @@ struct Shared {
     needed_min: AtomicU64,
     /// The operator was told, and no snapshot was written since.
     told: AtomicBool,
+    written: AtomicU64,
 }
 
 impl SnapshotRoom {
@@ -42,7 +43,7 @@ impl SnapshotRoom {
 
     /// The size of the next snapshot: an estimate, because long ids need more.
     pub fn expected_bytes(&self, ledger: &Ledger) -> u64 {
-        let last = self.snapshots.latest().map_or(0, |info| info.sum.bytes);
+        let last = self.latest_bytes();
         let invoices: u64 = ledger.counts().iter().map(|(_, count)| count).sum();
         let records = ledger.audit_last_index().min(AUDIT_RECORDS_MAX as u64);
         let archived = ledger.archived_count();
@@ -73,6 +74,22 @@ impl SnapshotRoom {
     pub fn written(&self) {
         self.shared.needed_min.store(0, Ordering::Relaxed);
         self.shared.told.store(false, Ordering::Relaxed);
+        self.shared.written.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Snapshots that were written since the node started.
+    pub fn written_count(&self) -> u64 {
+        self.shared.written.load(Ordering::Relaxed)
+    }
+
+    /// The size of the newest snapshot, or 0.
+    pub fn latest_bytes(&self) -> u64 {
+        self.snapshots.latest().map_or(0, |info| info.sum.bytes)
+    }
+
+    /// Whether a snapshot did not fit, and none was written since.
+    pub fn is_postponed(&self) -> bool {
+        self.shared.told.load(Ordering::Relaxed)
     }
 }
 

@@ -21,6 +21,7 @@ use tower::ServiceExt;
 use crate::address::{HttpListen, port_of};
 use crate::config::Config;
 use crate::exit::Fatal;
+use crate::metrics;
 use crate::open_files;
 use crate::server::{Readiness, STARTING, Serving};
 use crate::settings::Settings;
@@ -114,7 +115,7 @@ impl Http {
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),
             runtime: Handle::current(),
-            routes: page,
+            routes: metrics::router(serving).merge(page),
         });
     }
 

@@ -17,6 +17,8 @@ pub mod fuzz;
 mod http;
 pub mod join;
 mod memory;
+#[cfg(feature = "program")]
+mod metrics;
 pub mod node;
 mod open_files;
 #[cfg(feature = "program")]

@@ -198,9 +198,13 @@ impl Serving {
 async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Sender<Readiness>) {
     let mut serving = false;
     let mut logged = None;
+    let mut led_term = None;
     loop {
         let status = node.status();
         let leader = status.leader.map(|leader| leader.node);
+        if leader.is_some() && led_term.replace(status.term) != Some(status.term) {
+            node.counters().leader_changes.inc();
+        }
         if logged != Some((status.role, leader)) {
             logged = Some((status.role, leader));
             tracing::info!(role = ?status.role, term = status.term, leader, "role");

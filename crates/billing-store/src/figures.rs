@@ -1,10 +1,11 @@
-//! Measures a node's disk for operators: how long syncs take, and how much space it uses. Costs the
-//! writer one atomic store for each sync.
+//! Measures a node's disk for operators: how long syncs take, and how much space it uses.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use crate::DiskSpace;
 
@@ -31,9 +32,11 @@ pub struct DiskFigures {
     pub full_in: Option<Duration>,
 }
 
-/// A ring of durations without locks. While one thread writes, a reader may see a mixture of old
-/// and new values.
+/// The durations of the log's syncs.
 pub(crate) struct SyncTimes {
+    /// All syncs since the start.
+    pub(crate) seconds: Histogram,
+    /// A ring of the newest syncs. A reader may see a mixture of old and new values.
     micros: [AtomicU32; SYNCS_KEPT],
     recorded: AtomicU64,
 }
@@ -41,6 +44,7 @@ pub(crate) struct SyncTimes {
 impl SyncTimes {
     pub(crate) fn new() -> Self {
         Self {
+            seconds: Histogram::new(exponential_buckets(0.000_125, 2.0, 17)),
             micros: [const { AtomicU32::new(0) }; SYNCS_KEPT],
             recorded: AtomicU64::new(0),
         }
@@ -48,6 +52,7 @@ impl SyncTimes {
 
     /// Only one thread may call this.
     pub(crate) fn record(&self, took: Duration) {
+        self.seconds.observe(took.as_secs_f64());
         let nth = self.recorded.load(Ordering::Relaxed);
         let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         self.micros[(nth % SYNCS_KEPT as u64) as usize].store(micros, Ordering::Relaxed);

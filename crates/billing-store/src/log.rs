@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::watch;
 
 use crate::{DiskFigures, DiskSpace, StoreError};
@@ -82,6 +83,9 @@ pub trait LogDisk: Send + Sync + 'static {
 
     /// Figures for operators.
     fn figures(&self) -> DiskFigures;
+
+    /// The durations of all syncs since the log was opened.
+    fn sync_seconds(&self) -> Histogram;
 
     /// The free space, measured now. It takes some microseconds. `None` if the file system does not
     /// say, and on a simulated disk.

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use crate::codec::{MARKER_BYTES_MAX, VOTE_BYTES_MAX};
@@ -298,6 +299,10 @@ impl LogDisk for LogFront {
             space,
             full_in: self.space.as_ref().and_then(|meter| meter.full_in(space?)),
         }
+    }
+
+    fn sync_seconds(&self) -> Histogram {
+        self.shared.sync_times.seconds.clone()
     }
 
     fn space(&self) -> Option<DiskSpace> {

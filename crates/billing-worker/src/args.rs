@@ -194,6 +194,9 @@ pub struct Args {
 
     #[command(flatten)]
     pub webhooks: WebhookArgs,
+
+    #[command(flatten)]
+    pub http: crate::http::HttpArgs,
 }
 
 /// The environment variables of the flags for TLS and identity.

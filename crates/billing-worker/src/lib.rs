@@ -11,6 +11,6 @@ mod without_payer;
 pub use check::ChargeCheck;
 pub use run::{Ending, Run, RunOptions};
 pub use stop::{StopSignal, Stopper};
-pub use tally::{Tally, Totals};
+pub use tally::{RunPhase, Tally, Totals};
 pub use webhooks::serve_webhooks;
 pub use without_payer::InvoicesWithoutPayer;

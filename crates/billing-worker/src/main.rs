@@ -3,6 +3,7 @@
 
 mod args;
 mod commands;
+mod http;
 mod payers;
 mod progress;
 mod reconcile;
@@ -58,8 +59,9 @@ fn start(args: &Args) -> anyhow::Result<u8> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let source = source::Source::open(args, &client, &gate).await?;
         let tally = Arc::new(Tally::default());
+        let http = args.http.start(&client, &gate, &tally).await?;
+        let source = source::Source::open(args, &client, &gate).await?;
         let (stopper, stop) = Stopper::new();
         let without_payer = Arc::new(InvoicesWithoutPayer::default());
         if gate.is_live() {
@@ -84,6 +86,9 @@ fn start(args: &Args) -> anyhow::Result<u8> {
         };
         if let Some(webhooks) = webhooks {
             webhooks.stop().await;
+        }
+        if let Some(http) = http {
+            http.finish().await;
         }
         background.iter().for_each(tokio::task::JoinHandle::abort);
         progress::clear();

@@ -18,7 +18,7 @@ use tokio::task::{JoinError, JoinSet};
 
 use crate::check::ChargeCheck;
 use crate::stop::StopSignal;
-use crate::tally::Tally;
+use crate::tally::{RunPhase, Tally};
 use crate::without_payer::InvoicesWithoutPayer;
 
 /// The longest pause between two claims while no invoice is due.
@@ -152,6 +152,7 @@ impl Run {
     /// Runs until the work, the limit or a stop signal ends it. Fails if the cluster could not be
     /// reached or refused to open a session.
     pub async fn run(&self, mut stop: StopSignal) -> Result<Ending, Failure> {
+        self.tally.enter(RunPhase::CheckingProvider);
         let refused = tokio::select! {
             refused = self.check_provider() => refused,
             () = stop.received() => Some(Ending::Stopped),
@@ -167,6 +168,7 @@ impl Run {
             set_aside: VecDeque::new(),
         };
         loop {
+            self.tally.enter(RunPhase::OpeningSession);
             let session = tokio::select! {
                 session = self.open_session() => match session {
                     Err(failure) if is_denied(&failure) => {
@@ -181,6 +183,7 @@ impl Run {
                 }
             };
             tracing::info!(session = %session.id(), holder = session.holder(), "session opened");
+            self.tally.enter(RunPhase::Working);
             let end = self.work_under(&session, &mut work, &mut stop).await;
             // Dropping a guard releases its lease. Charges that have begun continue.
             work.claimed.clear();
@@ -521,6 +524,7 @@ impl Run {
     /// Waits for the charges that have begun, at most for `grace`. The rest stays in doubt, and
     /// another worker continues it.
     async fn finish_charges(&self, work: &mut Work) {
+        self.tally.enter(RunPhase::Ending);
         work.claimed.clear();
         let grace = self.client.env().clock.sleep(self.options.grace);
         tokio::pin!(grace);

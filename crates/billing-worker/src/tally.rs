@@ -1,4 +1,4 @@
-//! Counts the outcomes of charges, for the progress line and the summary.
+//! Counts the outcomes of charges, for the progress line, the summary and the metrics.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,22 @@ use billing_gate::Outcome;
 
 /// The counters of a run that is in progress.
 #[derive(Debug, Default)]
-pub struct Tally(Mutex<Totals>);
+pub struct Tally {
+    totals: Mutex<Totals>,
+    phase: Mutex<RunPhase>,
+}
+
+/// What a run is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunPhase {
+    #[default]
+    Starting,
+    CheckingProvider,
+    OpeningSession,
+    /// It has a session, and claims the invoices that are due.
+    Working,
+    Ending,
+}
 
 /// The counts at one moment. An invoice can be counted twice, for example first as in doubt and
 /// later as charged.
@@ -66,8 +81,16 @@ impl Tally {
         *self.lock()
     }
 
+    pub fn phase(&self) -> RunPhase {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn enter(&self, phase: RunPhase) {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+    }
+
     fn lock(&self) -> MutexGuard<'_, Totals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

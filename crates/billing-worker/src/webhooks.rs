@@ -133,6 +133,7 @@ impl WebhookServer {
                 Err(EventError::TryLater("no answer from the cluster or the provider".to_owned()))
             }
         };
+        self.recorder.gate.metrics().count_webhook(&received);
         let error = match received {
             Ok(Receipt::Recorded) => return (StatusCode::OK, "recorded".to_owned()),
             Ok(Receipt::Ignored(why)) => return (StatusCode::OK, format!("ignored: {why}")),

@@ -79,13 +79,17 @@ impl Gate {
         let Some(mut request) = self.provider.request(call, context) else {
             return Ok(unclear("this provider has no such call".to_owned()));
         };
+        let (clock, metrics) = (&self.env.clock, &self.metrics);
+        let queued_at = clock.monotonic();
         self.pace.wait(call.operation()).await;
+        metrics.count_wait(clock.monotonic().since(queued_at));
         let connection = match self.connections.connect().await {
             Ok(connection) => connection,
             Err(error) => {
                 let why = error.to_string();
                 let retry_in = self.pace.pause(None, CONNECT_PAUSE_MAX, &why);
                 let code = "not_connected";
+                metrics.answers.count(code);
                 return Err(E::from(Obstacle {
                     code,
                     why,
@@ -96,6 +100,7 @@ impl Gate {
         if call.moves_money() {
             self.env.pauses.reach("before_send").await;
         }
+        let sent_at = clock.monotonic();
         check()?;
         if call.moves_money() {
             // Nothing may wait between the check and the send. Only a simulation pauses here.
@@ -105,6 +110,8 @@ impl Gate {
         let response = connection
             .send(request, self.config.profile.request_timeout)
             .await;
+        let took = clock.monotonic().since(sent_at);
+        metrics.request_seconds.observe(took.as_secs_f64());
         if call.moves_money() {
             self.env.pauses.reach("after_send").await;
         }
@@ -115,9 +122,13 @@ impl Gate {
                 body: self.config.key.hidden_in(response.body),
                 ..response
             },
-            Err(no_response) => return Ok(unclear(no_response.to_string())),
+            Err(no_response) => {
+                metrics.answers.count("no_response");
+                return Ok(unclear(no_response.to_string()));
+            }
         };
         if let Some(obstacle) = self.turned_away(&response) {
+            metrics.answers.count(obstacle.code);
             return Err(E::from(obstacle));
         }
         match response
@@ -130,8 +141,10 @@ impl Gate {
             }
             None => self.pace.reset_pauses(),
         }
+        let answer = self.provider.interpret(call, context, &response);
+        metrics.count_answer(&answer);
         Ok(ProviderReply {
-            answer: self.provider.interpret(call, context, &response),
+            answer,
             replayed: response.replayed(),
             should_not_retry: response.should_not_retry(),
         })

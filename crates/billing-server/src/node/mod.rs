@@ -7,6 +7,7 @@ pub(crate) mod backup;
 mod cluster_room;
 mod commands;
 mod config;
+mod counters;
 mod divergence;
 mod forward;
 mod founding;

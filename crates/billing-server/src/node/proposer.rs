@@ -117,6 +117,7 @@ pub(crate) async fn run(
         let proposal = Proposal::encoded(Batch { stamp, commands }, &encoded);
         let (proposed, recall) = (proposal.clone(), recall.clone());
         let (responder, outcome) = ProgressResponder::complete_only();
+        let proposed_at = node.env.clock.monotonic();
         let written = node
             .raft
             .write(proposal)
@@ -130,8 +131,13 @@ pub(crate) async fn run(
             );
             continue;
         }
+        let node = node.clone();
         spawn(async move {
-            match outcome.await {
+            let outcome = outcome.await;
+            let took = node.env.clock.monotonic().since(proposed_at);
+            let committed = matches!(outcome, Ok(Ok(_)));
+            node.counters.count_proposal(committed, replies.len(), took);
+            match outcome {
                 Ok(Ok(response)) => {
                     debug_assert_eq!(
                         response.data.0.len(),

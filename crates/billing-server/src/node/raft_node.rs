@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
 use super::config::NodeConfig;
+use super::counters::NodeCounters;
 use super::releases::Releases;
 use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
@@ -36,6 +37,7 @@ pub(crate) struct RaftNode {
     pub fail_stop: FailStop,
     pub restore_meeting: RestoreMeeting,
     pub releases: Releases,
+    pub counters: NodeCounters,
     /// True once the node stops: it takes no new commands.
     pub closing: watch::Sender<bool>,
 }

@@ -163,6 +163,7 @@ pub(super) async fn start(
         fail_stop,
         restore_meeting,
         releases: Releases::default(),
+        counters: Default::default(),
         closing: watch::Sender::new(false),
     });
     node.raft.run();

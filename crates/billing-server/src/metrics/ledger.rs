@@ -1,0 +1,51 @@
+//! The metrics of the replicated ledger. Applies wait meanwhile, so this file reads only counts.
+
+use billing_core::Ledger;
+use billing_core::limits::ALL_PROVIDERS;
+use billing_observe::Scrape;
+
+pub(super) fn add(scrape: &mut Scrape, ledger: &Ledger) {
+    let counts = ledger
+        .counts()
+        .map(|(status, count)| (status, count as f64));
+    scrape.gauges("billingd_invoices", "Invoices by status", "status", counts);
+    scrape.counter(
+        "billingd_charge_alarms_total",
+        "Payments that the ledger did not expect",
+        ledger.charge_alarms(),
+    );
+    scrape.gauge(
+        "billingd_leases",
+        "Leases held",
+        ledger.leases_count() as f64,
+    );
+    scrape.gauge(
+        "billingd_lease_waiters",
+        "Requests that wait for a lease",
+        ledger.waiters_count() as f64,
+    );
+    scrape.gauge(
+        "billingd_sessions",
+        "Open sessions",
+        ledger.sessions_count() as f64,
+    );
+    scrape.gauge(
+        "billingd_grants_in_seconds",
+        "Time until leases are granted after a restore or the founding",
+        ledger.grants_in_ms() as f64 / 1e3,
+    );
+    scrape.gauge(
+        "billingd_charges_allowed",
+        "0 until an operator allows charges after a restore or the founding",
+        ledger.charges_allowed(),
+    );
+    let paused = ledger
+        .paused_providers()
+        .map(|(provider, _)| (provider.as_str(), true));
+    scrape.gauges(
+        "billingd_provider_paused",
+        "1 while an operator has paused the provider; * stands for all",
+        "provider",
+        std::iter::once((ALL_PROVIDERS, false)).chain(paused),
+    );
+}

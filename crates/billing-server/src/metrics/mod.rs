@@ -1,0 +1,118 @@
+//! Answers `/metrics` from this node's own state, so a scrape needs no leader. Every label has a
+//! bounded set of values. docs/operate/monitor.md lists the metrics.
+
+mod ages;
+mod ledger;
+mod node;
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use billing_access::{Origin, Role};
+use billing_observe::Scrape;
+use billing_proto::v1::GetIdentityRequest;
+use billing_proto::v1::cluster_service_client::ClusterServiceClient;
+use billing_rpc::ClientApi;
+use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::{HeaderMap, StatusCode};
+use tokio::sync::{Mutex, watch};
+use tonic::{Code, Status};
+
+use crate::node::{CallError, Consistency, Node};
+use crate::server::{Readiness, Serving};
+use ages::OldestInvoices;
+
+struct NodeMetrics {
+    node: Node,
+    api: ClientApi,
+    readiness: watch::Receiver<Readiness>,
+    oldest: Mutex<OldestInvoices>,
+    started_unix_ms: u64,
+}
+
+/// Serves `/metrics` to callers with the role `reader`.
+pub(crate) fn router(serving: &Serving) -> Router {
+    let metrics = NodeMetrics {
+        node: serving.node().clone(),
+        api: serving.api(),
+        readiness: serving.readiness(),
+        oldest: Mutex::default(),
+        started_unix_ms: serving.node().own_wall().0,
+    };
+    Router::new().route("/metrics", get(answer).with_state(Arc::new(metrics)))
+}
+
+async fn answer(
+    State(metrics): State<Arc<NodeMetrics>>,
+    Extension(origin): Extension<Origin>,
+    headers: HeaderMap,
+) -> Response {
+    if let Err(status) = check_reader(metrics.api.clone(), origin, &headers).await {
+        return refusal(&status);
+    }
+    match metrics.scrape().await {
+        Ok(scrape) => scrape.into_response(),
+        Err(error) => refusal(&Status::unavailable(error.to_string())),
+    }
+}
+
+impl NodeMetrics {
+    async fn scrape(&self) -> Result<Scrape, CallError> {
+        let mut scrape = Scrape::of_process(self.started_unix_ms);
+        let ready = self.readiness.borrow().is_ok();
+        scrape.gauge("billingd_ready", "1 while the node is healthy", ready);
+        node::add(&mut scrape, &self.node);
+        let read = self.node.read(Consistency::Stale, |state| {
+            ledger::add(&mut scrape, state);
+            state.counts()
+        });
+        let (counts, _) = read.await?;
+        let ages = self.oldest.lock().await.ages(&self.node, &counts).await?;
+        scrape.gauges(
+            "billingd_invoice_oldest_age_seconds",
+            "How long the oldest invoice with a status has waited, or 0",
+            "status",
+            ages,
+        );
+        Ok(scrape)
+    }
+}
+
+/// Asks the gRPC API for the caller's roles, so that both ports follow one rule.
+async fn check_reader(api: ClientApi, origin: Origin, headers: &HeaderMap) -> Result<(), Status> {
+    let mut request = tonic::Request::new(GetIdentityRequest {});
+    request.extensions_mut().insert(origin);
+    for token in headers.get_all(AUTHORIZATION) {
+        request
+            .metadata_mut()
+            .as_mut()
+            .append(AUTHORIZATION, token.clone());
+    }
+    let caller = ClusterServiceClient::new(api).get_identity(request).await?;
+    let caller = caller.into_inner();
+    let why = "/metrics needs a bearer token or a client certificate with the role `reader`";
+    if caller
+        .roles
+        .iter()
+        .any(|role| role == Role::Reader.as_str())
+    {
+        Ok(())
+    } else if caller.name.is_empty() {
+        Err(Status::unauthenticated(why))
+    } else {
+        Err(Status::permission_denied(why))
+    }
+}
+
+fn refusal(status: &Status) -> Response {
+    let why = format!("{}\n", status.message());
+    let challenge = [(WWW_AUTHENTICATE, "Bearer")];
+    match status.code() {
+        Code::Unauthenticated => (StatusCode::UNAUTHORIZED, challenge, why).into_response(),
+        Code::PermissionDenied => (StatusCode::FORBIDDEN, why).into_response(),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
+    }
+}

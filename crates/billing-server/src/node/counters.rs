@@ -1,0 +1,69 @@
+//! The counts and figures that a node offers to its metrics. Nothing in the node depends on them.
+
+use std::time::Duration;
+
+use billing_core::WallTime;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+
+use super::Node;
+use crate::raft::snapshot_room::SnapshotRoom;
+
+/// Events since the node started.
+pub(crate) struct NodeCounters {
+    /// From the proposal of a log entry until it is applied.
+    pub commit_seconds: Histogram,
+    pub commands: Counter,
+    /// Proposed log entries whose outcome this node never learned.
+    pub commit_failures: Counter,
+    pub leader_changes: Counter,
+}
+
+impl Default for NodeCounters {
+    fn default() -> NodeCounters {
+        NodeCounters {
+            commit_seconds: Histogram::new(exponential_buckets(0.000_25, 2.0, 16)),
+            commands: Counter::default(),
+            commit_failures: Counter::default(),
+            leader_changes: Counter::default(),
+        }
+    }
+}
+
+impl NodeCounters {
+    /// Counts a log entry that this node proposed as the leader.
+    pub fn count_proposal(&self, committed: bool, commands: usize, took: Duration) {
+        if committed {
+            self.commit_seconds.observe(took.as_secs_f64());
+            self.commands.inc_by(commands as u64);
+        } else {
+            self.commit_failures.inc();
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn counters(&self) -> &NodeCounters {
+        &self.running.node.counters
+    }
+
+    /// The durations of all syncs of the log.
+    pub fn sync_seconds(&self) -> Histogram {
+        self.running.log.sync_seconds()
+    }
+
+    /// Knows the number and the size of this node's snapshots.
+    pub fn snapshot_room(&self) -> &SnapshotRoom {
+        &self.running.snapshot_room
+    }
+
+    /// Bytes of memory above which a leader refuses new invoices.
+    pub fn memory_max(&self) -> Option<u64> {
+        self.running.node.config.memory_max
+    }
+
+    /// This machine's wall clock, corrected while it differs from a majority's.
+    pub fn wall(&self) -> WallTime {
+        self.running.node.replica.clock.wall()
+    }
+}

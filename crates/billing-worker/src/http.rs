@@ -1,0 +1,146 @@
+//! The worker's HTTP port: probes and metrics. It shows only counts, and changes nothing. See
+//! docs/operate/monitor.md.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use anyhow::Context;
+use axum::routing::get;
+use billing_client::Client;
+use billing_gate::{Gate, Slowed};
+use billing_observe::{HttpServer, Scrape, plain_connections, probes};
+use billing_worker::{RunPhase, Tally};
+
+const CONNECTIONS_MAX: usize = 64;
+
+#[derive(Debug, clap::Args)]
+pub struct HttpArgs {
+    /// Serve /metrics, /livez and /readyz at this address, over plain HTTP and to every caller.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_HTTP_LISTEN",
+        default_value = "off",
+        value_name = "HOST:PORT",
+        help_heading = "Monitoring"
+    )]
+    http_listen: String,
+}
+
+impl HttpArgs {
+    /// Returns None without `--http-listen`.
+    pub async fn start(
+        &self,
+        client: &Client,
+        gate: &Arc<Gate>,
+        tally: &Arc<Tally>,
+    ) -> anyhow::Result<Option<HttpServer>> {
+        let address = &self.http_listen;
+        if address == "off" {
+            return Ok(None);
+        }
+        let started_unix_ms = client.env().clock.wall_ms();
+        let (gate, tally, probed) = (gate.clone(), tally.clone(), tally.clone());
+        let metrics = move || {
+            let mut scrape = Scrape::of_process(started_unix_ms);
+            add_run(&mut scrape, &tally);
+            add_gate(&mut scrape, &gate);
+            ready(scrape)
+        };
+        let router = probes(move || ready(readiness(&probed))).route("/metrics", get(metrics));
+        let server = HttpServer::start(address, CONNECTIONS_MAX, plain_connections, router).await;
+        let server = server.with_context(|| {
+            format!("--http-listen {address}: give a free HOST:PORT, such as 127.0.0.1:8401")
+        })?;
+        tracing::info!("serving metrics at http://{}/metrics", server.address());
+        Ok(Some(server))
+    }
+}
+
+fn readiness(tally: &Tally) -> Result<(), &'static str> {
+    match tally.phase() {
+        RunPhase::Starting => Err("the worker is starting"),
+        RunPhase::CheckingProvider => Err("the worker has not reached the provider yet"),
+        RunPhase::OpeningSession => Err("the worker has no session with the cluster"),
+        RunPhase::Working => Ok(()),
+        RunPhase::Ending => Err("the worker is shutting down"),
+    }
+}
+
+fn add_run(scrape: &mut Scrape, tally: &Tally) {
+    let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
+    scrape.info(
+        "billingd_worker_build_info",
+        "The worker's version",
+        version,
+    );
+    scrape.gauge(
+        "billingd_worker_ready",
+        "1 while the worker has a session",
+        readiness(tally).is_ok(),
+    );
+    let totals = tally.totals();
+    scrape.counters(
+        "billingd_worker_outcomes_total",
+        "Charges by their outcome",
+        "outcome",
+        [
+            ("charged", totals.charged - totals.earlier),
+            ("earlier", totals.earlier),
+            ("declined", totals.declined),
+            ("pending", totals.pending),
+            ("in_doubt", totals.in_doubt),
+            ("unsettled", totals.unsettled),
+            ("refused", totals.refused),
+            ("lease_lost", totals.lease_lost),
+            ("not_begun", totals.not_begun),
+            ("postponed", totals.postponed),
+        ],
+    );
+    scrape.counter(
+        "billingd_worker_sessions_lost_total",
+        "Sessions that the worker has lost",
+        totals.sessions_lost,
+    );
+}
+
+fn add_gate(scrape: &mut Scrape, gate: &Gate) {
+    let metrics = gate.metrics();
+    scrape.counters(
+        "billingd_gate_requests_total",
+        "Requests to the provider by their answer",
+        "answer",
+        metrics.answers.iter(),
+    );
+    scrape.add(
+        "billingd_gate_request_duration_seconds",
+        "Time from the send of a request until its response or time-out",
+        metrics.request_seconds.clone(),
+    );
+    scrape.add(
+        "billingd_gate_wait_seconds_total",
+        "Time that requests have waited for the rate limit or a pause",
+        metrics.wait_seconds.clone(),
+    );
+    if let Some(rate) = gate.rate_limit() {
+        scrape.gauge(
+            "billingd_gate_rate_limit_per_second",
+            "Requests a second that the gate sends at most",
+            rate,
+        );
+    }
+    let pause = match gate.slowed() {
+        Some(Slowed::Paused { left, .. }) => left.as_secs_f64(),
+        Some(Slowed::ByRate) | None => 0.0,
+    };
+    scrape.gauge(
+        "billingd_gate_pause_seconds",
+        "Time until the gate sends again after a 429 or a failure",
+        pause,
+    );
+    scrape.counters(
+        "billingd_gate_webhooks_total",
+        "Webhook events by their result",
+        "result",
+        metrics.webhooks.iter(),
+    );
+}
