@@ -1,0 +1,276 @@
+# Tests of alerts.yml: `promtool test rules alerts.test.yml`. Each test lists all alerts that fire.
+# The cluster `ok` is close to the same trouble, and must stay silent.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: an unexpected payment alerts for an hour, and a node that replays an old one does not
+    interval: 1m
+    input_series:
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_charge_alarms_total{ledger="ill", instance="1"}
+        values: 2+0x9 3+0x80
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1 1 0 1+0x87
+      - series: billingd_charge_alarms_total{ledger="ok", instance="1"}
+        values: 2 2 0 2+0x87
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="BillingdUnexpectedPayment", ledger="ill"}', value: 1 }
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples: []
+
+  - name: only the newest copy of a ledger counts
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x90
+      - series: billingd_invoices{ledger="ill", instance="1", status="REVIEW"}
+        values: 1+0x90
+      - series: billingd_invoice_oldest_age_seconds{ledger="ill", instance="1", status="IN_DOUBT"}
+        values: 3000+60x90
+      - series: billingd_charges_allowed{ledger="ill", instance="1"}
+        values: 0+0x90
+      - series: billingd_provider_paused{ledger="ill", instance="1", provider="stripe"}
+        values: 1+0x90
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x90
+      - series: billingd_invoices{ledger="ok", instance="1", status="REVIEW"}
+        values: 0+0x90
+      - series: billingd_provider_paused{ledger="ok", instance="1", provider="*"}
+        values: 0+0x90
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x90
+      - series: billingd_invoices{ledger="ok", instance="2", status="REVIEW"}
+        values: 1+0x90
+      - series: billingd_invoice_oldest_age_seconds{ledger="ok", instance="2", status="IN_DOUBT"}
+        values: 9000+0x90
+      - series: billingd_charges_allowed{ledger="ok", instance="2"}
+        values: 0+0x90
+      - series: billingd_provider_paused{ledger="ok", instance="2", provider="*"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 61m
+        exp_samples:
+          - { labels: '{alertname="BillingdInvoicesInReview", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdInvoicesInDoubt", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdChargesNotAllowed", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdChargesPaused", ledger="ill"}', value: 1 }
+
+  - name: a long run is stalled only without progress
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_invoice_oldest_age_seconds{ledger="ill", instance="1", status="PENDING"}
+        values: 60+60x90
+      - series: billingd_invoices{ledger="ill", instance="1", status="PAID"}
+        values: 7+0x90
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 1+0x90
+      - series: billingd_invoice_oldest_age_seconds{ledger="ok", instance="1", status="PENDING"}
+        values: 60+60x90
+      - series: billingd_invoices{ledger="ok", instance="1", status="PAID"}
+        values: 7+1x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples:
+          - { labels: '{alertname="BillingdRunStalled", ledger="ill"}', value: 1 }
+
+  - name: a cluster without a ready node is unavailable, and an election is no outage
+    interval: 1m
+    input_series:
+      - series: up{ledger="ill", instance="1", job="billingd"}
+        values: 0+0x90
+      - series: up{ledger="ill", instance="2", job="billingd"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ill", instance="2"}
+        values: 0+0x90
+      - series: up{ledger="ok", instance="1", job="billingd"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1+0x9 0 1
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="BillingdUnavailable", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdNodeDown", ledger="ill"}', value: 1 }
+
+  - name: a learner replaces no voter, and a single node needs no spare
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_voters{ledger="ill", instance="1"}
+        values: 3+0x90
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_is_voter{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ill", instance="2"}
+        values: 1+0x90
+      - series: billingd_is_voter{ledger="ill", instance="2"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ill", instance="3"}
+        values: 1+0x19 0+0x70
+      - series: billingd_is_voter{ledger="ill", instance="3"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ill", instance="4"}
+        values: 1+0x90
+      - series: billingd_is_voter{ledger="ill", instance="4"}
+        values: 0+0x90
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 1+0x90
+      - series: billingd_voters{ledger="ok", instance="1"}
+        values: 1+0x90
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1+0x90
+      - series: billingd_is_voter{ledger="ok", instance="1"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 36m
+        exp_samples:
+          - { labels: '{alertname="BillingdNoVoterToSpare", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdNodeNotReady", ledger="ill"}', value: 1 }
+
+  - name: a slow node
+    interval: 1m
+    input_series:
+      - series: billingd_member_lag_entries{ledger="ill", instance="1", member="2"}
+        values: 20000+0x90
+      - series: billingd_leader_changes_total{ledger="ill", instance="1"}
+        values: 0+1x90
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ill", instance="1", le="0.064"}
+        values: 0+90x90
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ill", instance="1", le="0.256"}
+        values: 0+100x90
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ill", instance="1", le="+Inf"}
+        values: 0+100x90
+      - series: billingd_member_lag_entries{ledger="ok", instance="1", member="2"}
+        values: 9000+0x90
+      - series: billingd_leader_changes_total{ledger="ok", instance="1"}
+        values: 1+0x9 2 3 4+0x70
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ok", instance="1", le="0.064"}
+        values: 0+999x90
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ok", instance="1", le="0.256"}
+        values: 0+1000x90
+      - series: billingd_fsync_duration_seconds_bucket{ledger="ok", instance="1", le="+Inf"}
+        values: 0+1000x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="BillingdMemberLags", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdFrequentElections", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdSlowDisk", ledger="ill"}', value: 1 }
+
+  - name: a neglected machine
+    interval: 1m
+    input_series:
+      - series: billingd_disk_full{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_disk_free_bytes{ledger="ill", instance="1"}
+        values: 9+0x90
+      - series: billingd_disk_size_bytes{ledger="ill", instance="1"}
+        values: 100+0x90
+      - series: process_resident_memory_bytes{ledger="ill", instance="1"}
+        values: 91+0x90
+      - series: billingd_memory_limit_bytes{ledger="ill", instance="1"}
+        values: 100+0x90
+      - series: billingd_clock_correction_seconds{ledger="ill", instance="1"}
+        values: -40+0x90
+      - series: billingd_certificate_expiry_timestamp_seconds{ledger="ill", instance="1", certificate="own"}
+        values: 1200000+0x90
+      - series: billingd_disk_full{ledger="ok", instance="1"}
+        values: 0+0x90
+      - series: billingd_disk_free_bytes{ledger="ok", instance="1"}
+        values: 11+0x90
+      - series: billingd_disk_size_bytes{ledger="ok", instance="1"}
+        values: 100+0x90
+      - series: process_resident_memory_bytes{ledger="ok", instance="1"}
+        values: 89+0x90
+      - series: billingd_memory_limit_bytes{ledger="ok", instance="1"}
+        values: 100+0x90
+      - series: billingd_clock_correction_seconds{ledger="ok", instance="1"}
+        values: 0+0x90
+      - series: billingd_certificate_expiry_timestamp_seconds{ledger="ok", instance="1", certificate="own"}
+        values: 1300000+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdDiskFull", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdDiskFilling", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdMemoryHigh", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdClockOff", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdCertificateExpires", ledger="ill"}', value: 1 }
+
+  - name: two clusters under one label
+    interval: 1m
+    input_series:
+      - series: billingd_node_info{ledger="ill", instance="1", cluster_id="eu"}
+        values: 1+0x90
+      - series: billingd_node_info{ledger="ill", instance="2", cluster_id="us"}
+        values: 1+0x90
+      - series: billingd_node_info{ledger="ok", instance="1", cluster_id="uk"}
+        values: 1+0x90
+      - series: billingd_node_info{ledger="ok", instance="2", cluster_id="uk"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdClustersMixed", ledger="ill"}', value: 1 }
+
+  - name: a provider in trouble alerts, and declines by banks do not
+    interval: 1m
+    input_series:
+      - series: billingd_worker_ready{ledger="ill", instance="w"}
+        values: 0+0x90
+      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="charged"}
+        values: 0+70x90
+      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="no_response"}
+        values: 0+20x90
+      - series: billingd_gate_requests_total{ledger="ill", instance="w", answer="rate_limited"}
+        values: 0+10x90
+      - series: billingd_gate_webhooks_total{ledger="ill", instance="w", result="bad_signature"}
+        values: 0+1x90
+      - series: billingd_worker_ready{ledger="ok", instance="w"}
+        values: 1+0x90
+      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="declined"}
+        values: 0+90x90
+      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="no_response"}
+        values: 0+8x90
+      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="rate_limited"}
+        values: 0+2x90
+      - series: billingd_gate_webhooks_total{ledger="ok", instance="w", result="bad_signature"}
+        values: 0+1x90
+      - series: billingd_gate_webhooks_total{ledger="ok", instance="w", result="ignored"}
+        values: 0+9x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 32m
+        exp_samples:
+          - { labels: '{alertname="BillingdWorkerNotReady", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdProviderFailing", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdProviderLimitsRate", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdWebhooksRefused", ledger="ill"}', value: 1 }

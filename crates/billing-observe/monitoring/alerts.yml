@@ -1,0 +1,264 @@
+# Alert rules for billingd. `critical` should wake an engineer; `warning` can wait for the morning.
+# Test a change with `promtool test rules alerts.test.yml`.
+groups:
+  - name: billingd-ledger
+    rules:
+      # Every node reports the ledger. The rules read the node that has applied the most, because a
+      # node that is cut off reports old counts.
+      - record: ledger_instance:billingd_applied_index:top
+        expr: topk by (ledger) (1, billingd_applied_index)
+
+      - alert: BillingdUnexpectedPayment
+        expr: |
+          max by (ledger) (billingd_charge_alarms_total)
+            > min_over_time(
+              max by (ledger) (billingd_charge_alarms_total and billingd_ready == 1)[1h:15s])
+        labels: { severity: critical }
+        annotations:
+          summary: The provider reported a payment that the ledger did not expect.
+          description: >-
+            A customer may have paid twice. `billingctl charge list --review` shows the invoice and
+            the next command. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
+
+      - alert: BillingdInvoicesInReview
+        expr: |
+          max by (ledger) (billingd_invoices{status="REVIEW"}
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Invoices that wait for an operator: {{ $value }}."
+          description: "`billingctl charge list --review` shows the next command for each."
+
+      - alert: BillingdInvoicesInDoubt
+        expr: |
+          max by (ledger) (billingd_invoice_oldest_age_seconds{status="IN_DOUBT"}
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The outcome of a charge has been unknown for {{ $value | humanizeDuration }}.
+          description: >-
+            Check that a worker runs and reaches the provider. `billingctl charge list --in-doubt`
+            lists the invoices. Do not charge them by hand.
+
+      - alert: BillingdRunStalled
+        expr: |
+          max by (ledger) (billingd_invoice_oldest_age_seconds{status="PENDING"}
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
+          unless on (ledger)
+            changes(billingd_invoices{status=~"PAID|FAILED|WAITING"}[15m]) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Invoices are due, and no charge has ended for half an hour.
+          description: >-
+            Check that a worker runs, and read its log. `billingctl doctor` says whether the cluster
+            refuses charges.
+
+      - alert: BillingdChargesNotAllowed
+        expr: |
+          max by (ledger) (billingd_charges_allowed
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster refuses all charges since its restore or founding.
+          description: >-
+            Compare the ledger with the provider's books, then run `billingctl cluster allow-charges
+            --evidence TEXT`.
+
+      - alert: BillingdChargesPaused
+        expr: |
+          max by (ledger, provider) (billingd_provider_paused
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: Charges through provider {{ $labels.provider }} have been paused for an hour.
+          description: >-
+            `billingctl audit read` shows who paused them and why. Resume them with `billingctl
+            cluster resume-provider`, or with `resume-charges` for provider *.
+
+  - name: billingd-nodes
+    rules:
+      - alert: BillingdUnavailable
+        expr: count by (ledger) (up{job="billingd"}) unless on (ledger) billingd_ready == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus sees no ready node. Without one, no invoice can be charged.
+          description: >-
+            Start the missing nodes with their data folders, and check the network between them.
+            /readyz of each node gives its reason. Do not bootstrap a new cluster.
+
+      - alert: BillingdNoVoterToSpare
+        expr: |
+          sum by (ledger) (billingd_ready * billingd_is_voter)
+            == floor((max by (ledger) (billingd_voters
+              and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 1) / 2) + 1
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: The cluster stops if one more voter fails.
+          description: >-
+            Restart no healthy node. `billingctl cluster members` shows the missing voter: start it,
+            or replace it.
+
+      - alert: BillingdNodeDown
+        expr: up{job="billingd"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.instance }}.
+          description: >-
+            Read the node's last log line. If the node runs, check the token and the certificates of
+            Prometheus.
+
+      - alert: BillingdNodeNotReady
+        expr: billingd_ready == 0 and on (ledger) billingd_ready == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is not ready, while other nodes are."
+          description: >-
+            Its /readyz gives the reason. Check its network to the other nodes, and its disk.
+
+      - alert: BillingdMemberLags
+        expr: max by (ledger, member) (billingd_member_lag_entries) > 10000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.member }} lacks {{ $value }} log entries.
+          description: Check its disk and its network with `billingctl doctor`.
+
+      - alert: BillingdFrequentElections
+        expr: max by (ledger) (increase(billingd_leader_changes_total[15m])) > 4
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The leader changes again and again.
+          description: >-
+            Look for slow syncs, lost packets and a lack of CPU. On a slow network, raise
+            --election-timeout-max.
+
+      - alert: BillingdSlowDisk
+        expr: histogram_quantile(0.99, rate(billingd_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            Syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }} at the 99th
+            percentile.
+          description: >-
+            Every commit waits for the disks of a majority. Stop other users of this disk, or move
+            the data folder to a faster one.
+
+      - alert: BillingdDiskFull
+        expr: billingd_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} has no room for new work.
+          description: >-
+            Free space or enlarge the disk. Delete no file in the data folder. The node continues by
+            itself.
+
+      - alert: BillingdDiskFilling
+        expr: |
+          billingd_disk_free_bytes / billingd_disk_size_bytes < 0.1
+          or billingd_snapshot_postponed == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} is almost full, or too small for a snapshot.
+          description: >-
+            Free space or enlarge the disk. `billingctl doctor` says when it will be full.
+
+      - alert: BillingdMemoryHigh
+        expr: process_resident_memory_bytes / billingd_memory_limit_bytes > 0.9
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit.
+          description: >-
+            At the limit, a leader refuses new invoices. Charge the open invoices first, or add
+            memory and raise --memory-max.
+
+      - alert: BillingdClockOff
+        expr: billingd_clock_correction_seconds != 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from the majority's.
+          description: Check NTP on that machine. No invoice is charged twice meanwhile.
+
+      - alert: BillingdCertificateExpires
+        expr: billingd_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14
+            days.
+          description: >-
+            Issue a new certificate, and replace the files. The process reloads them without a
+            restart.
+
+      - alert: BillingdClustersMixed
+        expr: count by (ledger) (count by (ledger, cluster_id) (billingd_node_info)) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Nodes of different clusters have the same label `ledger`.
+          description: >-
+            One cluster can hide the alerts of the other. Give each its own value in the scrape
+            configuration.
+
+  - name: billingd-workers
+    rules:
+      - alert: BillingdWorkerNotReady
+        expr: billingd_worker_ready == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The worker {{ $labels.instance }} charges nothing.
+          description: >-
+            Its /readyz says whether it waits for the provider or for the cluster. Its log has the
+            error.
+
+      - alert: BillingdProviderFailing
+        expr: |
+          sum by (ledger) (rate(billingd_gate_requests_total{
+            answer=~"unclear|no_response|not_connected|key_refused|rejected"}[5m]))
+          / sum by (ledger) (rate(billingd_gate_requests_total[5m])) > 0.1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to the provider fail."
+          description: >-
+            Read a worker's log and the provider's status page. `billingctl cluster pause-charges
+            --reason TEXT` stops new attempts.
+
+      - alert: BillingdProviderLimitsRate
+        expr: |
+          sum by (ledger) (rate(billingd_gate_requests_total{answer="rate_limited"}[5m]))
+          / sum by (ledger) (rate(billingd_gate_requests_total[5m])) > 0.05
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The provider answers {{ $value | humanizePercentage }} of the requests with 429.
+          description: Lower --rate, so that all workers together stay below the account's limit.
+
+      - alert: BillingdWebhooksRefused
+        expr: |
+          sum by (ledger) (rate(billingd_gate_webhooks_total{result!~"recorded|ignored"}[15m]))
+          / sum by (ledger) (rate(billingd_gate_webhooks_total[15m])) > 0.5
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The workers refuse most webhook events.
+          description: >-
+            Search a worker's log for `webhook refused`. After bad signatures, check the signing
+            secret and the worker's clock.

@@ -1,0 +1,25 @@
+# Scrapes three nodes and a worker on this machine. The dashboard and the alert rules rely on the
+# two job names. The label `ledger` tells clusters apart: give each cluster a value of its own.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  - job_name: billingd
+    # With TLS:
+    # scheme: https
+    # tls_config: { ca_file: ca.crt }
+    # With TLS or roles, a token with the role `reader`:
+    # authorization: { credentials_file: prometheus.token }
+    static_configs:
+      - targets: ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"]
+        labels: { ledger: local }
+
+  # billing-worker --http-listen 127.0.0.1:8401
+  - job_name: billing-worker
+    static_configs:
+      - targets: ["127.0.0.1:8401"]
+        labels: { ledger: local }
