@@ -25,6 +25,8 @@ use crate::permissions;
 use crate::revocation::until_revoked;
 
 const UNCOUNTED: &str = "/grpc.health.v1.Health/";
+/// `/metrics` makes this call, and must work on an overloaded node.
+const GET_IDENTITY: &str = "/billing.v1.ClusterService/GetIdentity";
 
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
@@ -123,6 +125,7 @@ where
         let permit = match Arc::clone(&admission.free).try_acquire_owned() {
             _ if uncounted => None,
             Ok(permit) => Some(permit),
+            Err(_) if request.uri().path() == GET_IDENTITY => None,
             Err(_) => {
                 return Box::pin(async move {
                     let mut response =

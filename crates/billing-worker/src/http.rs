@@ -40,10 +40,14 @@ impl HttpArgs {
         }
         let started_unix_ms = client.env().clock.wall_ms();
         let (gate, tally, probed) = (gate.clone(), tally.clone(), tally.clone());
+        let tls = client.tls().cloned();
         let metrics = move || {
             let mut scrape = Scrape::of_process(started_unix_ms);
             add_run(&mut scrape, &tally);
             add_gate(&mut scrape, &gate);
+            if let Some(tls) = &tls {
+                scrape.certificates(tls.certificate_expires_unix(), tls.authority_expires_unix());
+            }
             ready(scrape)
         };
         let router = probes(move || ready(readiness(&probed))).route("/metrics", get(metrics));

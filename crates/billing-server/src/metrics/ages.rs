@@ -9,8 +9,8 @@ use billing_env::MonoTime;
 
 use crate::node::{CallError, Consistency, Node};
 
-/// A search is reused for this long per full page that the next one would read: 100 s for a million
-/// invoices. So the load grows neither with the ledger nor with the number of scrapes.
+/// A search is reused for this long per full page: 100 s for a million invoices. So a long search
+/// reads ten pages a second on average, however often Prometheus scrapes.
 const REUSE_PER_PAGE: Duration = Duration::from_millis(100);
 
 /// The last search of each status.

@@ -26,6 +26,9 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
             max as f64,
         );
     }
+    if let Some(tls) = node.tls() {
+        scrape.certificates(tls.certificate_expires_unix(), tls.authority_expires_unix());
+    }
     add_raft(scrape, &status);
     add_counters(scrape, node);
     add_disk(scrape, node);
