@@ -33,9 +33,12 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut lost = Cluster::start(ClusterOptions::new(folder.path().join("lost"))).await?;
     let backup = folder.path().join("backup").display().to_string();
-    lost.billingctl(&["cluster", "backup", "--out", &backup])
-        .await?
-        .expect(0, &[])?;
+    // The backup comes from a follower, which may not have applied the first entry yet.
+    let back_up = ["cluster", "backup", "--out", &backup];
+    wait_until("the backup is written", TIMEOUT, async || {
+        Ok(lost.billingctl(&back_up).await?.code == Some(0))
+    })
+    .await?;
     lost.stop().await?;
 
     let peers = lost.peers();
