@@ -157,7 +157,7 @@ async fn a_node_is_alive_and_not_ready_while_it_ends_and_while_it_loads() -> Res
 }
 
 #[tokio::test]
-async fn connections_are_bounded_and_silent_ones_are_closed() -> Result<()> {
+async fn connections_their_silence_and_their_headers_are_bounded() -> Result<()> {
     let setup = NodeSetup::new()?;
     let _node = setup.serve("--bootstrap").await?;
     let requests = [
@@ -175,7 +175,18 @@ async fn connections_are_bounded_and_silent_ones_are_closed() -> Result<()> {
     for mut stream in silent {
         tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await??;
     }
-    wait_for_answer(&setup.http, "/livez", "200 ok").await
+    wait_for_answer(&setup.http, "/livez", "200 ok").await?;
+
+    let mut stream = TcpStream::connect(&setup.http).await?;
+    let long = format!(
+        "GET /livez HTTP/1.1\r\nX: {}\r\n\r\n",
+        "x".repeat(64 * 1024)
+    );
+    stream.write_all(long.as_bytes()).await?;
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await?;
+    assert_eq!(&status, b"HTTP/1.1 431");
+    Ok(())
 }
 
 #[tokio::test]

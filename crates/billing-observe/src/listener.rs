@@ -135,7 +135,7 @@ async fn serve_connection(io: BoxIo, origin: Origin, router: Router, stop: Cance
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX)
+        .max_header_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(io)), service);
     let mut connection = pin!(connection);
     // An error of a connection concerns only its client.
