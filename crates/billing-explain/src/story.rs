@@ -13,7 +13,7 @@ pub struct Event {
     pub first_at: prost_types::Timestamp,
     /// `first_at` in the reader's time zone.
     pub local_time: String,
-    /// The actor of the first audit record, as `name@address`.
+    /// The actor of the first audit record.
     pub first_actor: String,
     pub text: String,
     pub count: u64,

@@ -37,9 +37,8 @@ function update(shown, fresh) {
     if (!isSelected(shown)) shown.data = fresh.data;
     return;
   }
-  // The server sends a costly section only once for each version, so it changes whole or not at all.
-  const { version } = shown.dataset;
-  if (version && (version === fresh.dataset.version || isSelected(shown))) return;
+  // The server leaves a costly section empty if we have its version.
+  if (fresh.matches(".costly:empty")) return;
 
   for (const name of shown.getAttributeNames()) {
     if (name !== "open" && !fresh.hasAttribute(name)) shown.removeAttribute(name);
@@ -82,9 +81,10 @@ function reportSuccess() {
 async function refresh() {
   const noAnswer = () => paused || report("lost", "Out of date: the node does not answer.");
   const late = setTimeout(noAnswer, LATE_MS);
+  const costly = [...document.querySelectorAll(".costly:not(:empty)")];
   try {
     const response = await fetch(location.href, {
-      headers: { "shown-version": byId("costly")?.dataset.version ?? "" },
+      headers: { "shown-versions": costly.map((section) => section.dataset.version).join(" ") },
       signal: AbortSignal.timeout(TIMEOUT_MS),
     });
     const fresh = new DOMParser().parseFromString(await response.text(), "text/html");

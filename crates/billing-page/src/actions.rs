@@ -1,4 +1,4 @@
-//! The operator's actions: when the page offers each, what it checks first, and which call it makes.
+//! The operator's actions: when the page offers each, what it checks first, and what it calls.
 //! The ledger has the rules about money. The checks here catch a person's mistakes, like those of
 //! `billingctl`.
 

@@ -14,7 +14,7 @@ use billing_proto::v1::{
 };
 use futures::future::{BoxFuture, Either, select};
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 use tower::{Service, util::BoxCloneSyncService};
 
 /// A node that the leader does not confirm in this time counts as cut off.
@@ -96,6 +96,25 @@ impl Api {
             stale_ok,
         };
         Ok(self.invoices().get_invoice(request).await?.into_inner())
+    }
+
+    /// Audit records from the node's own copy. None are left of a very old invoice.
+    pub async fn history(
+        &self,
+        id: &str,
+        page_size: u32,
+        page_token: &str,
+    ) -> Result<v1::GetInvoiceHistoryResponse, Status> {
+        let request = v1::GetInvoiceHistoryRequest {
+            invoice_id: id.to_owned(),
+            stale_ok: true,
+            page_size,
+            page_token: page_token.to_owned(),
+        };
+        match self.invoices().get_invoice_history(request).await {
+            Err(status) if status.code() == Code::NotFound => Ok(Default::default()),
+            page => Ok(page?.into_inner()),
+        }
     }
 
     /// The first invoices with this status, from the node's own copy.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use billing_access::{Identity, Origin, Role};
+use billing_env::{Clock, MonoTime};
 use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
 use crate::api::{Api, count};
@@ -32,7 +33,7 @@ pub const PROCESSED: [InvoiceStatus; 5] = [
 /// The counts of the whole ledger at one time.
 #[derive(Clone, Copy)]
 pub struct Sample {
-    /// Cluster time, which does not jump.
+    /// Monotonic time. Cluster time would stand still while the cluster is idle.
     at_ms: u64,
     wall_ms: u64,
     /// In the order of [`PROCESSED`].
@@ -43,12 +44,12 @@ pub struct Sample {
 }
 
 impl Sample {
-    pub fn new(node: &GetStatusResponse, wall_ms: u64) -> Sample {
+    pub fn new(node: &GetStatusResponse, clock: &dyn Clock) -> Sample {
         let processed = PROCESSED.map(|status| count(node, status));
         let all: u64 = node.invoices.iter().map(|row| row.count).sum();
         Sample {
-            at_ms: node.cluster_time_ms,
-            wall_ms,
+            at_ms: clock.monotonic().since(MonoTime(0)).as_millis() as u64,
+            wall_ms: clock.wall_ms(),
             processed,
             open: all - processed.iter().sum::<u64>(),
             invoices: all - count(node, InvoiceStatus::Processing),
@@ -152,7 +153,7 @@ pub async fn keep_sampling(site: Weak<Site>) {
         if api.catch_up(&*clock).await
             && let Ok(node) = api.status().await
         {
-            lock(&site.history).record(Sample::new(&node, clock.wall_ms()));
+            lock(&site.history).record(Sample::new(&node, &*clock));
         }
         drop((api, site));
         pause.await;

@@ -82,7 +82,7 @@ async fn show(
         query: Fields::parse(head.uri.query().unwrap_or_default().as_bytes()),
         now_ms: site.env.clock.wall_ms(),
         zone: time_zone(&head.headers).unwrap_or(TimeZone::UTC),
-        shown_version: guard::header(&head.headers, "shown-version"),
+        shown_versions: guard::header(&head.headers, "shown-versions").unwrap_or_default(),
     };
     let shown = match head.uri.path() {
         "/" => views::overview::show(&visit).await,

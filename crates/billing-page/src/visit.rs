@@ -1,4 +1,4 @@
-//! One request of a viewer: its parameters, the viewer's roles and time zone, and the node's status.
+//! One request: its parameters, the viewer's roles and time zone, and the node's status.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -21,8 +21,8 @@ pub struct Visit<'a> {
     pub is_current: bool,
     pub now_ms: u64,
     pub zone: TimeZone,
-    /// In a refresh: the version of the costly section that the browser shows.
-    pub shown_version: Option<&'a str>,
+    /// In a refresh: the versions of the costly sections that the browser shows, with spaces.
+    pub shown_versions: &'a str,
 }
 
 impl Visit<'_> {

@@ -134,7 +134,10 @@ pub async fn show(visit: &Visit<'_>, form: &Fields, confirmed: bool) -> Result<R
                 (inputs(action, form, may_insist))
                 div.buttons {
                     button.primary {
-                        (title) @if let Some(state) = &state { ": " (id) " " (amount(state)) }
+                        (title)
+                        @if let Some(sum) = state.as_ref().map(amount) {
+                            ": " (id) @if !sum.is_empty() { ", " (sum) }
+                        }
                     }
                     a.button href=(back) { "Go back" }
                 }
@@ -218,7 +221,8 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
         ActionError::Stale => (
             StatusCode::CONFLICT,
             "The invoice has changed since you saw it.",
-            "This request did nothing. If you sent the form twice, the first one may have worked."
+            "This request did nothing. If you sent the form twice, \
+             the first one may have worked."
                 .into(),
         ),
         ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, why),

@@ -34,11 +34,12 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 table {
                     thead { tr { th { "Invoice" } th { "Holder" } th.number { "Ends in" } } }
                     tbody {
-                        @for v1::Lease { invoice_id: id, holder, expires_in_ms, .. } in &page.leases {
+                        @for lease in &page.leases {
+                            @let id = &lease.invoice_id;
                             tr data-key=(id) {
                                 th scope="row" { a href=(invoice_url(id)) { (id) } }
-                                td { (clean(holder)) }
-                                td.number { (span(*expires_in_ms)) }
+                                td { (clean(&lease.holder)) }
+                                td.number { (span(lease.expires_in_ms)) }
                             }
                         }
                     }
@@ -56,7 +57,7 @@ fn members(node: &v1::GetStatusResponse) -> Markup {
         section.card {
             h2 { "Nodes " span.count { (node.members.len()) } }
             p.note {
-                @if leads { "A node whose lag keeps growing is down or cut off." }
+                @if leads { "A node that stays behind is slow, down or cut off." }
                 @else { "Only the leader's page shows whether the other nodes keep up." }
             }
             table {
@@ -70,8 +71,9 @@ fn members(node: &v1::GetStatusResponse) -> Markup {
                                 "Node " (member.node_id) small { (clean(&member.client_address)) }
                             }
                             td {
-                                @if member.node_id == node.leader_id { span.badge.good { "Leader" } }
-                                @else if member.voter { span.badge { "Voter" } }
+                                @if member.node_id == node.leader_id {
+                                    span.badge.good { "Leader" }
+                                } @else if member.voter { span.badge { "Voter" } }
                                 @else { span.badge { "Learner" } }
                             }
                             @let lag = node.committed_index.saturating_sub(member.matched_index);

@@ -4,9 +4,9 @@ use axum::response::Response;
 use billing_explain::invoice::{due, payments, terms};
 use billing_explain::story;
 use billing_explain::text::{clean, time};
-use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
+use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 use maud::{Markup, html};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::parts::{amount, badge, banner, costly, customer, empty, fact, is_withdrawn, pager};
 use super::{action::button, layout};
@@ -28,7 +28,9 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let next = story::next_step(&state, visit.now_ms, &visit.zone, remedy(&state));
     let customer_link = |customer: &str| {
         html! {
-            a href=(url("/invoices", &[("customer", customer)])) { "Invoices of customer " (customer) }
+            a href=(url("/invoices", &[("customer", customer)])) {
+                "Invoices of customer " (customer)
+            }
         }
     };
     let content = html! {
@@ -104,24 +106,13 @@ fn remedy(state: &GetInvoiceResponse) -> &'static str {
 }
 
 async fn events(visit: &Visit<'_>, id: &str) -> Result<Markup, Status> {
-    let request = v1::GetInvoiceHistoryRequest {
-        invoice_id: id.to_owned(),
-        stale_ok: true,
-        page_size: RECORDS_PER_PAGE,
-        page_token: visit.query.get("page").to_owned(),
-    };
-    let page = match visit.api.invoices().get_invoice_history(request).await {
-        Err(status) if status.code() == Code::NotFound => {
-            return Ok(empty(
-                "No records.",
-                "The invoice is older than the audit log reaches.",
-            ));
-        }
-        page => page?.into_inner(),
-    };
+    let token = visit.query.get("page");
+    let page = visit.api.history(id, RECORDS_PER_PAGE, token).await?;
     let events = story::events(&page.records, &visit.zone);
     Ok(html! {
-        @if events.is_empty() { (empty("No events.", "The story leaves out leases.")) }
+        @if events.is_empty() {
+            (empty("No events.", "Leases are left out, and the audit log drops old records."))
+        }
         ol.story {
             @for event in events {
                 li {

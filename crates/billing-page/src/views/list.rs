@@ -19,6 +19,11 @@ pub async fn search(visit: &Visit<'_>) -> Result<Response, Status> {
     let to = match visit.api.invoice(text, true).await {
         Ok(_) => url("/invoice", &[("id", text), ("from", "search")]),
         Err(status) if status.code() == Code::NotFound => url("/invoices", &[("customer", text)]),
+        Err(status) if status.code() == Code::InvalidArgument => {
+            return Err(Status::invalid_argument(
+                "search for an id, not a name: an id has no spaces or accents",
+            ));
+        }
         Err(status) => return Err(status),
     };
     Ok(Redirect::to(&to).into_response())
@@ -89,11 +94,11 @@ async fn rows(
     Ok(html! {
         @if scans {
             p.note {
-                "This list is from " (visit.local_time(visit.now_ms)) ". "
+                "This list is from " (visit.local_time(visit.now_ms)) " and does not update. "
                 a href=(visit.url) { "Read it again" }
             }
         }
-        @if !page.invoices.is_empty() { (invoice_table(visit, &page.invoices)) }
+        @if !page.invoices.is_empty() { (invoice_table(visit, &page.invoices, &[])) }
         @if unfinished {
             (empty("The search is not finished.", "It continues on the next page."))
         } @else if page.invoices.is_empty() {

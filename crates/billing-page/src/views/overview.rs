@@ -2,36 +2,47 @@
 
 use axum::response::Response;
 use billing_core::limits::ALL_PROVIDERS;
-use billing_explain::invoice::{next_attempt_in_ms, payments};
+use billing_explain::invoice::{id, next_attempt_in_ms, payments};
+use billing_explain::story;
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{banner, costly, empty, invoice_table, status_key, status_name, status_url};
+use super::parts::{
+    banner, cause, costly, empty, invoice_table, status_key, status_name, status_url, why,
+};
 use super::{action::button, layout};
+use crate::actions::{Action, invoice_version};
 use crate::progress::{CHART_BARS, PROCESSED, Progress, Sample};
-use crate::{actions::Action, api::count, lock, visit::Visit};
+use crate::{api::count, lock, visit::Visit};
 
-const ROWS_SHOWN: usize = 5;
+const ROWS_SHOWN: u32 = 5;
 /// The invoices in REVIEW that a refresh searches for unexpected payments.
 const REVIEWS_READ: u32 = 200;
 /// The PENDING invoices that are read once a minute to explain why a run stands still.
 const PENDING_READ: u32 = 1_000;
+/// The newest audit records of an invoice in doubt that are searched for the cause.
+const RECORDS_READ: u32 = 4;
 
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let Visit { api, node, .. } = visit;
-    let run = lock(&visit.site.history).progress(Sample::new(node, visit.now_ms));
+    let run = lock(&visit.site.history).progress(Sample::new(node, &*visit.site.env.clock));
     let mut reviews = api
         .first_invoices(InvoiceStatus::Review, REVIEWS_READ)
         .await?;
     reviews.sort_by_key(|state| payments(state).is_empty());
+    reviews.truncate(ROWS_SHOWN as usize);
     let doubts = api
-        .first_invoices(InvoiceStatus::InDoubt, ROWS_SHOWN as u32)
+        .first_invoices(InvoiceStatus::InDoubt, ROWS_SHOWN)
         .await?;
     let failed = api
-        .first_invoices(InvoiceStatus::Failed, ROWS_SHOWN as u32)
+        .first_invoices(InvoiceStatus::Failed, ROWS_SHOWN)
         .await?;
+    let mut causes = Vec::new();
+    for state in &doubts {
+        causes.push(costly(visit, &invoice_version(state), last_event(visit, state)).await?);
+    }
     let paused = node
         .paused_providers
         .iter()
@@ -50,13 +61,13 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             @if !paused { (button(visit, Action::Pause, "")) }
         }
         div.columns { (progress(visit, &run)) (pace(&run, outlook)) }
-        (attention(visit, InvoiceStatus::Review, &reviews, "Needs a decision",
+        (attention(visit, InvoiceStatus::Review, &reviews, &[], "Needs a decision",
             "No worker continues these invoices until an operator decides.",
             "No invoice waits for an operator."))
-        (attention(visit, InvoiceStatus::InDoubt, &doubts, "In doubt",
+        (attention(visit, InvoiceStatus::InDoubt, &doubts, &causes, "In doubt",
             "Workers ask the provider again. Do not charge these customers by hand.",
             "No charge is in doubt."))
-        (attention(visit, InvoiceStatus::Failed, &failed, "Failed",
+        (attention(visit, InvoiceStatus::Failed, &failed, &[], "Failed",
             "From this run and earlier ones. Correct the cause, then retry or cancel.",
             "No invoice has failed."))
     };
@@ -185,10 +196,18 @@ async fn why_idle(visit: &Visit<'_>) -> Result<Markup, Status> {
     })
 }
 
+/// Only the audit log says why a charge is in doubt.
+async fn last_event(visit: &Visit<'_>, state: &GetInvoiceResponse) -> Result<Markup, Status> {
+    let page = visit.api.history(&id(state), RECORDS_READ, "").await?;
+    let event = story::events(&page.records, &visit.zone).pop();
+    Ok(cause(&event.map_or_else(|| why(state), |event| event.text)))
+}
+
 fn attention(
     visit: &Visit<'_>,
     status: InvoiceStatus,
     invoices: &[GetInvoiceResponse],
+    causes: &[Markup],
     title: &str,
     advice: &str,
     if_none: &str,
@@ -201,13 +220,11 @@ fn attention(
                     h2 { (title) " " span.count { (total) } }
                     p.note { @if invoices.is_empty() { (if_none) } @else { (advice) } }
                 }
-                @if count(&visit.node, status) > ROWS_SHOWN as u64 {
+                @if count(&visit.node, status) > u64::from(ROWS_SHOWN) {
                     a href=(status_url(status)) { "Show all " (total) }
                 }
             }
-            @if !invoices.is_empty() {
-                (invoice_table(visit, &invoices[..invoices.len().min(ROWS_SHOWN)]))
-            }
+            @if !invoices.is_empty() { (invoice_table(visit, invoices, causes)) }
         }
     }
 }

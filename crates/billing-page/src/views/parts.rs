@@ -85,21 +85,30 @@ pub fn customer(state: &GetInvoiceResponse) -> &str {
 }
 
 /// A section that is slow to read in a large ledger. A refresh runs `read` only if `version` or the
-/// viewer's time zone has changed. A view has at most one such section.
+/// viewer's time zone has changed.
 pub async fn costly(
     visit: &Visit<'_>,
     version: &str,
     read: impl Future<Output = Result<Markup, Status>>,
 ) -> Result<Markup, Status> {
     let version = version_of((version, visit.zone.iana_name(), visit.local_time(0)));
-    let content = match visit.shown_version == Some(&version) {
+    let content = match visit
+        .shown_versions
+        .split(' ')
+        .any(|shown| shown == version)
+    {
         true => html! {},
         false => read.await?,
     };
-    Ok(html! { div #costly data-version=(version) { (content) } })
+    Ok(html! { div.costly data-version=(version) { (content) } })
 }
 
-pub fn invoice_table(visit: &Visit<'_>, invoices: &[GetInvoiceResponse]) -> Markup {
+/// `causes` explain the first rows. The other rows show [`why`].
+pub fn invoice_table(
+    visit: &Visit<'_>,
+    invoices: &[GetInvoiceResponse],
+    causes: &[Markup],
+) -> Markup {
     html! {
         table.invoices {
             thead { tr {
@@ -107,14 +116,17 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[GetInvoiceResponse]) -> Mark
                 th { "Details" }
             } }
             tbody {
-                @for state in invoices {
+                @for (row, state) in invoices.iter().enumerate() {
                     @let id = id(state);
                     tr data-key=(id) {
                         th scope="row" { a href=(invoice_url(&id)) { (id) } }
                         td { (customer(state)) }
                         td.number { (amount(state)) }
                         td { (badge(state.status())) }
-                        td { (details(state, visit.now_ms)) }
+                        td {
+                            (causes.get(row).cloned().unwrap_or_else(|| cause(&why(state))))
+                            (next_worker(state, visit.now_ms))
+                        }
                     }
                 }
             }
@@ -122,16 +134,19 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[GetInvoiceResponse]) -> Mark
     }
 }
 
-/// Why the invoice has its status, and when a worker continues.
-fn details(state: &GetInvoiceResponse, now_ms: u64) -> Markup {
+pub fn cause(text: &str) -> Markup {
+    html! { (clean(&short(text, REASON_CHARS_LISTED))) }
+}
+
+/// Why the invoice has its status, as far as its state tells.
+pub fn why(state: &GetInvoiceResponse) -> String {
     let reason = Some(state.reason.as_str()).filter(|reason| !reason.is_empty());
-    let why = match state.status() {
+    match state.status() {
         InvoiceStatus::Review => sentence(&state.note),
         InvoiceStatus::Paid => payments(state).join(", "),
         InvoiceStatus::InDoubt if is_withdrawn(state) => "A worker cancels the payment.".into(),
-        InvoiceStatus::InDoubt => reason
-            .unwrap_or("The charge has no clear outcome yet.")
-            .into(),
+        // `reason` may belong to an earlier attempt.
+        InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
         InvoiceStatus::Pending | InvoiceStatus::Failed => match (reason, last_decline(state)) {
             (Some(reason), _) => reason.into(),
@@ -142,9 +157,11 @@ fn details(state: &GetInvoiceResponse, now_ms: u64) -> Markup {
         | InvoiceStatus::Charging
         | InvoiceStatus::Cancelled
         | InvoiceStatus::Unspecified => String::new(),
-    };
+    }
+}
+
+fn next_worker(state: &GetInvoiceResponse, now_ms: u64) -> Markup {
     html! {
-        (clean(&short(&why, REASON_CHARS_LISTED)))
         @if let Some(lease) = &state.lease { small { "Held by " (clean(&lease.holder)) } }
         @match next_attempt_in_ms(state, now_ms) {
             None => {}
