@@ -1,0 +1,82 @@
+// The page of a node with TLS and tokens.
+
+const assert = require("node:assert/strict");
+const fs = require("node:fs");
+const { test } = require("node:test");
+const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+
+const origin = `https://${process.env.PAGE_ADDRESS}`;
+// The browser does not know the test's authority.
+const tls = { baseURL: origin, ignoreHTTPSErrors: true };
+const token = (name, role) =>
+  billingctl(`token create --hashes tokens --name ${name} --roles ${role}`).trim();
+const [ana, ben] = [token("ana", "operator"), token("ben", "reader")];
+billingctl("cluster issue-cert --dir tls --name cy --roles operator");
+Object.assign(process.env, {
+  BILLINGCTL_CACERT: "tls/ca.crt",
+  BILLINGCTL_CERT: "tls/cy.crt",
+  BILLINGCTL_KEY: "tls/cy.key",
+});
+fs.writeFileSync("one.csv", "invoice_id,customer_id,amount_minor,currency\ninv-1,cus-1,1250,EUR\n");
+billingctl("invoice submit one.csv");
+
+// Moves to the element with Tab, types the text and presses Enter.
+async function enter(page, target, text = "") {
+  for (let tabs = 0; !(await target.evaluate((it) => it === document.activeElement)); tabs++) {
+    assert(tabs < 30, `Tab does not reach ${target}`);
+    await page.keyboard.press("Tab");
+  }
+  if (text) await page.keyboard.insertText(text);
+  await page.keyboard.press("Enter");
+}
+
+test("a certificate signs in by itself", async (t) => {
+  const clientCertificates = [{ origin, certPath: "tls/cy.crt", keyPath: "tls/cy.key" }];
+  const page = await open(t, "/", { ...tls, clientCertificates });
+  await sees(page, "cy operator");
+  for (const name of ["Pause charges", "Resume charges"]) {
+    await page.getByRole("link", { name }).click();
+    await enter(page, page.getByLabel("Reason"), "incident");
+    await sees(page, "accepted your request");
+    assert.equal(await page.getByText("All charges are paused").count(), +/Pause/.test(name));
+  }
+});
+
+test("an operator acts by keyboard alone, and the audit log names her", async (t) => {
+  const page = await open(t, "/invoice?id=inv-1", tls);
+  await enter(page, page.getByLabel("Token"), "wrong");
+  await sees(page, "does not know that token");
+  await checkAccessible(page);
+  await enter(page, page.getByLabel("Token"), ana);
+  await enter(page, page.getByRole("link", { name: "Mark as paid" }));
+  await sees(page, "Mark as paid: inv-1, 12.50 EUR");
+  await enter(page, page.getByLabel("Payment reference"), "transfer 4711");
+  await page.locator("#done:focus").waitFor();
+  assert.match(billingctl("invoice history inv-1"), /ana \(127\.0\.0\.1\).*transfer 4711/);
+
+  const cookie = (await page.context().cookies()).find(({ name }) => name.startsWith("__Host-"));
+  assert(cookie.httpOnly && cookie.secure && cookie.sameSite === "Strict");
+  assert(!ana.includes(cookie.value));
+  await enter(page, page.getByRole("button", { name: "Sign out" }));
+  await sees(page, "Token");
+  await page.context().addCookies([cookie]);
+  assert.equal((await page.reload()).status(), 401);
+});
+
+test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
+  const page = await open(t, "/", tls);
+  const post = (path, form) =>
+    page.request.post(path, { headers: { origin }, form, maxRedirects: 0 });
+  const signedIn = await post("/sign-in", { token: ben, next: "//other.example" });
+  assert.equal(signedIn.headers().location, "/");
+  for (const path of ["/invoice?id=inv-1", "/"]) {
+    await page.goto(path);
+    await sees(page, "ben read only");
+    assert.equal(await page.locator("a[href^='/action']").count(), 0);
+  }
+  assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
+  // The node samples the counts by itself, although roles are on and the cluster is idle.
+  await sees(page, /\d invoices a minute/);
+  fs.writeFileSync("tokens", "");
+  await sees(page, "your sign-in has ended");
+});

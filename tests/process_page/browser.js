@@ -1,0 +1,50 @@
+// What the scripts share: Chromium, billingctl, and the check for accessibility.
+
+const assert = require("node:assert/strict");
+const { execFileSync, execSync } = require("node:child_process");
+const { after } = require("node:test");
+const axe = require("axe-core");
+const { chromium } = require("playwright-core");
+
+const executablePath = execSync("command -v chromium", { encoding: "utf8" }).trim();
+const browser = chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+const errors = [];
+after(async () => {
+  await (await browser).close();
+  assert.deepEqual(errors, []);
+});
+
+// Opens a page with cookies of its own, for the time of the test `t`.
+async function open(t, path, options = {}) {
+  const baseURL = `http://${process.env.PAGE_ADDRESS}`;
+  const page = await (await browser).newPage({ baseURL, ...options });
+  t.after(() => page.close());
+  page.on("pageerror", (error) => errors.push(error.message));
+  page.on("console", (line) => /Content Security/.test(line.text()) && errors.push(line.text()));
+  await page.goto(path);
+  return page;
+}
+
+function billingctl(words, ...more) {
+  const all = ["--timeout=60s", ...words.split(" "), ...more];
+  return execFileSync(process.env.BILLINGCTL, all, { encoding: "utf8", stdio: "pipe" });
+}
+
+const sees = (page, text) => page.getByText(text).first().waitFor();
+
+async function checkAccessible(page) {
+  await page.evaluate(axe.source);
+  for (const [colorScheme, width] of [["light", 1280], ["dark", 360]]) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    const found = await page.evaluate(async () => {
+      const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
+      const scrolls = document.documentElement.scrollWidth > innerWidth;
+      return { scrolls, violations: violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`) };
+    });
+    const where = `${page.url()} ${colorScheme}`;
+    assert.deepEqual({ where, ...found }, { where, scrolls: false, violations: [] });
+  }
+}
+
+module.exports = { open, billingctl, sees, checkAccessible };
