@@ -85,8 +85,8 @@ pub fn client_routes(
     routes
 }
 
-/// Serves `routes` to clients until `stop` resolves, then finishes the calls in
-/// flight. That may take long; the caller drops the future to cut them off.
+/// Serves `routes` to clients until `stop` resolves, then finishes the calls in flight. That may
+/// take long; the caller drops the future to cut them off.
 pub fn serve_clients(
     acceptor: Acceptor,
     admission: Admission,
