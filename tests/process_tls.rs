@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use billing_client::{BuildError, Client, ClientBuilder, Failure, Tls, Token, is_denied};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
@@ -13,6 +13,7 @@ use futures::FutureExt;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tonic::{Code, Status};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
 const RELOADED: &str = "certificates reloaded";
@@ -126,6 +127,21 @@ async fn expect_denied<T>(
     Ok(())
 }
 
+/// Checks that node `id` reports a change as not applied. The client repeats it until its deadline,
+/// which may cut off the last attempt.
+async fn expect_not_forwarded(site: &Site, cluster: &Cluster, id: usize) -> Result<()> {
+    let client = site.operator(vec![cluster.endpoint(id)])?;
+    let client = client.deadline(Duration::from_secs(3)).build()?;
+    wait_until("the node answers in time", TIMEOUT, async || {
+        match client.force_release("inv-0", "a test").await {
+            Err(Failure::NotApplied(_)) => Ok(true),
+            Err(Failure::Unknown(status)) if status.code() == Code::DeadlineExceeded => Ok(false),
+            other => bail!("{other:?}"),
+        }
+    })
+    .await
+}
+
 #[tokio::test]
 async fn charges_continue_while_the_authority_is_replaced_without_a_restart() -> Result<()> {
     let site = Site::new()?;
@@ -183,13 +199,7 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
     // For the first node with TLS, the leader lives and fails every handshake.
     let first = leader % 3 + 1;
     switch(&mut cluster, first).await?;
-    let alone = site.operator(vec![cluster.endpoint(first)])?;
-    let alone = alone.deadline(Duration::from_secs(3)).build()?;
-    let failure = alone.force_release("inv-0", "a test").await;
-    assert!(
-        matches!(failure, Err(Failure::NotApplied(_))),
-        "{failure:?}"
-    );
+    expect_not_forwarded(&site, &cluster, first).await?;
     let node = cluster.node(first)?;
     node.wait_for_words("does not speak TLS").await?;
     assert!(!node.printed().contains("its process is gone"));
@@ -203,17 +213,33 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
     cluster.kill(first)?;
     let new = cluster.join(None, &["--replaces", &first.to_string()])?;
     cluster.node(new)?.wait_for_words("has a vote").await?;
+    // With one endpoint down, the message is still about the certificate.
+    site.create_certificates("other")?;
+    let stranger = client(cluster.endpoints()).tls(Tls::new(site.path("other/ca.crt"))?);
+    let stranger = stranger.deadline(Duration::from_secs(1)).build()?;
+    wait_until(
+        "the last attempt ends in time",
+        TIMEOUT,
+        async || match stranger.status().await.map_err(Status::from) {
+            Err(status) if status.code() == Code::DeadlineExceeded => Ok(false),
+            Err(status) if status.message().contains("is not signed") => Ok(true),
+            other => bail!("{other:?}"),
+        },
+    )
+    .await?;
+
     let backup = format!("cluster backup --out backup {ANA} => 0");
     site.check(&billingctl(&cluster), &backup)?;
 
-    let (peers, mut ports) = (cluster.peers(), cluster.ports());
+    let (peers, ports) = (cluster.peers(), cluster.ports());
     drop(cluster);
     let restore = format!("billingctl cluster restore backup --peers {peers}");
     site.check(
         &restore,
         "--node 1=new/node-1 --node 2=new/node-2 --node 3=new/node-3 => 0",
     )?;
-    ports = [&ports[..3], &ports[4..7]].concat();
+    // Without the ports of node 4.
+    let ports = [&ports[..3], &ports[4..7]].concat();
     let restored = site
         .start(ClusterOptions {
             ports,

@@ -3,9 +3,9 @@
 
 use std::task::{Context, Poll};
 
-use billing_proto::{Failure, v1};
+use billing_proto::Failure;
 use billing_tls::Token;
-use tonic::{Code, Status, body::Body, transport};
+use tonic::{Code, body::Body, transport};
 use tower::Service;
 
 /// Whether the call failed because of a certificate, a token or a missing role. Nothing was
@@ -17,16 +17,6 @@ pub fn is_denied(failure: &Failure) -> bool {
 
 pub(crate) fn denies(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
-}
-
-/// The failure of one request in a stream or a batch. A node checks roles before it handles the
-/// request.
-pub(crate) fn item_failure(error: v1::ItemError) -> Failure {
-    let code = Code::from(error.code);
-    match denies(code) && error.rejection.is_none() {
-        true => Failure::NotApplied(Status::new(code, error.message)),
-        false => error.into(),
-    }
 }
 
 /// A connection to one node that adds the token to each call.

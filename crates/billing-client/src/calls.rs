@@ -4,7 +4,7 @@
 //! fails or is refused does not change that, so the call then ends with [`Failure::Unknown`],
 //! unless its request gets the same response each time.
 
-use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use billing_core::rule;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime};
@@ -274,6 +274,29 @@ impl Client {
         Box::pin(self.attempt_unary(R::METHOD, node, left, sent)).await
     }
 
+    /// The error of an attempt without a connection. One node with a bad certificate is like one
+    /// that is down. The call is denied once the handshakes with all endpoints have failed.
+    fn connect_failure(
+        &self,
+        node: &Node,
+        status: Status,
+        failed_handshakes: &mut BTreeMap<String, String>,
+    ) -> Status {
+        if let Some(why) = HandshakeError::find(&status) {
+            failed_handshakes.insert(node.address.to_string(), why.to_string());
+        }
+        // A failed handshake says more than the error of a node that is down.
+        let Some((address, why)) = failed_handshakes.first_key_value() else {
+            return status;
+        };
+        let message = format!("{address}: {why}");
+        let has_failed = |endpoint: &String| failed_handshakes.contains_key(endpoint);
+        match self.endpoints().iter().all(has_failed) {
+            true => Status::unauthenticated(message),
+            false => not_applied(message),
+        }
+    }
+
     async fn attempts<Resp, Sent>(
         &self,
         method: &'static str,
@@ -293,7 +316,7 @@ impl Client {
         let mut doubt: Option<Status> = None;
         let mut back_off = BackOff::default();
         let mut followed_leader = false;
-        let mut failed_handshakes = BTreeSet::new();
+        let mut failed_handshakes = BTreeMap::new();
         loop {
             let left = time_left(clock, begun_at, limits.call);
             let timeout = match repeat {
@@ -338,15 +361,9 @@ impl Client {
                     log_failure(method, &node, &status);
                     if never_connected(&status) {
                         nodes.failed(&node);
+                        status = self.connect_failure(&node, status, &mut failed_handshakes);
                     } else if !found_leader {
                         nodes.cannot_serve(&node);
-                    }
-                    // One node with a bad certificate is like one that is down.
-                    if let Some(why) = HandshakeError::find(&status) {
-                        failed_handshakes.insert(node.address.clone());
-                        if nodes.all_configured_in(&failed_handshakes) {
-                            status = Status::unauthenticated(format!("{}: {why}", node.address));
-                        }
                     }
                     // With other codes (not implemented, not allowed) another attempt fails too.
                     if !matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) {

@@ -8,7 +8,6 @@ use billing_proto::{Failure, v1};
 use futures::Stream;
 
 use crate::{
-    access::item_failure,
     calls::{Repeat, Reply, TimeLimits},
     client::Client,
     unary::missing,
@@ -24,7 +23,7 @@ macro_rules! item_results {
     ($items:expr, $response:ident, $done:ident) => {
         $items.into_iter().map(|item| match item.result {
             Some(v1::$response::item::Result::$done(done)) => Ok(done),
-            Some(v1::$response::item::Result::Error(error)) => Err(item_failure(error)),
+            Some(v1::$response::item::Result::Error(error)) => Err(Failure::from(error)),
             None => Err(missing("result for this item")),
         })
     };

@@ -4,7 +4,7 @@
 //! Does not use tonic's load balancer, which takes a dead endpoint for a ready one.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -188,11 +188,6 @@ impl Nodes {
             .iter()
             .map(ToString::to_string)
             .collect()
-    }
-
-    pub fn all_configured_in(&self, addresses: &BTreeSet<Arc<str>>) -> bool {
-        let configured = &self.state().configured;
-        configured.iter().all(|address| addresses.contains(address))
     }
 
     pub fn leader(&self) -> Option<String> {

@@ -12,7 +12,7 @@ use billing_proto::{
 use tonic::{Response, Status};
 
 use crate::{
-    access::{Channel, item_failure},
+    access::Channel,
     pipe::Delivery,
     unary::{self, CallFuture, Unary, missing},
 };
@@ -55,7 +55,7 @@ macro_rules! pipelined {
             fn unwrap(response: PipelineResponse) -> Result<Self::Response, Failure> {
                 match response {
                     PipelineResponse::$kind(response) => Ok($($unbox)?response),
-                    PipelineResponse::Error(error) => Err(item_failure(error)),
+                    PipelineResponse::Error(error) => Err(error.into()),
                     _ => Err(missing("result of the request's kind")), // Later releases may add kinds.
                 }
             }
@@ -106,7 +106,7 @@ impl Pipelined for v1::KeepAliveRequest {
     fn unwrap(response: PipelineResponse) -> Result<v1::Session, Failure> {
         match response {
             PipelineResponse::KeepAlive(response) => renewed(response),
-            PipelineResponse::Error(error) => Err(item_failure(error)),
+            PipelineResponse::Error(error) => Err(error.into()),
             _ => Err(missing("result of the request's kind")), // Later releases may add kinds.
         }
     }
@@ -130,7 +130,7 @@ impl Pipelined for v1::KeepAliveRequest {
 fn renewed(response: v1::KeepAliveResponse) -> Result<v1::Session, Failure> {
     match response.result {
         Some(keep_alive_response::Result::Session(session)) => Ok(session),
-        Some(keep_alive_response::Result::Error(error)) => Err(item_failure(error)),
+        Some(keep_alive_response::Result::Error(error)) => Err(error.into()),
         None => Err(missing("result")),
     }
 }

@@ -83,7 +83,7 @@ pub fn loopback_or_insecure(address: &str, insecure: bool) -> Result<(), String>
         return Ok(());
     }
     Err(format!(
-        "{address} is not a loopback address and this version has no TLS: anyone on that network could move money. \
+        "{address} is not a loopback address, and TLS is off: anyone on that network could move money. \
          Listen on 127.0.0.1, or pass --insecure if the network itself is trusted."
     ))
 }

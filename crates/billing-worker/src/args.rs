@@ -36,7 +36,8 @@ Examples:
 Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
 its other leases. A second signal ends it at once.
 
-Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or are in doubt for longer than --patience; 2 failed.";
+Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or are in doubt for longer than --patience, or the \
+cluster denies the worker; 2 failed.";
 
 #[derive(Debug, Parser)]
 #[command(name = "billing-worker", version, about = ABOUT, long_about = LONG_ABOUT, after_help = AFTER_HELP)]
