@@ -164,11 +164,13 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
             for id in 1..=3 {
                 printed += &cluster.node(id)?.printed();
             }
-            Ok(printed.matches(RELOADED).count() == 4 * done)
+            // Either end may be the first to close a connection of the old authority.
+            let closed = printed.contains("closing a connection");
+            Ok(printed.matches(RELOADED).count() >= 4 * done && closed == (done == steps.len()))
         })
         .await?;
+        cluster.client = site.operator(cluster.endpoints())?.build()?;
     }
-    worker.wait_for_words("closing a connection").await?;
     cluster.submit(invoices(100)).await?;
     provider.wait_for_charges(100).await?;
     worker.stop(TIMEOUT).await?;
