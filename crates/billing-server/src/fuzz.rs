@@ -70,6 +70,13 @@ pub fn kept(bytes: &[u8]) {
     }
 }
 
+/// A file of token hashes is refused, or written and read again without a change.
+pub fn tokens(bytes: &[u8]) {
+    if let Ok(file) = String::from_utf8_lossy(bytes).parse::<billing_access::TokenFile>() {
+        assert_eq!(file.to_string().parse().ok(), Some(file));
+    }
+}
+
 /// A page token is the token of its id, and every caller's name becomes a valid actor for the audit
 /// log.
 pub fn clients(bytes: &[u8]) {
@@ -148,6 +155,7 @@ pub const BODIES: &[(&str, Body)] = &[
     ("server_clients", clients),
     ("server_config", config),
     ("server_flags", flags),
+    ("server_tokens", tokens),
 ];
 
 #[cfg(test)]
@@ -462,6 +470,19 @@ mod tests {
             memory: SETTINGS,
         };
         decoder.check(config);
+    }
+
+    #[test]
+    fn a_token_file_is_valid_or_refused() {
+        let (a, b) = ("a".repeat(64), "b".repeat(64));
+        let file = format!("billingd-tokens 1\nsha256:{a} worker,gate w\nsha256:{b} reader A B\n");
+        let decoder = Decoder {
+            name: "server_tokens",
+            seeds: &[file.into()],
+            words: &[b"\r\n", b"#", b" ", b",", b"operator", b"\xc2\xa0"],
+            memory: PACKED,
+        };
+        decoder.check(tokens);
     }
 
     #[test]
