@@ -385,6 +385,13 @@ fn roles_without_tls_are_refused_beyond_one_machine() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn check_config_reads_the_token_file() -> Result<()> {
+    let line = "check-config --node-id 1 --data-dir data --token-hashes Cargo.toml";
+    run(Command::new(binary("billingd")?).args(line.split(' ')))?.expect(2, &["begins with"])?;
+    Ok(())
+}
+
 const PAUSE: &str = "cluster pause-charges --reason test";
 
 #[tokio::test]

@@ -58,7 +58,11 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
         return Ok(());
     }
     let needed: Vec<&str> = needed.iter().map(|role| role.as_str()).collect();
-    let needs = format!("{method} needs the role {}", needed.join(" or "));
+    let needs = match method {
+        // The requests that would follow may need more than the stream does.
+        "Pipeline" => "every request needs a role".to_owned(),
+        _ => format!("{method} needs the role {}", needed.join(" or ")),
+    };
     let roles = Role::list(caller.roles());
     Err(match (caller.identity(), roles.as_str()) {
         (Some(identity), "") => {

@@ -68,7 +68,7 @@ pub fn node_env(settings: &Settings, env: &Env) -> Env {
 }
 
 /// Reads the file of `--token-hashes`. Without that setting there are no tokens.
-fn read_tokens(settings: &Settings) -> Result<TokenFile, Fatal> {
+pub fn read_tokens(settings: &Settings) -> Result<TokenFile, Fatal> {
     let Some(path) = &settings.access.token_hashes else {
         return Ok(TokenFile::default());
     };

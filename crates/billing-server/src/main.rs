@@ -9,7 +9,7 @@ use billing_env::Env;
 use billing_server::cli::{Cli, CliCommand};
 use billing_server::config::{Config, NodeArgs};
 use billing_server::exit::{self, Fatal};
-use billing_server::{process, restore};
+use billing_server::{access, process, restore};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -26,6 +26,7 @@ fn main() -> ExitCode {
         }),
         CliCommand::CheckConfig(node) => load(*node).and_then(|config| {
             print!("{}", config.explain());
+            access::read_tokens(&config.settings)?;
             config.settings.tls.load(config.advertised()).map(drop)
         }),
         CliCommand::Restore {
