@@ -1,6 +1,6 @@
 //! The exit codes of `billingd`, and the last message for each, which says what to do. `billingd
-//! --help` documents the codes. A supervisor may restart the node after code 6, but must not after
-//! 3, 4 and 7.
+//! --help` documents the codes. A supervisor may restart the node after codes 5, 8 and 70. The
+//! other failures need an operator.
 
 use billing_store::StoreError;
 

@@ -30,6 +30,8 @@ pub mod server;
 pub mod services;
 pub mod settings;
 pub mod sources;
+#[cfg(feature = "program")]
+mod systemd;
 pub mod telemetry;
 pub mod tls;
 

@@ -26,6 +26,7 @@ use crate::open_files;
 use crate::raft::Peer;
 use crate::recorded_address::{RecordedAddressError, recorded_address};
 use crate::server::{ClientLimits, Serving};
+use crate::systemd;
 use crate::telemetry;
 
 /// Runs the node until a signal ends it; with `join`, as a new node of a running cluster. Ends the
@@ -34,6 +35,7 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
     let settings = &config.settings;
     telemetry::start(settings.node_id, &settings.log, settings.log_format).map_err(Fatal::Bug)?;
     end_on_panic();
+    systemd::starting();
     let mut builder = if settings.worker_threads == 1 {
         tokio::runtime::Builder::new_current_thread()
     } else {
@@ -157,6 +159,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         {
             return fatal;
         }
+        systemd::ready(&this);
         std::future::pending().await
     };
     let mut ended = None;
@@ -167,7 +170,9 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         }
         why = this.removed() => ended = Some(Fatal::Contradicted(why)),
         fatal = not_joined => ended = Some(fatal),
+        never = systemd::report_status(&this) => match never {},
     }
+    systemd::stopping();
     // A node that was removed or cannot join still answers the calls in flight.
     tokio::select! {
         biased;

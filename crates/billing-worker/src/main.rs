@@ -9,6 +9,7 @@ mod progress;
 mod reconcile;
 mod source;
 mod statement;
+mod systemd;
 mod webhook_args;
 
 use std::io::{IsTerminal, Write};
@@ -80,6 +81,7 @@ fn start(args: &Args) -> anyhow::Result<u8> {
             background.push(tokio::spawn(follow));
         }
         let run = Run::new(client, gate, tally.clone(), without_payer, options);
+        systemd::ready();
         let ending = match source {
             Some(source) => source.run(run, stop).await,
             None => run.run(stop).await.map_err(Into::into),
@@ -139,6 +141,7 @@ fn stop_on_signals(stopper: Stopper) -> std::io::Result<impl Future<Output = ()>
             tracing::info!(
                 "stopping: finishing the charges that have begun, and releasing all other leases; a second signal ends the worker at once"
             );
+            systemd::stopping();
             stopper.stop();
         }
     })

@@ -77,7 +77,11 @@ impl Progress {
                     bar.set_message(self.line());
                     bar.tick();
                 }
-                None => tracing::info!(live = self.gate.is_live(), "{}", self.line()),
+                None => {
+                    let line = self.line();
+                    tracing::info!(live = self.gate.is_live(), "{line}");
+                    crate::systemd::status(&line);
+                }
             }
         }
     }
