@@ -1,0 +1,141 @@
+//! What the programs report to systemd, and the content of the Debian package. Needs neither root
+//! nor a running systemd; `make test-install` tests with both.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{
+    Output, Process, Signal, TEST_KEY, TIMEOUT, binary, free_ports, run,
+};
+use tokio::net::UnixDatagram;
+
+/// A process, and the socket on which systemd would listen to it.
+struct Service {
+    process: Process,
+    socket: UnixDatagram,
+}
+
+impl Service {
+    fn start(folder: &Path, name: &str, program: &str, arguments: &str) -> Result<Service> {
+        let path = folder.join(format!("{name}.socket"));
+        let socket = UnixDatagram::bind(&path)?;
+        let mut command = Command::new(binary(program)?);
+        command
+            .args(arguments.split(' '))
+            .current_dir(folder)
+            .env("NOTIFY_SOCKET", path)
+            .env("BILLINGD_HTTP_LISTEN", "off")
+            .env("BILLING_PROVIDER_KEY", TEST_KEY);
+        let log = Output::File(folder.join(format!("{name}.log")));
+        let process = Process::start(name, command, &log)?;
+        Ok(Service { process, socket })
+    }
+
+    /// Returns the next message that contains one of `words`.
+    async fn reports(&self, words: &[&str]) -> Result<String> {
+        let mut buffer = [0; 4096];
+        let found = tokio::time::timeout(TIMEOUT, async {
+            loop {
+                let length = self.socket.recv(&mut buffer).await?;
+                let message = String::from_utf8_lossy(&buffer[..length]);
+                if words.iter().any(|words| message.contains(words)) {
+                    return Ok(message.into_owned());
+                }
+            }
+        });
+        let missing = || format!("no {words:?}\n{}", self.process.printed());
+        found.await.with_context(missing)?
+    }
+
+    async fn stop(mut self) -> Result<()> {
+        self.process.signal(Signal::TERM)?;
+        self.reports(&["STOPPING=1"]).await?;
+        self.process.expect_exit(0, &[]).await
+    }
+}
+
+fn addresses<const N: usize>() -> Result<[String; N]> {
+    let ports = free_ports(N)?;
+    Ok(std::array::from_fn(|n| format!("127.0.0.1:{}", ports[n])))
+}
+
+#[tokio::test]
+async fn a_founder_is_ready_without_a_quorum_and_a_new_node_when_it_has_joined() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let [client_1, raft_1, client_2, raft_2, client_3, raft_3] = addresses()?;
+    let node = |id, arguments: &str| {
+        let arguments = format!("{arguments} --node-id {id} --data-dir {id}");
+        Service::start(folder.path(), id, "billingd", &arguments)
+    };
+    let peers = format!("1={client_1}/{raft_1},2={client_2}/{raft_2}");
+    let found = format!("--bootstrap --ledger-id test --peers {peers}");
+
+    let first = node("1", &found)?;
+    assert_eq!(
+        first.reports(&["READY=1"]).await?,
+        "READY=1\nSTATUS=node 1 waits for the other nodes\n"
+    );
+    let _second = node("2", &found)?;
+    first.reports(&["is the leader", "follows node 2"]).await?;
+
+    let join = format!("join --voter --cluster {client_1} --peers 3={client_3}/{raft_3}");
+    let third = node("3", &join)?;
+    third.reports(&["READY=1"]).await?;
+    let log = third.process.printed();
+    ensure!(log.contains("this node has a vote"), "{log}");
+    third.stop().await
+}
+
+#[tokio::test]
+async fn a_worker_is_ready_without_a_cluster_and_reports_its_totals() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let [node, raft, provider] = addresses()?;
+    let arguments = format!("--endpoints {node} --provider-url http://{provider}");
+    let worker = Service::start(folder.path(), "worker", "billing-worker", &arguments)?;
+    worker.reports(&["READY=1"]).await?;
+    let found = format!("--bootstrap --node-id 1 --data-dir 1 --peers 1={node}/{raft}");
+    let _node = Service::start(folder.path(), "node", "billingd", &found)?;
+    worker.reports(&["STATUS=charged=0 "]).await?;
+    worker.stop().await
+}
+
+#[test]
+fn the_package_has_valid_settings_and_hardened_units() -> Result<()> {
+    for tool in ["dpkg-shlibdeps", "systemd-analyze"] {
+        if run(Command::new(tool).arg("--version")).is_err() {
+            eprintln!("SKIPPED: {tool} is not installed");
+            return Ok(());
+        }
+    }
+    let folder = tempfile::tempdir()?;
+    let mut build = Command::new("crates/billing-server/packaging/deb/build");
+    build
+        .arg(binary("billingd")?.with_file_name(""))
+        .arg("1.2.3")
+        .arg(folder.path())
+        .env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    let package = run(&mut build)?.expect(0, &["billingd_1.2.3_"])?;
+    let root = folder.path().join("root");
+    let mut unpack = Command::new("dpkg-deb");
+    run(unpack.args(["--raw-extract", package.trim()]).arg(&root))?.expect(0, &[])?;
+
+    assert_eq!(
+        fs::read_to_string(root.join("DEBIAN/conffiles"))?,
+        "/etc/billing-worker/worker.env\n/etc/billingd/billingd.toml\n"
+    );
+    let shell = |line: &str| run(Command::new("sh").args(["-c", line]).current_dir(&root));
+    shell("grep Depends DEBIAN/control")?.expect(0, &["libc6 (>= "])?;
+    shell("usr/bin/billingd check-config --config etc/billingd/billingd.toml")?
+        .expect(0, &["operator_token = true"])?;
+    for unit in ["billingd.service", "billing-worker.service"] {
+        // `verify` requires that the program exists.
+        let text = fs::read_to_string(root.join("lib/systemd/system").join(unit))?;
+        let unpacked = format!("ExecStart={}/", root.display());
+        fs::write(root.join(unit), text.replace("ExecStart=/", &unpacked))?;
+        let verify = format!("systemd-analyze verify --recursive-errors=no ./{unit}");
+        shell(&verify)?.expect(0, &[])?;
+        let security = format!("systemd-analyze security --offline=yes --threshold=20 ./{unit}");
+        shell(&security)?.expect(0, &[])?;
+    }
+    Ok(())
+}
