@@ -11,6 +11,10 @@ SCENARIO ?= swarm
 SEED ?= 1
 SEEDS ?= 40
 FIRST_SEED ?= 1
+# deb and test-install take the binaries from PROGRAMS. They build only the default.
+PROGRAMS ?= target/release
+BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
@@ -20,7 +24,7 @@ SABOTAGE_BUILD := $(SIM_BUILD) billing-sim-sabotaged --features sabotage
 # Each switch must break the rule that it names.
 SABOTAGE_TESTS := $(CARGO) test --quiet --locked --profile sim -p billing-core -p billing-gate -p billing-store --features billing-core/sabotage,billing-gate/sabotage,billing-store/sabotage --test sabotage
 
-.PHONY: help build debug profiled check fix test test-release test-upgrade demo cluster bench bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
+.PHONY: help build debug profiled deb check fix test test-install test-release test-upgrade demo cluster bench bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,6 +47,9 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	'$(PROFDATA)' merge -o $(PROFILED)/profile $(PROFILED)/runs
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
+
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.1.0+local1)
+	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 check: ## format, clippy with warnings denied, licences and sources where cargo-deny is installed
 	$(CARGO) fmt --all --check
@@ -70,6 +77,10 @@ test-upgrade: debug ## upgrade a cluster from the released version during a char
 # Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
 test-faults: debug ## cut networks, wrong clocks, power cuts; names the tests that it skips, and the missing tool (FAULT=partition chooses)
 	$(CARGO) test --locked --test faults -- $(FAULT)
+
+# Needs root. It names the tools that are missing.
+test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; replace and upgrade nodes during a charge run (ARGS=--help)
+	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
 
 demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
 	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))

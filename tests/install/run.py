@@ -1,0 +1,352 @@
+#!/usr/bin/env python3
+"""Follows docs/operate/install.md on empty machines, with the commands of that page.
+
+During a charge run it replaces one node, upgrades another, and watches the page in Chromium. At
+the end it compares the ledger with the provider's books. Needs root.
+"""
+
+import argparse
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from machines import Failed, Machine, add_switch, make_base, run, wait_for
+
+HERE = Path(__file__).resolve().parent
+REPOSITORY = HERE.parent.parent
+HOSTS = {"node1": 1, "node2": 2, "node3": 3, "node4": 4, "single": 50, "desk": 100}
+FOUNDERS = ["node1", "node2", "node3"]
+# Both packages have the same programs. `make test-upgrade` tests a change of the release.
+OLD, NEW = "0.0.1", "0.0.2"
+SANDBOX = "http://127.0.0.1:7301/_config"
+# Programs, and their Debian packages.
+TOOLS = {
+    "debootstrap": "debootstrap",
+    "systemd-nspawn": "systemd-container",
+    "dpkg-shlibdeps": "dpkg-dev",
+    "ip": "iproute2",
+    "pgrep": "procps",
+    "chromium": "chromium",
+    "certutil": "libnss3-tools",
+    "node": "nodejs",
+}
+STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+
+
+def expect(what, found, expected):
+    if found != expected:
+        raise Failed(f"{what}: expected {expected!r}, found {found!r}")
+
+
+def expect_words(text, words):
+    if words not in text:
+        raise Failed(f"expected {words!r} in:\n{text}")
+
+
+def read_page():
+    """For each heading of the install page, its commands as (prompt, command)."""
+    page = (REPOSITORY / "docs/operate/install.md").read_text()
+    sections = {}
+    for section in page.split("\n## "):
+        blocks = "".join(re.findall(r"^```console\n(.*?)^```", section, re.M | re.S))
+        parts = re.split(r"^(\w+)\$ ", blocks, flags=re.M)
+        if commands := list(zip(parts[1::2], parts[2::2])):
+            sections[section.partition("\n")[0]] = commands
+    return sections
+
+
+class Test:
+    def __init__(self, stack, args):
+        self.stack, self.args = stack, args
+        self.began = time.monotonic()
+        self.sections = read_page()
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="billingd-")))
+        self.transcript = stack.enter_context((args.out / "transcript.txt").open("w"))
+        self.report = stack.enter_context((args.out / "report.txt").open("w"))
+        self.machines = {}
+
+    def say(self, line):
+        for to in sys.stdout, self.report:
+            print(f"{time.monotonic() - self.began:4.0f} s  {line}", file=to, flush=True)
+
+    def follow(self, heading):
+        """Runs the commands under a heading of the page. Returns the last one's output."""
+        for prompt, command in self.sections.pop(heading):
+            for name in FOUNDERS if prompt == "nodes" else [prompt]:
+                printed = self.machines[name].run(command)
+                print(f"{name}$ {command}{printed}\n", file=self.transcript, flush=True)
+                if command.startswith("export "):
+                    self.machines[name].exports.append(command)
+        return printed
+
+    def ask(self, command):
+        return json.loads(self.desk.run(f"billingctl {command} -o json"))
+
+    def wait_until_ready(self, name):
+        url = f"https://{self.machines[name].address}:8101/readyz"
+        wait_for(url, lambda: self.desk.run(f"curl --fail --cacert tls/ca.crt {url}"))
+
+    def charges(self):
+        """The amounts that the provider has charged, by invoice."""
+        books = json.loads(self.machines["node1"].run(f"curl --fail {SANDBOX}/books"))
+        return {
+            invoice: [amount for _, amount, _, status in rows if status == "succeeded"]
+            for invoice, rows in books["invoices"].items()
+        }
+
+    def wait_for_more_charges(self):
+        """Fails if the run is stuck or over. 50 are more than the worker has in flight."""
+        before = len(self.charges())
+        wait_for("the run to go on", lambda: len(self.charges()) >= before + 50)
+        return f"{len(self.charges())} charged so far"
+
+    def save_journal(self, machine):
+        journal = run("journalctl", "--directory", machine.root / "var/log/journal")
+        (self.args.out / f"{machine.name}.log").write_text(journal)
+
+    def prepare(self):
+        if not self.args.base.exists():
+            self.say(f"installing Debian into {self.args.base}, once")
+            make_base(self.args.base)
+        switch = add_switch(self.stack)
+        for name, number in HOSTS.items():
+            address = f"10.0.0.{number}"
+            machine = Machine(self.stack, self.args.base, self.folder, switch, name, address)
+            machine.exports.append(f"export N={number}")
+            self.stack.callback(self.save_journal, machine)
+            self.machines[name] = machine
+        self.desk = self.machines["desk"]
+        script = REPOSITORY / "crates/billing-server/packaging/deb/build"
+        build = ["env", "DPKG_DEB_COMPRESSOR_TYPE=none", script, self.args.programs]
+        for version, name in (OLD, "billingd.deb"), (NEW, "billingd-new.deb"):
+            shutil.move(run(*build, version, self.folder), self.desk.home / name)
+        shutil.copy(self.desk.home / "billingd.deb", self.machines["single"].home)
+        systemd = self.desk.run("systemctl --version").splitlines()[0]
+        self.say(f"{len(HOSTS)} empty machines run {systemd}, each in a network namespace")
+
+    def install(self):
+        self.follow("1. Create certificates")
+        self.follow("2. Start the nodes")
+        for name in FOUNDERS:
+            self.wait_until_ready(name)
+        self.follow("3. Check the cluster")
+        self.say("founded: " + "; ".join(self.machines[n].unit("StatusText") for n in FOUNDERS))
+        self.follow("4. Start a worker")
+
+    def check_access(self):
+        pause = "billingctl cluster pause-charges --reason test"
+        as_worker = f"! {pause} --cert tls/worker.crt --key tls/worker.key 2>&1"
+        expect_words(self.desk.run(as_worker), "operator")
+        anonymous = "! env -u BILLINGCTL_CERT -u BILLINGCTL_KEY billingctl invoice list 2>&1"
+        expect_words(self.desk.run(anonymous), "token")
+        for user, path in [
+            ("billingd", "/etc/billing-worker/provider.key"),
+            ("billing-worker", "/etc/billingd/node-1.key"),
+            ("billing-worker", "/var/lib/billingd/identity"),
+        ]:
+            refusal = self.machines["node1"].run(f"sudo -u {user} cat {path}", code=1)
+            expect_words(refusal, "Permission denied")
+        self.say("refused: a worker as operator, a client without a name, each other's key files")
+
+    def start_run(self):
+        printed = self.follow("5. Charge and watch")
+        self.submitted = int(re.search(r"submitted +(\d+)", printed)[1])
+        self.machines["node1"].run(f"curl --fail {SANDBOX}/faults -d lose_reply_every=40")
+        progress = self.wait_for_more_charges()
+        self.say(f"submitted {self.submitted} invoices; every 40th reply gets lost; {progress}")
+
+    def open_page(self):
+        """Starts Chromium in the desk's network. It trusts the cluster's authority."""
+        home = self.folder / "browser"
+        (home / ".pki/nssdb").mkdir(parents=True)
+        certutil = ["certutil", "-d", f"sql:{home}/.pki/nssdb"]
+        run(*certutil, "-N", "--empty-password")
+        run(*certutil, "-A", "-t", "C,,", "-n", "billingd", "-i", self.desk.home / "tls/ca.crt")
+        self.browser = self.stack.enter_context(subprocess.Popen(
+            ["ip", "netns", "exec", self.desk.namespace, "node", HERE / "watch.js",
+             shutil.which("chromium"), "https://10.0.0.3:8101", self.desk.home / "ana.token",
+             self.args.out],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            env={**os.environ, "HOME": str(home)},
+        ))
+        self.stack.callback(self.browser.terminate)
+        self.look("signIn")
+
+    def look(self, step):
+        """Runs a step of watch.js."""
+        print(step, file=self.browser.stdin, flush=True)
+        seen = self.browser.stdout.readline().strip()
+        if not seen:
+            raise Failed(f"the browser failed at `{step}`")
+        self.say(f"page: {seen}")
+
+    def make_leader(self, node):
+        def leads():
+            if "is the leader" in self.machines[f"node{node}"].unit("StatusText"):
+                return True
+            self.desk.run(f"billingctl cluster transfer-leader {node}")
+            return False
+
+        wait_for(f"node {node} to lead", leads)
+
+    def replace(self):
+        lost, new = self.machines["node2"], self.machines["node4"]
+        self.make_leader(2)
+        # systemd restarts the killed node, which had been started with --bootstrap.
+        lost.run("sudo systemctl kill --signal STOP billingd")
+        lost.run("sudo rm -r /var/lib/billingd && sudo systemctl kill --signal KILL billingd")
+        wait_for("node 2 to stay down", lambda: lost.unit("ActiveState") == "failed")
+        expect("exit code with an empty disk", lost.unit("ExecMainStatus"), "3")
+        rejoin = "sudo billingd-first-start join --cluster 10.0.0.1:7101 --voter"
+        expect_words(lost.run(rejoin, code=9), "node 2 is a voter")
+        expect("files of node 2", lost.run("sudo ls /var/lib/billingd"), "")
+        self.say("the leader, node 2, lost its disk: it stays down, and cannot rejoin as node 2")
+
+        self.follow("Replace a machine")
+        members = self.ask("cluster members")["members"]
+        voters = [member["node_id"] for member in members if member["voter"]]
+        expect("voters", voters, [1, 3, 4])
+        new.power_off()
+        new.boot()
+        self.wait_until_ready("node4")
+        self.say(f"node 4 replaced it, and came back from a reboot; {self.wait_for_more_charges()}")
+
+    def upgrade(self):
+        machine = self.machines["node1"]
+        self.make_leader(1)
+        worker = machine.unit("MainPID", "billing-worker")
+        self.follow("Upgrade a machine")
+        expect("package", machine.run("dpkg-query --show billingd"), f"billingd\t{NEW}")
+        # The link of the old process would end in "(deleted)".
+        program = machine.run(f"sudo readlink /proc/{machine.unit('MainPID')}/exe")
+        expect("the node's program", program, "/usr/bin/billingd")
+        expect("the worker's process", machine.unit("MainPID", "billing-worker"), worker)
+        self.wait_until_ready("node1")
+        progress = self.wait_for_more_charges()
+        self.say(f"the leader, node 1, went from package {OLD} to {NEW}; {progress}")
+
+    def finish_run(self):
+        self.look("running")
+        self.look("nodes 10.0.0.4")
+        self.machines["node1"].run(f"curl --fail {SANDBOX}/faults -d delay_ms=0")
+        self.look(f"finished {self.submitted}")
+        paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
+        ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
+        expect("paid invoices", len(ledger), self.submitted)
+        self.look(f"invoice {min(ledger)}")
+        charges = self.charges()
+        twice = sum(len(amounts) > 1 for amounts in charges.values())
+        missing = sum(not charges.get(invoice) for invoice in ledger)
+        self.say(f"ledger paid={len(ledger)}; provider charges={sum(map(len, charges.values()))} "
+                 f"charged_twice={twice} missing={missing}")
+        differing = [key for key in ledger | charges if ledger.get(key) != charges.get(key)]
+        expect("invoices that differ from the books", differing, [])
+
+    def one_machine(self):
+        machine = self.machines["single"]
+        expect_words(self.follow("One machine"), "operator")
+        ctl = "billingctl --endpoints 127.0.0.1:7101"
+        expect_words(machine.run(f"! {ctl} cluster pause-charges --reason test 2>&1"), "operator")
+        wait_for("the ledger", lambda: machine.run(f"{ctl} invoice generate 1 --submit"))
+        machine.run("""
+            sudo systemd-run billing-sandbox
+            echo sk_test_sandbox | sudo tee /etc/billing-worker/provider.key
+            sudo systemctl start billing-worker
+        """)
+        paid = f"{ctl} invoice list --status PAID | grep inv-"
+        wait_for("a charge", lambda: machine.run(paid))
+        machine.run("sudo apt-get purge --yes billingd")
+        expect("the purged node", machine.unit("ActiveState"), "inactive")
+        expect("links to units", machine.run("find /etc/systemd -name 'billing*'"), "")
+        machine.run("sudo apt-get install --yes ./billingd.deb && sudo systemctl start billingd")
+        wait_for("the old ledger", lambda: machine.run(paid))
+        self.say("one machine: only sudo is operator; a paid invoice outlasts purge and reinstall")
+
+    def mishaps(self):
+        machine = self.machines["single"]
+        first_start = "sudo billingd-first-start --bootstrap"
+        expect_words(machine.run(first_start, code=2), "the node is active")
+        machine.run("""
+            sudo billingctl --endpoints 127.0.0.1:7101 cluster backup --out /tmp/backup
+            sudo chown billingd /tmp/backup && sudo systemctl stop billingd
+        """)
+        expect_words(machine.run(f"{first_start} --typo", code=2), "unexpected argument")
+        expect_words(machine.run(first_start, code=3), "founds a new cluster, once")
+
+        machine.run("""
+            sudo mount -t tmpfs -o uid=billingd tmpfs /var/lib/billingd
+            sudo -u billingd billingd restore /tmp/backup --config /etc/billingd/billingd.toml
+            sudo systemctl enable --now billingd
+        """)
+        paid = "billingctl --endpoints 127.0.0.1:7101 invoice list --status PAID | grep inv-"
+        wait_for("the restored ledger", lambda: machine.run(paid))
+
+        machine.run("sudo systemctl stop billingd && sudo mount -o remount,ro /var/lib/billingd")
+        machine.run("sudo systemctl start billingd", code=1)
+        ended = machine.unit("ExecMainStatus"), machine.unit("ActiveState")
+        expect("the node on a read-only disk", ended, ("6", "failed"))
+        self.say("a second founding is refused; a backup is restored; no restart on a failed disk")
+
+    def run(self):
+        self.prepare()
+        self.install()
+        self.check_access()
+        self.open_page()
+        self.start_run()
+        self.replace()
+        self.upgrade()
+        self.finish_run()
+        self.one_machine()
+        self.mishaps()
+        expect("sections of the page that did not run", list(self.sections), [])
+        self.say(f"passed; screenshots, transcript and logs are in {self.args.out}")
+
+
+def main():
+    def folder(text):
+        return Path(text).resolve()
+
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=folder, help="folder of billingd and the other programs")
+    parser.add_argument("--out", type=folder, default="target/install/report",
+                        help="folder for the report, screenshots and logs")
+    parser.add_argument("--base", type=folder, default="target/install/base",
+                        help="folder of the empty machine; created by the first run, then reused")
+    args = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("run it as root")
+    if not (args.programs / "billingd").exists():
+        parser.error(f"{args.programs} has no billingd")
+    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
+        parser.error(f"first run: apt-get install {' '.join(missing)}")
+    if subprocess.run(["node", "-e", "require('playwright-core')"], capture_output=True).returncode:
+        parser.error("first install playwright-core with npm, and set NODE_PATH to node_modules")
+    os.umask(0o022)
+    args.out.mkdir(parents=True, exist_ok=True)
+
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.default_int_handler)
+    with ExitStack() as stack:
+        try:
+            Test(stack, args).run()
+        except (Failed, subprocess.TimeoutExpired) as failed:
+            sys.exit(f"FAILED: {failed}\nThe transcript and the logs are in {args.out}")
+        except KeyboardInterrupt:
+            print("interrupted; removing the machines", file=sys.stderr)
+            sys.exit(130)
+        finally:
+            # A second Ctrl-C must not interrupt the clean-up.
+            for number in STOP_SIGNALS:
+                signal.signal(number, signal.SIG_IGN)
+
+
+if __name__ == "__main__":
+    main()
