@@ -99,7 +99,8 @@ impl Serving {
         let watchers = Watchers::new(env.clock.clone(), limits.watchers_max, limits.watch_lag_max);
         let backend = Backend::new(node.clone(), env.random.clone(), waiting.clone(), watchers);
         let searches = Searches::new(env.clock.clone(), limits.search_time_max);
-        let mut routes = services::routes(&backend, searches);
+        let readiness = watch::Sender::new(Err(STARTING));
+        let mut routes = services::routes(&backend, searches, readiness.subscribe());
         let health = Health::add_to(&mut routes)
             .await
             .map_err(io::Error::other)?;
@@ -111,7 +112,6 @@ impl Serving {
         .with_access(roles.access);
         let routes = routes.routes();
         let api = admission.api(routes.clone());
-        let readiness = watch::Sender::new(Err(STARTING));
         let checking = spawn(check_health(
             env.clone(),
             node.clone(),

@@ -8,6 +8,7 @@ use billing_proto::convert::timestamp;
 use billing_proto::v1::cluster_service_server::ClusterService;
 use billing_proto::{status, v1};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
@@ -18,12 +19,13 @@ use super::{audit, backup, membership};
 use crate::node::Role;
 use crate::raft::FORMAT;
 use crate::raft::disk_room::DiskRoom;
+use crate::server::Readiness;
 
 /// Records of the audit log that one read copies. The next read follows once the client has taken
 /// these.
 const AUDIT_RECORDS_PER_READ: usize = 256;
 
-pub struct Cluster(pub Backend);
+pub struct Cluster(pub Backend, pub watch::Receiver<Readiness>);
 
 type AuditRecords = BoxStream<v1::ReadAuditLogResponse>;
 
@@ -208,6 +210,7 @@ impl Cluster {
             disk_size_bytes: disk.space.map_or(0, |space| space.size),
             disk_full_in_s: disk.full_in.map_or(0, |left| left.as_secs().max(1)),
             disk_full: DiskRoom::of(disk.space) < DiskRoom::Enough,
+            not_ready: self.1.borrow().err().unwrap_or_default().to_owned(),
             ..read.value
         })
     }

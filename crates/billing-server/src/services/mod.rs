@@ -28,7 +28,10 @@ mod watchers;
 
 use std::sync::Arc;
 
+use tokio::sync::watch::Receiver;
 use tonic::service::RoutesBuilder;
+
+use crate::server::Readiness;
 
 pub use backend::Backend;
 pub use invoice::REFUSALS_LISTED_MAX;
@@ -36,11 +39,15 @@ pub use searches::Searches;
 pub use watchers::Watchers;
 
 /// The four services of `billing.v1`.
-pub fn routes(backend: &Backend, searches: Searches) -> RoutesBuilder {
+pub fn routes(
+    backend: &Backend,
+    searches: Searches,
+    readiness: Receiver<Readiness>,
+) -> RoutesBuilder {
     billing_rpc::client_routes(
         Arc::new(lease::Leases(backend.clone())),
         Arc::new(invoice::Invoices(backend.clone(), searches)),
         Arc::new(charge::Charges(backend.clone())),
-        Arc::new(cluster::Cluster(backend.clone())),
+        Arc::new(cluster::Cluster(backend.clone(), readiness)),
     )
 }

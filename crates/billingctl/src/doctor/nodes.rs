@@ -137,14 +137,17 @@ fn votes(survey: &Survey) -> Check {
     Check::ok("votes", said)
 }
 
-/// Voters that answer, have disk space, and follow the leader if there is one.
+/// Voters that answer, have disk space, and are in contact with the leader if there is one.
 fn working_voters(survey: &Survey) -> u64 {
     let leader = survey.leader().map(|leader| leader.status.node_id);
     let members = survey.members_asked();
     let voters = members.iter().filter(|asked| asked.member.voter);
     voters
         .filter_map(|asked| Some(&asked.answer()?.status))
-        .filter(|status| !status.disk_full && leader.is_none_or(|id| status.leader_id == id))
+        .filter(|status| {
+            !status.disk_full
+                && leader.is_none_or(|id| status.leader_id == id && status.not_ready.is_empty())
+        })
         .count() as u64
 }
 
@@ -189,6 +192,10 @@ fn leader(survey: &Survey) -> Check {
                 ),
                 again,
             ));
+        } else if !status.not_ready.is_empty() {
+            // A follower that is cut off from the other nodes still names its last leader.
+            let said = format!("node {} is not ready: {}", status.node_id, status.not_ready);
+            found.push(Finding::warn(said, again));
         }
     }
     let mut check = Check::worst("leader", found, || {
