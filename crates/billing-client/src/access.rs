@@ -19,11 +19,12 @@ pub(crate) fn denies(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// A connection to one node that adds the token to each call.
+/// A connection to one node that adds the token and the trace to each call.
 #[derive(Clone)]
 pub(crate) struct Channel {
     pub connection: transport::Channel,
     pub token: Option<Token>,
+    pub trace_parent: fn() -> Option<String>,
 }
 
 impl Service<http::Request<Body>> for Channel {
@@ -38,6 +39,9 @@ impl Service<http::Request<Body>> for Channel {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(token) = &self.token {
             token.authorize(request.headers_mut());
+        }
+        if let Some(Ok(parent)) = (self.trace_parent)().map(http::HeaderValue::try_from) {
+            request.headers_mut().insert("traceparent", parent);
         }
         self.connection.call(request)
     }

@@ -109,6 +109,7 @@ impl Default for ClientBuilder {
             connections: ConnectionOptions {
                 count: 1,
                 pipelined: true,
+                trace_parent: || None,
             },
         }
     }
@@ -189,6 +190,15 @@ impl ClientBuilder {
     #[must_use]
     pub fn connect_timeout(mut self, connect: Duration) -> Self {
         self.connect_timeout = connect;
+        self
+    }
+
+    /// Lets the nodes continue the caller's traces. Before each request, `current` returns the W3C
+    /// `traceparent` header of the current span, or `None` if that span is not recorded. A traced
+    /// request is a call of its own, as with [`ClientBuilder::unary_only`].
+    #[must_use]
+    pub fn trace_parent(mut self, current: fn() -> Option<String>) -> Self {
+        self.connections.trace_parent = current;
         self
     }
 

@@ -102,6 +102,8 @@ pub(crate) struct ConnectionOptions {
     pub count: usize,
     /// Whether requests share a Pipeline on each connection.
     pub pipelined: bool,
+    /// See [`crate::ClientBuilder::trace_parent`].
+    pub trace_parent: fn() -> Option<String>,
 }
 
 /// The connections to one node.
@@ -201,7 +203,8 @@ impl Nodes {
 
     /// The node for the next attempt, with its Pipeline if it has one.
     pub fn next_pipelined(&self) -> Arc<Node> {
-        self.choose(self.options.pipelined)
+        // A request on a Pipeline has no headers, so it cannot continue a trace.
+        self.choose(self.options.pipelined && (self.options.trace_parent)().is_none())
     }
 
     fn choose(&self, pipelined: bool) -> Arc<Node> {
@@ -304,6 +307,7 @@ impl Nodes {
         Channel {
             connection,
             token: self.credentials.token.clone(),
+            trace_parent: self.options.trace_parent,
         }
     }
 
@@ -419,6 +423,7 @@ mod tests {
     fn nodes() -> Nodes {
         let options = ConnectionOptions {
             count: 1,
+            trace_parent: || None,
             pipelined: true,
         };
         let configured = vec![Arc::from("127.0.0.1:1")];

@@ -17,6 +17,9 @@ pub use net::{BoxIo, Io, Listener, Net, RealNet, loopback_or_insecure};
 pub use pause::{NoPauses, PausePoints};
 pub use random::{RandomSource, RealRandom};
 
+/// The `tracing` target of the spans that a process exports as traces.
+pub const SPANS: &str = "spans";
+
 /// The environment of one process, or of one simulated host. Cheap to clone.
 #[derive(Clone)]
 pub struct Env {

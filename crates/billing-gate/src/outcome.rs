@@ -45,6 +45,24 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The name in traces.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Outcome::Charged { .. } => "charged",
+            Outcome::Declined { .. } => "declined",
+            Outcome::Postponed { .. } => "postponed",
+            Outcome::NotHandled { .. } => "not_handled",
+            Outcome::Pending { .. } => "pending",
+            Outcome::NothingFound { .. } => "nothing_found",
+            Outcome::ObjectCancelled { .. } => "object_cancelled",
+            Outcome::InDoubt { .. } => "in_doubt",
+            Outcome::LeaseLost => "lease_lost",
+            Outcome::Refused(_) => "refused",
+            Outcome::NotBegun(_) => "not_begun",
+            Outcome::ChargedUnsettled { .. } => "charged_unsettled",
+        }
+    }
+
     /// False: the caller has to release the lease.
     pub fn ended_the_lease(&self) -> bool {
         match self {

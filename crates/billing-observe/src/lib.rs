@@ -3,6 +3,7 @@
 mod listener;
 mod probes;
 mod scrape;
+pub mod traces;
 
 pub use listener::{Connections, HttpServer, plain_connections};
 pub use probes::probes;

@@ -31,6 +31,9 @@ const GET_IDENTITY: &str = "/billing.v1.ClusterService/GetIdentity";
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
 
+/// Opens the span of a call, with an empty field `rpc.grpc.status_code`.
+pub type CallSpan = fn(&http::Uri, &http::HeaderMap) -> tracing::Span;
+
 /// The services of a node for callers in its own process. They pass the same checks as calls from
 /// the network.
 pub type ClientApi = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -42,6 +45,7 @@ pub struct Admission {
     max: usize,
     leader: LeaderHint,
     access: Option<Arc<Access>>,
+    spans: Option<CallSpan>,
 }
 
 impl Admission {
@@ -52,12 +56,18 @@ impl Admission {
             max: calls_max,
             leader,
             access: None,
+            spans: None,
         }
     }
 
     /// Checks the role of each caller. `None`: every caller may make every call.
     pub fn with_access(self, access: Option<Arc<Access>>) -> Admission {
         Admission { access, ..self }
+    }
+
+    /// Records a span for each admitted call.
+    pub fn with_spans(self, spans: Option<CallSpan>) -> Admission {
+        Admission { spans, ..self }
     }
 
     /// Puts `routes` behind this admission.
@@ -139,11 +149,22 @@ where
         // clone takes its place.
         let standby = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, standby);
+        let span = admission
+            .spans
+            .map(|open| open(request.uri(), request.headers()));
         let call = Box::pin(async move {
             let mut response = inner
                 .call(request)
                 .await?
                 .map(|body| with_permit(body, permit));
+            if let Some(span) = span {
+                // Only a call that failed has its status in the headers.
+                let failure = Status::from_header_map(response.headers());
+                span.record(
+                    "rpc.grpc.status_code",
+                    failure.map_or(0, |failure| failure.code() as i32),
+                );
+            }
             admission.hint(&mut response);
             Ok(response)
         });

@@ -16,7 +16,7 @@ mod permissions;
 mod revocation;
 mod serve;
 
-pub use admission::{Admission, ClientApi, LeaderHint};
+pub use admission::{Admission, CallSpan, ClientApi, LeaderHint};
 pub use connect::{Connector, channel};
 pub use connections::{Acceptor, Connection};
 pub use health::Health;

@@ -10,6 +10,7 @@ use std::process::exit;
 
 use billing_core::LedgerId;
 use billing_env::{Env, Listener};
+use billing_observe::traces::{Traces, call_span};
 use billing_store::{Disk, Identity, StoreError};
 use bytes::Bytes;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -33,7 +34,15 @@ use crate::telemetry;
 /// process itself when the node must not go on, for example after a failed sync.
 pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
     let settings = &config.settings;
-    telemetry::start(settings.node_id, &settings.log, settings.log_format).map_err(Fatal::Bug)?;
+    let traces = settings
+        .otlp_endpoint
+        .as_deref()
+        .map(|to| Traces::start(to, "billingd", format!("node-{}", settings.node_id)))
+        .transpose()
+        .map_err(|error| Fatal::Settings(error.to_string()))?;
+    let layer = traces.as_ref().map(Traces::layer);
+    telemetry::start(settings.node_id, &settings.log, settings.log_format, layer)
+        .map_err(Fatal::Bug)?;
     end_on_panic();
     systemd::starting();
     let mut builder = if settings.worker_threads == 1 {
@@ -139,7 +148,8 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         ..ClientLimits::default()
     };
     let this = node.clone();
-    let mut serving = Serving::start_with(env.clone(), node, client_listener, limits, roles)
+    let spans = settings.otlp_endpoint.is_some().then_some(call_span as _);
+    let mut serving = Serving::start_with(env.clone(), node, client_listener, limits, roles, spans)
         .await
         .map_err(|error| Fatal::Bug(error.to_string()))?;
     http.serve(&serving);

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use billing_access::{Access, OperatorListener, OperatorToken};
 use billing_env::{Env, Listener};
-use billing_rpc::{Acceptor, Admission, ClientApi, Health, serve_clients, serve_operators};
+use billing_rpc::{
+    Acceptor, Admission, CallSpan, ClientApi, Health, serve_clients, serve_operators,
+};
 use billing_tls::Port;
 use futures::{FutureExt, TryFutureExt, future::try_join};
 use tokio::sync::watch;
@@ -84,16 +86,17 @@ impl Serving {
         listener: Box<dyn Listener>,
         limits: ClientLimits,
     ) -> io::Result<Serving> {
-        Serving::start_with(env, node, listener, limits, RoleChecks::default()).await
+        Serving::start_with(env, node, listener, limits, RoleChecks::default(), None).await
     }
 
-    /// Like [`Serving::start`], for a node that may check roles.
+    /// Like [`Serving::start`], for a node that may check roles and record traces.
     pub async fn start_with(
         env: Env,
         node: Node,
         listener: Box<dyn Listener>,
         limits: ClientLimits,
         roles: RoleChecks,
+        spans: Option<CallSpan>,
     ) -> io::Result<Serving> {
         let (waiting, accepting) = (CancellationToken::new(), CancellationToken::new());
         let watchers = Watchers::new(env.clock.clone(), limits.watchers_max, limits.watch_lag_max);
@@ -122,7 +125,7 @@ impl Serving {
         let acceptor = Acceptor::new(listener, clock, "client", limits.connections_max);
         let mut served = serve_clients(
             acceptor.tls(node.tls().cloned(), Port::Clients),
-            admission,
+            admission.with_spans(spans),
             routes,
             Box::pin(accepting.clone().cancelled_owned()),
         );

@@ -133,6 +133,10 @@ pub struct Settings {
         default_value = "text"
     )]
     pub log_format: LogFormat,
+
+    /// Send traces to this OpenTelemetry collector over gRPC, such as http://127.0.0.1:4317
+    #[arg(long, value_name = "URL", env = "BILLINGD_OTLP_ENDPOINT")]
+    pub otlp_endpoint: Option<String>,
 }
 
 /// A cluster that waits longer than this for a new leader looks dead to its clients.

@@ -5,12 +5,12 @@ use std::fmt;
 use std::io::{self, Write};
 use std::str::FromStr;
 
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 /// `text` or `json`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,27 +43,29 @@ pub fn filter(text: &str) -> Result<EnvFilter, String> {
 
 /// Writes events to stderr from now on, each with the node's id, since operators read the logs of
 /// several nodes together. A second call changes nothing.
-pub fn start(node: u64, log: &str, format: LogFormat) -> Result<(), String> {
-    let registry = tracing_subscriber::registry().with(filter(log)?);
-    let started = match format {
-        LogFormat::Text => registry
-            .with(
-                tracing_subscriber::fmt::layer()
-                    .with_writer(io::stderr)
-                    .with_timer(TimeAndNode(node))
-                    .with_ansi(false)
-                    .with_target(false),
-            )
-            .try_init(),
-        LogFormat::Json => registry
-            .with(
-                tracing_subscriber::fmt::layer()
-                    .json()
-                    .flatten_event(true)
-                    .with_writer(JsonWithNode(node)),
-            )
-            .try_init(),
+pub fn start(
+    node: u64,
+    log: &str,
+    format: LogFormat,
+    traces: Option<Box<dyn Layer<Registry> + Send + Sync>>,
+) -> Result<(), String> {
+    let lines = tracing_subscriber::fmt::layer();
+    let lines = match format {
+        LogFormat::Text => lines
+            .with_writer(io::stderr)
+            .with_timer(TimeAndNode(node))
+            .with_ansi(false)
+            .with_target(false)
+            .boxed(),
+        LogFormat::Json => lines
+            .json()
+            .flatten_event(true)
+            .with_writer(JsonWithNode(node))
+            .boxed(),
     };
+    let mut layers = vec![lines.with_filter(filter(log)?).boxed()];
+    layers.extend(traces);
+    let started = tracing_subscriber::registry().with(layers).try_init();
     if started.is_err() {
         tracing::debug!("events were being recorded already");
     }

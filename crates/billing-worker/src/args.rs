@@ -85,6 +85,9 @@ pub struct Args {
         value_name = "FILTER"
     )]
     pub log: String,
+    /// Send traces to this OpenTelemetry collector over gRPC, such as http://127.0.0.1:4317.
+    #[arg(long, value_name = "URL", env = "BILLING_WORKER_OTLP_ENDPOINT")]
+    pub otlp_endpoint: Option<String>,
 
     /// Profile of the payment provider. Built in: stripe (PaymentIntents) and stripe-charges
     /// (idempotency keys only).
@@ -213,8 +216,18 @@ impl ClientVariables for Variables {
 
 impl Args {
     pub fn client(&self) -> anyhow::Result<Client> {
-        let builder = Client::builder().endpoints(self.endpoints.iter().cloned());
+        let mut builder = Client::builder().endpoints(self.endpoints.iter().cloned());
+        if self.otlp_endpoint.is_some() {
+            builder = builder.trace_parent(billing_observe::traces::trace_parent);
+        }
         Ok(builder.credentials(self.credentials.load()?).build()?)
+    }
+
+    /// The worker's name in leases and traces.
+    pub fn holder(&self) -> String {
+        self.holder
+            .clone()
+            .unwrap_or_else(|| format!("worker-{}", std::process::id()))
     }
 
     /// Without `--payers`, takes the payers that the `--source` file names.
@@ -295,10 +308,7 @@ impl Args {
             bail!("--concurrency must be 1 or more");
         }
         Ok(RunOptions {
-            holder: self
-                .holder
-                .clone()
-                .unwrap_or_else(|| format!("worker-{}", std::process::id())),
+            holder: self.holder(),
             session_ttl: self.session_ttl,
             concurrency: self.concurrency.into(),
             until_empty: self.until_empty,

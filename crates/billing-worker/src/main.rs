@@ -19,9 +19,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use billing_env::Env;
 use billing_gate::Gate;
+use billing_observe::traces::Traces;
 use billing_worker::{Ending, InvoicesWithoutPayer, Run, Stopper, Tally};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, prelude::*};
 
 use crate::args::Args;
 use crate::progress::Progress;
@@ -43,12 +44,26 @@ fn main() -> ExitCode {
     }
 }
 
-fn start(args: &Args) -> anyhow::Result<u8> {
+/// Starts the log. Traces are exported until the result is dropped.
+fn start_telemetry(args: &Args) -> anyhow::Result<Option<Traces>> {
     let filter = EnvFilter::try_new(&args.log).context("--log is not a valid filter")?;
-    let log = tracing_subscriber::fmt().with_env_filter(filter);
-    log.with_ansi(std::io::stderr().is_terminal())
-        .with_writer(progress::stderr)
-        .init();
+    let traces = args
+        .otlp_endpoint
+        .as_deref()
+        .map(|to| Traces::start(to, "billing-worker", args.holder()))
+        .transpose()
+        .map_err(anyhow::Error::from_boxed)?;
+    let log = tracing_subscriber::fmt::layer()
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(progress::stderr);
+    let mut layers = vec![log.with_filter(filter).boxed()];
+    layers.extend(traces.as_ref().map(Traces::layer));
+    tracing_subscriber::registry().with(layers).init();
+    Ok(traces)
+}
+
+fn start(args: &Args) -> anyhow::Result<u8> {
+    let _traces = start_telemetry(args)?;
     if let Some(command) = &args.command {
         return command.run(args);
     }

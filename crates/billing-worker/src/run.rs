@@ -10,11 +10,12 @@ use billing_client::{
     Claimed, ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
 };
 use billing_core::{InvoiceId, Rejection};
-use billing_env::MonoTime;
+use billing_env::{MonoTime, SPANS};
 use billing_gate::{Attempt, Gate, Outcome, PayerChoice, ProviderProblem, bill_of};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
+use tracing::Instrument;
 
 use crate::check::ChargeCheck;
 use crate::stop::StopSignal;
@@ -336,13 +337,21 @@ impl Run {
             };
             // The lease may have ended since the claim.
             if claimed.guard.is_valid() {
-                work.charges.spawn(charge(
+                let span = tracing::trace_span!(
+                    target: SPANS,
+                    "charge",
+                    invoice = claimed.invoice.invoice_id,
+                    fencing_token = %claimed.guard.token(),
+                    outcome = tracing::field::Empty,
+                );
+                let charge = charge(
                     self.client.clone(),
                     self.gate.clone(),
                     self.without_payer.clone(),
                     self.check.clone(),
                     claimed,
-                ));
+                );
+                work.charges.spawn(charge.instrument(span));
             }
         }
     }
@@ -587,6 +596,7 @@ async fn charge(
         }
     };
     let took = client.env().clock.monotonic().since(since);
+    tracing::Span::current().record("outcome", outcome.name());
     log_outcome(&bill.invoice, &outcome, took);
     match &outcome {
         Outcome::Postponed { .. } => without_payer.add(bill.invoice.clone(), bill.customer.clone()),

@@ -8,7 +8,7 @@ use billing_core::rule;
 use http::StatusCode;
 
 use super::{ChargeJob, Gate, Obstacle};
-use crate::http::HttpResponse;
+use crate::http::{HttpRequest, HttpResponse};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
 
@@ -40,6 +40,19 @@ impl From<Obstacle> for NotCarriedOut {
     fn from(obstacle: Obstacle) -> NotCarriedOut {
         NotCarriedOut::Obstacle(obstacle)
     }
+}
+
+/// Leaves out the query and the headers, which may hold personal data or the secret key.
+fn request_span(request: &HttpRequest) -> tracing::Span {
+    tracing::trace_span!(
+        target: billing_env::SPANS,
+        "provider",
+        otel.name = request.method.as_str(),
+        otel.kind = "client",
+        url.path = request.path.split('?').next(),
+        http.response.status_code = tracing::field::Empty,
+        otel.status_code = tracing::field::Empty,
+    )
 }
 
 impl Gate {
@@ -100,6 +113,7 @@ impl Gate {
         if call.moves_money() {
             self.env.pauses.reach("before_send").await;
         }
+        let span = request_span(&request);
         let sent_at = clock.monotonic();
         check()?;
         if call.moves_money() {
@@ -110,6 +124,13 @@ impl Gate {
         let response = connection
             .send(request, self.config.profile.request_timeout)
             .await;
+        match &response {
+            Ok(response) => span.record(
+                "http.response.status_code",
+                i64::from(response.status.as_u16()),
+            ),
+            Err(_) => span.record("otel.status_code", "error"),
+        };
         let took = clock.monotonic().since(sent_at);
         metrics.request_seconds.observe(took.as_secs_f64());
         if call.moves_money() {

@@ -1,0 +1,111 @@
+//! Traces of real workers and nodes, as an OTLP collector receives them.
+
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Context, Result};
+use billing_testkit::harness::{Cluster, ClusterOptions, Provider, TEST_KEY, invoices};
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+    trace_service_server::{TraceService, TraceServiceServer},
+};
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status, transport::Server};
+
+#[derive(Clone, Default)]
+struct Collector(Arc<Mutex<Vec<Span>>>);
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let resources = request.into_inner().resource_spans.into_iter();
+        let spans = resources
+            .flat_map(|resource| resource.scope_spans)
+            .flat_map(|scope| scope.spans);
+        self.0
+            .lock()
+            .expect("no test panics with the lock")
+            .extend(spans);
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
+
+fn has(span: &Span, key: &str, value: &Value) -> bool {
+    let found = span
+        .attributes
+        .iter()
+        .find(|attribute| attribute.key == key);
+    found.and_then(|found| found.value.as_ref()?.value.as_ref()) == Some(value)
+}
+
+/// Charges five invoices, with traces from the worker and the nodes, and ends all programs.
+async fn charge_run(collector: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let flag = format!("--otlp-endpoint=http://{collector}");
+    let mut options = ClusterOptions::new(folder.path());
+    options.flags.push(flag.clone());
+    let mut cluster = Cluster::start(options).await?;
+    let provider = Provider::start(folder.path(), &[]).await?;
+    cluster.submit(invoices(5)).await?;
+    let mut wrong = provider.worker(
+        "wrong",
+        &cluster.endpoints(),
+        &["--otlp-endpoint", collector],
+    )?;
+    wrong.expect_exit(2, &["must look like http://"]).await?;
+    let mut worker = provider.worker("worker", &cluster.endpoints(), &["--until-empty", &flag])?;
+    worker.expect_exit(0, &["charged=5"]).await?;
+    provider.expect_paid(&cluster.client, 5).await?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_charge_is_one_trace_through_worker_provider_and_node() -> Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?.to_string();
+    let collector = Collector::default();
+    let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    charge_run(&address).await?;
+
+    let spans = collector.0.lock().expect("no test panics with the lock");
+    let text = |text: &str| Value::StringValue(text.to_owned());
+    let charge = spans
+        .iter()
+        .find(|span| has(span, "invoice", &text("inv-3")) && has(span, "outcome", &text("charged")))
+        .context("the span of the charge")?;
+    for (name, key, code) in [
+        (
+            "billing.v1.ChargeService/BeginCharge",
+            "rpc.grpc.status_code",
+            0,
+        ),
+        ("POST", "http.response.status_code", 200),
+        (
+            "billing.v1.ChargeService/SettleCharge",
+            "rpc.grpc.status_code",
+            0,
+        ),
+    ] {
+        let mut children = spans.iter().filter(|span| {
+            span.trace_id == charge.trace_id && span.parent_span_id == charge.span_id
+        });
+        assert!(
+            children.any(|span| span.name == name && has(span, key, &Value::IntValue(code))),
+            "{name} is missing"
+        );
+    }
+    assert!(!format!("{spans:?}").contains(TEST_KEY));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_collector_that_never_answers_stops_no_charge() -> Result<()> {
+    let silent = TcpListener::bind("127.0.0.1:0").await?;
+    charge_run(&silent.local_addr()?.to_string()).await
+}
