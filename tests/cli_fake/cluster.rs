@@ -220,6 +220,7 @@ impl Node {
             disk_full_in_s: 0,
             disk_full: false,
             grants_in_ms: 0,
+            pending_retries: 0,
             not_ready: String::new(),
         };
         if self.script.unhealthy {

@@ -5,6 +5,9 @@
 //! the gRPC calls, and `node` replicates the ledger. `settings` declares what an operator can set.
 //! No type of the consensus library is public.
 
+// Without the process, some of its helpers have no caller. The default build finds real dead code.
+#![cfg_attr(not(feature = "program"), allow(dead_code))]
+
 pub mod access;
 pub mod address;
 pub mod cli;

@@ -198,6 +198,13 @@ impl Ledger {
         merge_sorted(named, leased.iter_after(after))
     }
 
+    /// Number of PENDING invoices whose back-off is not over.
+    #[must_use]
+    pub fn pending_retries(&self) -> u64 {
+        let pending = self.index.count(InvoiceStatus::Pending);
+        pending.saturating_sub(self.index.due.len() as u64)
+    }
+
     /// Number of records in each status, archived or not, including zeros.
     #[must_use]
     pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {

@@ -232,6 +232,7 @@ fn status_of_ledger(ledger: &Ledger) -> v1::GetStatusResponse {
         paused_providers: paused.map(|(provider, _)| provider.to_string()).collect(),
         // Until the restored nodes have met, the ledger waits without an end.
         grants_in_ms: ledger.grants_in_ms().min(billing_core::TtlMs::MAX.get()),
+        pending_retries: ledger.pending_retries(),
         waiters: ledger.waiters_count(),
         release_in_use: ledger.release_in_use(),
         ..Default::default()

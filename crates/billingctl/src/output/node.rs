@@ -30,6 +30,7 @@ impl From<GetStatusResponse> for Json {
                 wall_time: wall_time.as_ref().map(time), fsync_p50_us, fsync_p99_us,
                 first_log_index, data_bytes, waiters, release, release_in_use, disk_free_bytes,
                 disk_size_bytes, disk_full_in_s, disk_full, grants_in_ms, not_ready,
+                pending_retries,
             } = answer
         }
     }
