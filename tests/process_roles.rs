@@ -61,7 +61,7 @@ impl TestBed {
         let client = Client::builder()
             .endpoints(self.cluster.endpoints())
             .deadline(TIMEOUT);
-        let token = Token::read(&self.folder.path().join(name))?;
+        let token = Token::read(self.folder.path().join(name))?;
         Ok(client.token(token).unary_only(unary_only).build()?)
     }
 

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client};
 use billing_testkit::harness::{
     AcquireLoad, Cluster, ClusterOptions, Output, Process, TIMEOUT, VirtualNetwork, binary,
+    wait_until,
 };
 
 use crate::{Fault, NODES, needs::Need};
@@ -187,6 +188,12 @@ async fn follower_cannot_receive() -> Result<()> {
         view.term,
         test.term
     );
+    // The follower still answers clients, but its vote is missing.
+    wait_until("doctor misses the vote", TIMEOUT, async || {
+        let doctor = test.cluster.billingctl(&["doctor"]).await?;
+        Ok(doctor.stdout.contains("2 of 3 voters work"))
+    })
+    .await?;
     test.lan.allow_all_packets(cut_off)?;
     let (_, term) = test.cluster.wait_for_agreement().await?;
     ensure!(term <= test.term + TERMS_MAX, "{term} after {}", test.term);

@@ -344,6 +344,7 @@ async fn a_second_change_is_refused_while_one_is_in_progress() -> Result<()> {
 async fn a_joining_node_that_has_a_vote_already_replaces_no_other() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let join = JoinArgs {
+        token_file: None,
         cluster: cluster.addresses.clone(),
         replaces: Some(2),
         voter: true,
