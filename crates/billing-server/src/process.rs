@@ -56,8 +56,9 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
         .enable_all()
         .build()
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
-    // A node that joins presents the operator token of the member that it calls.
-    let env = match settings.access.operator_token {
+    // A node that joins without a token presents the operator token of the member that it calls.
+    let lacks_token = join.as_ref().is_some_and(|join| join.token_file.is_none());
+    let env = match settings.access.operator_token && lacks_token {
         true => billing_access::OperatorNet::around(&Env::real()),
         false => Env::real(),
     };

@@ -53,7 +53,21 @@ const COLUMNS_DEFAULT: u16 = 100;
 
 /// Runs one command line, whose first argument is the program's name. Blocks, and starts its own
 /// tokio runtime.
-pub fn run<I, T>(args: I, env: Env, mut streams: Streams<'_>) -> Exit
+pub fn run<I, T>(args: I, env: Env, streams: Streams<'_>) -> Exit
+where
+    I: IntoIterator<Item = T>,
+    T: Into<OsString> + Clone,
+{
+    run_with(args, env, Env::clone, streams)
+}
+
+/// Like [`run`]. A command with neither TLS nor a token runs in `without_credentials(&env)`.
+pub fn run_with<I, T>(
+    args: I,
+    env: Env,
+    without_credentials: fn(&Env) -> Env,
+    mut streams: Streams<'_>,
+) -> Exit
 where
     I: IntoIterator<Item = T>,
     T: Into<OsString> + Clone,
@@ -62,6 +76,11 @@ where
     let cli = match parse(args, columns) {
         Ok(cli) => cli,
         Err(error) => return usage(&error, &mut streams),
+    };
+    let credentials = &cli.global.credentials;
+    let env = match credentials.cacert.is_some() || credentials.token_file.is_some() {
+        true => env,
+        false => without_credentials(&env),
     };
     let outcome = match tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -7,7 +7,7 @@ use std::{
 
 use billing_access::OperatorNet;
 use billing_env::Env;
-use billingctl::{Streams, TimeZone, run};
+use billingctl::{Streams, TimeZone, run_with};
 
 fn main() -> ExitCode {
     let stdout = io::stdout();
@@ -17,9 +17,10 @@ fn main() -> ExitCode {
         .flatten()
         .map(|size| size.ws_col)
         .filter(|columns| *columns > 0);
-    let exit = run(
+    let exit = run_with(
         std::env::args_os(),
-        OperatorNet::around(&Env::real()),
+        Env::real(),
+        OperatorNet::around,
         Streams {
             stdin: &mut io::stdin().lock(),
             stdout: &mut BufWriter::new(stdout.lock()),

@@ -350,10 +350,12 @@ impl<'a> Submission<'a> {
             .into_iter()
             .map(|line| (line.number, line.invoice))
             .unzip();
-        let answer = match submit(cluster, invoices.clone()).await {
-            Ok(answer) => answer,
-            Err(problem) => return Err(self.stopped(problem, &numbers)),
-        };
+        let client = cluster.client().await;
+        let client =
+            client.map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
+        let answer = client.submit_or_correct_invoices(invoices.clone()).await;
+        let denied = answer.as_ref().is_err_and(billing_client::is_denied);
+        let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
         self.report.submitted += answer.submitted;
         self.report.corrected += answer.corrected;
         self.report.unchanged += answer.unchanged;
@@ -411,8 +413,8 @@ self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
     }
 
     /// Adds to a problem in the middle of the file at which line it occurred, and what was
-    /// submitted before.
-    fn stopped(&self, problem: Problem, numbers: &[u64]) -> Problem {
+    /// submitted before. `denied`: the cause is a certificate, a token or a role.
+    fn stopped(&self, problem: Problem, denied: bool, numbers: &[u64]) -> Problem {
         let so_far = self.so_far();
         let at = match numbers.first() {
             Some(first) => format!("{} from line {first} on: ", self.reporter.name),
@@ -426,6 +428,7 @@ self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
                 };
                 Problem::refused(at + &message.what, next)
             }
+            Problem::Failed(message) if denied => Problem::failed(at + &message.what, so_far),
             Problem::Failed(message) => {
                 let next = format!("{so_far}; `billingctl cluster status` shows how the nodes are");
                 Problem::failed(at + &message.what, next)
@@ -441,14 +444,6 @@ self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
             self.report.text()
         )
     }
-}
-
-async fn submit(
-    cluster: &Cluster,
-    invoices: Vec<v1::Invoice>,
-) -> Result<v1::SubmitInvoicesResponse, Problem> {
-    let client = cluster.client().await?;
-    Ok(client.submit_or_correct_invoices(invoices).await?)
 }
 
 fn refused_line(line: u64, refused: RefusedInvoice) -> RefusedLine {
