@@ -9,7 +9,7 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
     wait_until,
 };
-use futures::FutureExt;
+use futures::{FutureExt, TryStreamExt};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -249,6 +249,32 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
         })
         .await?;
     restored.client.get_invoice("inv-3", false).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_certificate_gives_its_roles_and_its_name_to_the_audit_log() -> Result<()> {
+    let site = Site::new()?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    cluster.submit(invoices(1)).await?;
+    let (worker, node) = (ANA.replace("ana", "worker"), ANA.replace("ana", "node-1"));
+    let pause = "cluster pause-charges --reason test";
+    let lines = format!(
+        "{node} lease acquire inv-1                => 2 => role worker; node-1 has reader,node
+         {worker} lease acquire inv-1 --holder ana => 0
+         {worker} {pause} => 2 => role operator; worker has reader,worker,gate
+         {ANA} {pause}    => 0"
+    );
+    site.check(&billingctl(&cluster), &lines)?;
+    let records: Vec<_> = cluster.client.read_audit_log(0, 0).try_collect().await?;
+    for (what, name) in [
+        ("submitted", "ana"),
+        ("acquired", "worker"),
+        ("paused", "ana"),
+    ] {
+        let record = records.iter().find(|record| record.what.contains(what));
+        assert_eq!(record.context(what)?.actor, format!("{name} (127.0.0.1)"));
+    }
     Ok(())
 }
 

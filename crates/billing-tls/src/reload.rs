@@ -14,7 +14,7 @@ use crate::stream::Peer;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// The trusted authorities, and optionally an own certificate with its key. Changes of their files
+/// The trusted authorities, and optionally this program's certificate and key. Changes to the files
 /// take effect within two seconds. Cheap to clone.
 #[derive(Clone)]
 pub struct Tls(Arc<Shared>);
@@ -79,13 +79,13 @@ impl Tls {
         Ok(Tls(shared))
     }
 
-    /// When the own certificate in use, or one of its intermediates, expires, in Unix seconds.
+    /// When the certificate in use, or one of its intermediates, expires, in Unix seconds.
     #[must_use]
     pub fn certificate_expires_unix(&self) -> Option<i64> {
         self.loaded().certificate_expires_unix
     }
 
-    /// When the authority of the own certificate expires, in Unix seconds. Without an own
+    /// When the authority of the certificate in use expires, in Unix seconds. Without a
     /// certificate, when the last authority expires.
     #[must_use]
     pub fn authority_expires_unix(&self) -> i64 {
