@@ -6,7 +6,7 @@ use std::os::unix::{fs::PermissionsExt, process::CommandExt};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_client::{Client, Token, v1};
+use billing_client::{Client, Token, is_denied, v1};
 use billing_core::SessionId;
 use billing_proto::Failure;
 use billing_testkit::harness::{
@@ -436,6 +436,91 @@ async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
 }
 
 #[tokio::test]
+async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    let socket = format!("\0billingd/operator-1/{}", bed.cluster.endpoint(1));
+    let socket = tokio::net::UnixListener::bind(socket)?.into_std()?;
+    let refused = bed.billingctl("invoice generate 1 --submit --token-file reader")?;
+    assert!(socket.accept().is_err(), "it looked for the operator token");
+    assert!(!refused.stderr.contains("cluster status"));
+    refused.expect(2, &["needs the role gate", "so far"])?;
+    bed.billingctl("whoami")?;
+    assert!(socket.accept().is_ok());
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path().join("cluster"));
+    options.nodes = 1;
+    options.flags = vec!["--operator-token".to_owned()];
+    let cluster = Cluster::start(options).await?;
+    let write = |name: &str, text: &str| {
+        let path = folder.path().join(name);
+        fs::write(&path, text).map(|()| path.display().to_string())
+    };
+    let file = write(
+        "invoices.csv",
+        "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n",
+    )?;
+    cluster
+        .billingctl(&["invoice", "submit", &file])
+        .await?
+        .expect(0, &[])?;
+
+    let client = &cluster.client;
+    let charged = Some(v1::resolve_charge_request::Charged::default());
+    for failure in [
+        client.submit_invoices(invoices(2), |_| {}).await.err(),
+        client.cancel_invoice("inv-1", "why").await.err(),
+        client.withdraw_invoice("inv-1", "why").await.err(),
+        client.requeue_invoice("inv-1", "why").await.err(),
+        client.retry_invoice("inv-1", "why").await.err(),
+        client.mark_invoice_paid("inv-1", "cash").await.err(),
+        client.strike_payment("inv-1", "cash", "why").await.err(),
+        client
+            .resolve_charge("inv-1", "local.1.inv-1", charged, "why")
+            .await
+            .err(),
+    ] {
+        assert!(failure.as_ref().is_some_and(is_denied), "{failure:?}");
+    }
+
+    let provider = Provider::start(folder.path(), &[]).await?;
+    let secret = write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
+    let manual = include_str!("../docs/operate/database.md");
+    let mapping = manual
+        .split("```")
+        .find_map(|block| block.strip_prefix("toml"));
+    let source = write("source.toml", mapping.context("no mapping in the manual")?)?;
+    for flags in [
+        &[
+            "--webhook-listen=127.0.0.1:0",
+            "--webhook-secret-file",
+            &secret,
+        ][..],
+        &["--source", &source],
+        &["reconcile", "--since=today", "--fix"],
+    ] {
+        let mut worker = provider.worker("refused", &cluster.endpoints(), flags)?;
+        worker
+            .expect_exit(2, &["needs a token", "--token-file"])
+            .await?;
+    }
+
+    let head = "customer_id,provider_customer,payment_method";
+    let payers = write("payers.csv", &format!("{head}\nben,,pm_card_visa\n"))?;
+    let _worker = provider.worker("plain", &cluster.endpoints(), &["--payers", &payers])?;
+    let is_postponed = async || Ok(!actors_of(client, "postponed").await?.is_empty());
+    wait_until("the invoice waits for its payer", TIMEOUT, is_postponed).await?;
+    write("payers.csv", &format!("{head}\nana,,pm_card_visa\n"))?;
+    let is_charged = async || Ok(provider.charged().await? == 1);
+    wait_until("the invoice is charged", TIMEOUT, is_charged).await?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     const NODE_USER: u32 = 64_001;
     const OTHER_USER: u32 = 64_002;
@@ -474,6 +559,7 @@ async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     };
     run_as(OTHER_USER, "lease acquire inv-1")?.expect(0, &[])?;
     run_as(OTHER_USER, PAUSE)?.expect(2, &["needs the role operator"])?;
+    run_as(OTHER_USER, "invoice generate 1 --submit")?.expect(2, &["needs a token"])?;
     run_as(NODE_USER, "whoami")?.expect(0, &["unix:64001", "operator"])?;
     run_as(0, PAUSE)?.expect(0, &[])?;
     assert_eq!(

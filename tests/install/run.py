@@ -255,7 +255,7 @@ class Test:
         expect_words(self.follow("One machine"), "operator")
         ctl = "billingctl --endpoints 127.0.0.1:7101"
         expect_words(machine.run(f"! {ctl} cluster pause-charges --reason test 2>&1"), "operator")
-        wait_for("the ledger", lambda: machine.run(f"{ctl} invoice generate 1 --submit"))
+        wait_for("the ledger", lambda: machine.run(f"sudo {ctl} invoice generate 1 --submit"))
         machine.run("""
             sudo systemd-run billing-sandbox
             echo sk_test_sandbox | sudo tee /etc/billing-worker/provider.key

@@ -21,7 +21,7 @@ pub use connect::{Connector, channel};
 pub use connections::{Acceptor, Connection};
 pub use health::Health;
 pub use operators::serve_operators;
-pub use permissions::{RESOLVE_AS_NOT_CHARGED, permit};
+pub use permissions::{RESOLVE_AS_NOT_CHARGED, RETRY_FAILED, permit};
 pub use serve::{
     ChargeHandler, ClusterHandler, InvoiceHandler, LeaseHandler, MESSAGE_BYTES_MAX, RaftHandler,
     client_routes, serve_clients, serve_nodes,

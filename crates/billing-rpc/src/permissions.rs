@@ -26,10 +26,9 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
             &[Worker]
         }
         "BeginCharge" | "AttachProviderObject" | "SettleCharge" | "PostponeInvoice" => &[Gate],
-        // `billing-worker` follows the user's database and the file of payers with these.
-        "SubmitInvoices" | "WithdrawInvoice" | "RequeueInvoice" | "RetryInvoice" => &[Gate],
-        // Webhooks and `reconcile --fix` record what the provider reports with these.
-        "MarkInvoicePaid" | "StrikePayment" | "ResolveCharge" => &[Gate],
+        // `billing-worker` calls this when the payers file changes.
+        "RetryInvoice" => &[Gate],
+        _ if CORRECTIONS.contains(&method) => &[Gate],
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
         RESOLVE_AS_NOT_CHARGED
@@ -49,12 +48,34 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
 /// This verdict allows a new charge without proof, so it needs more than its method does.
 pub const RESOLVE_AS_NOT_CHARGED: &str = "ResolveCharge with not_charged";
 
+/// This request requeues a FAILED invoice, so it needs as much as `RequeueInvoice` does.
+pub const RETRY_FAILED: &str = "RetryInvoice without only_waiting";
+
+/// These change what is owed or paid outside a charge, so an anonymous gate may not call them.
+/// `billing-worker` needs them for `--source`, webhooks and `reconcile --fix`.
+const CORRECTIONS: [&str; 7] = [
+    "SubmitInvoices",
+    "WithdrawInvoice",
+    "RequeueInvoice",
+    RETRY_FAILED,
+    "MarkInvoicePaid",
+    "StrikePayment",
+    "ResolveCharge",
+];
+
 /// Refuses a caller that may not call `method`, such as `AcquireLease`.
 pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let Some(needed) = roles_for(method) else {
         return Err(Status::unimplemented("this node does not know the method"));
     };
     if needed.is_empty() || needed.iter().any(|role| caller.roles().contains(role)) {
+        if caller.identity().is_none() && CORRECTIONS.contains(&method) {
+            return Err(Status::unauthenticated(format!(
+                "{method} needs a token. Run billingctl as root or as the node's Unix user. Give \
+                 another program --token-file with a token from `billingctl token create`, and \
+                 start the nodes with --token-hashes"
+            )));
+        }
         return Ok(());
     }
     let needed: Vec<&str> = needed.iter().map(|role| role.as_str()).collect();

@@ -18,8 +18,8 @@ pub struct AccessSettings {
     #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_HASHES")]
     pub token_hashes: Option<PathBuf>,
 
-    /// For one machine without certificates: keep a token in the data folder, and refuse the
-    /// operator's calls without it. billingctl finds the token if its user can read the folder
+    /// For one machine without certificates: keep a token in the data folder, and let callers
+    /// without it only read, lease and charge. billingctl finds it if its user can read the folder
     #[arg(long, env = "BILLINGD_OPERATOR_TOKEN")]
     pub operator_token: bool,
 }

@@ -4,6 +4,7 @@
 mod args;
 mod commands;
 mod http;
+mod identity;
 mod payers;
 mod progress;
 mod reconcile;

@@ -81,6 +81,7 @@ impl WebhookArgs {
             holder: options.holder.clone(),
             lease_ttl: options.session_ttl,
         };
+        crate::identity::require_for("--webhook-listen", client).await?;
         let listener = client.env().net.listen(address).await;
         let listener = listener.with_context(|| format!("--webhook-listen {address}"))?;
         tracing::info!("receiving webhooks at http://{}", listener.local_addr()?);

@@ -77,6 +77,9 @@ impl Backend {
         {
             caller.permit(billing_rpc::RESOLVE_AS_NOT_CHARGED)?;
         }
+        if matches!(&command, Command::RetryInvoice(retry) if !retry.only_waiting) {
+            caller.permit(billing_rpc::RETRY_FAILED)?;
+        }
         let reply = self.propose_for(&caller, actor, command, drawn).await;
         Ok(Response::new(R::response(reply.map_err(call_status)?)?))
     }
@@ -98,7 +101,7 @@ impl Backend {
         Ok((command, drawn.get()))
     }
 
-    /// Like [`Backend::propose`]. First refuses a fencing token that the cluster has not granted,
+    /// Like `propose`. First refuses a fencing token that the cluster has not granted,
     /// or that `caller` may not use.
     pub async fn propose_for(
         &self,
@@ -119,7 +122,7 @@ impl Backend {
     ///
     /// When this future is dropped meanwhile, a waiter is withdrawn. A granted lease stays, because
     /// the client may repeat its request, unless this node drew the id of the request.
-    pub async fn propose(
+    async fn propose(
         &self,
         actor: Actor,
         command: Command,

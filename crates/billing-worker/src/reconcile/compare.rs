@@ -32,7 +32,7 @@ pub struct CompareArgs {
     /// Make an invoice PAID if exactly one charge provably pays it. Changes nothing at the
     /// provider.
     #[arg(long)]
-    fix: bool,
+    pub fix: bool,
     /// How far before --since to look for an invoice's first charge, and for payments that
     /// succeeded or went back later.
     #[arg(long, default_value = "60d", value_name = "TIME", value_parser = humantime::parse_duration)]

@@ -127,6 +127,9 @@ impl ReconcileArgs {
     ) -> anyhow::Result<Report> {
         steps.begin("reading the audit log", None);
         let status = client.status().await.context("cannot reach the cluster")?;
+        if self.compare.fix {
+            crate::identity::require_for("--fix", client).await?;
+        }
         let account = gate.account();
         let scope = Scope {
             ledger_id: status.ledger_id,

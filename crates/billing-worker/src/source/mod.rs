@@ -95,6 +95,7 @@ impl Source {
         let Some(config) = args.source.config()? else {
             return Ok(None);
         };
+        crate::identity::require_for("--source", client).await?;
         let source = Source {
             payers_only_in_rows: config.has_payer_columns() && args.payers.is_none(),
             table: Table::open(config).await?,
