@@ -487,6 +487,8 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
         assert!(failure.as_ref().is_some_and(is_denied), "{failure:?}");
     }
 
+    client.retry_waiting_invoice("inv-1", "why").await?;
+
     let provider = Provider::start(folder.path(), &[]).await?;
     let secret = write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
     let manual = include_str!("../docs/operate/database.md");
