@@ -1,7 +1,7 @@
 //! The state and the audit records of an invoice as sentences for a support person. Leaves out
 //! leases, tokens and keys.
 
-use billing_core::{AuditRecord, CHAIN_START, Verdict, What};
+use billing_core::{AuditRecord, CHAIN_START, FencingToken, Verdict, What};
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
 use jiff::tz::TimeZone;
 
@@ -34,7 +34,7 @@ pub fn events(records: &[v1::AuditRecord], zone: &TimeZone) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for record in records {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
-            Ok(decoded) => sentence(decoded.what, zone),
+            Ok(decoded) => sentence(decoded, zone),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
         };
@@ -67,9 +67,9 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
 }
 
 /// None: the record makes no difference to the customer.
-fn sentence(what: What, zone: &TimeZone) -> Option<String> {
+fn sentence(record: AuditRecord, zone: &TimeZone) -> Option<String> {
     const UNPROVEN: &str = " An earlier request could still succeed, so the attempt stayed open.";
-    Some(match what {
+    Some(match record.what {
         What::Submitted {
             customer,
             amount,
@@ -86,6 +86,10 @@ fn sentence(what: What, zone: &TimeZone) -> Option<String> {
         }
         What::Begun => "A worker began a charge.".into(),
         What::TakenOver => "A worker continued the same charge.".into(),
+        // Without a lease, the report may be an operator's. Then `Resolved` follows and says so.
+        What::Charged { reference } if record.token == FencingToken::NONE => {
+            format!("Payment {reference} was recorded.")
+        }
         What::Charged { reference } => format!("The provider confirmed payment {reference}."),
         What::Declined { code, proven, .. } => {
             let open = if proven { "" } else { UNPROVEN };

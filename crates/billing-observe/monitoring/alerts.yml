@@ -15,7 +15,7 @@ groups:
               max by (ledger) (billingd_charge_alarms_total and billingd_ready == 1)[1h:15s])
         labels: { severity: critical }
         annotations:
-          summary: The provider reported a payment that the ledger did not expect.
+          summary: The ledger recorded a payment that it did not expect.
           description: >-
             A customer may have paid twice. `billingctl charge list --review` shows the invoice and
             the next command. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
@@ -51,7 +51,7 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: Invoices are due, and no charge has ended for half an hour.
+          summary: Invoices are due, and none was paid for half an hour.
           description: >-
             Check that a worker runs, and read its log. `billingctl doctor` says whether the cluster
             refuses charges.
