@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::{AcquireOptions, Client, Outcome, Session, SessionOptions, Terms, v1};
 use billing_core::{DeclineCode, Finality};
-use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
+use billing_testkit::harness::{Cluster, ClusterOptions, Provider, binary, invoice, invoices, run};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process_page");
 
@@ -23,15 +23,15 @@ fn has_browser() -> bool {
     found
 }
 
-/// Runs a script in the cluster's folder, against the page of node 1.
-fn browse(cluster: &Cluster, script: &str, arguments: &[String]) -> Result<()> {
+/// Runs a script in the cluster's folder, against the page of node `id`.
+fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> Result<()> {
     let mut node = Command::new("node");
     node.arg(format!("{HERE}/{script}"))
         .args(arguments)
         .current_dir(cluster.folder())
-        .env("PAGE_ADDRESS", cluster.http_address(1))
+        .env("PAGE_ADDRESS", cluster.http_address(id))
         .env("BILLINGCTL", binary("billingctl")?)
-        .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1));
+        .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(id));
     print!("{}", run(&mut node)?.expect(0, &[])?);
     Ok(())
 }
@@ -103,7 +103,41 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
         attempt(&client, &session, id, valid_for_ms, &outcomes).await?;
     }
     let pids = [cluster.node(1)?.pid(), cluster.node(2)?.pid()];
-    browse(&cluster, "run.js", &pids.map(|pid| pid.to_string()))?;
+    browse(&cluster, 1, "run.js", &pids.map(|pid| pid.to_string()))?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let options = ClusterOptions {
+        http: true,
+        ..ClusterOptions::new(folder.path())
+    };
+    let mut cluster = Cluster::start(options).await?;
+    let provider = Provider::start(folder.path(), &[]).await?;
+    for (numbers, card, totals) in [
+        (
+            0..4,
+            "pm_card_visa_chargeDeclinedInsufficientFunds",
+            "declined=4",
+        ),
+        (4..10, "pm_card_visa", "charged=6"),
+    ] {
+        cluster
+            .submit(invoices(numbers.end).skip(numbers.start))
+            .await?;
+        let flags = ["--until-empty", "--payment-method", card];
+        let mut worker = provider.worker(card, &cluster.endpoints(), &flags)?;
+        worker.expect_exit(0, &[totals]).await?;
+    }
+    let viewer = cluster.wait_for_leader().await? % 3 + 1;
+    let other = viewer % 3 + 1;
+    let arguments = [other.to_string(), cluster.node(other)?.pid().to_string()];
+    browse(&cluster, viewer, "faults.js", &arguments)?;
     cluster.stop().await
 }
 
@@ -133,6 +167,6 @@ async fn tokens_and_certificates_decide_what_a_viewer_may_do() -> Result<()> {
         flags: flags.into(),
         ..ClusterOptions::new(folder.path())
     })?;
-    browse(&cluster, "access.js", &[])?;
+    browse(&cluster, 1, "access.js", &[])?;
     cluster.stop().await
 }

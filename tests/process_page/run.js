@@ -26,7 +26,7 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   billingctl("invoice submit odd.csv");
   billingctl("invoice cancel", ODD_ID, "--reason", "<i>late</i>\u202e");
   const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
-  await sees(page, "reported an unexpected payment");
+  await sees(page, "An unexpected payment was recorded");
   await sees(page, /Read at .* (JST|\+09)/);
   await sees(page, "The provider gave no clear answer");
   await checkAccessible(page);
@@ -122,6 +122,8 @@ test("an operator's mistakes are refused", async (t) => {
   await page.getByRole("checkbox").check();
   await confirm(page, {});
   await sees(page, "An operator confirmed payment pi_other");
+  assert.equal(await page.getByText("The provider confirmed").count(), 0);
+  assert.match(billingctl("invoice explain twice"), /The provider confirmed payment pi_twice/);
 
   // The invoice is FAILED again, but after a later payment and its refund.
   await page.goto("/action?do=retry&id=unanswered");

@@ -12,11 +12,16 @@ mod sign_ins;
 mod views;
 mod visit;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use billing_env::Env;
+use tokio::sync::watch;
 
 pub use api::NodeApi;
+
+/// Whether this node reaches each other member, by node id. A missing id means "not known yet".
+pub type Reach = watch::Receiver<BTreeMap<u64, bool>>;
 
 /// How browsers reach the page.
 #[derive(Clone)]
@@ -31,6 +36,7 @@ pub struct Options {
 /// The state that all requests share.
 struct Site {
     node: NodeApi,
+    reach: Reach,
     env: Env,
     options: Options,
     sign_ins: Mutex<sign_ins::SignIns>,
@@ -40,9 +46,10 @@ struct Site {
 /// Serves the page on all paths. Each request must have a [`billing_access::Origin`] extension.
 ///
 /// Spawns a task that samples the invoice counts until the router is dropped.
-pub fn router(node: NodeApi, env: Env, options: Options) -> axum::Router {
+pub fn router(node: NodeApi, reach: Reach, env: Env, options: Options) -> axum::Router {
     let site = Arc::new(Site {
         node,
+        reach,
         env,
         options,
         sign_ins: Mutex::default(),

@@ -38,6 +38,8 @@ pub struct Sample {
     wall_ms: u64,
     /// In the order of [`PROCESSED`].
     processed: [u64; 5],
+    /// The PENDING invoices that wait for a retry. They are not open.
+    retries: u64,
     open: u64,
     /// All but the PROCESSING ones, which include leases on ids that are no invoices.
     invoices: u64,
@@ -51,14 +53,17 @@ impl Sample {
             at_ms: clock.monotonic().since(MonoTime(0)).as_millis() as u64,
             wall_ms: clock.wall_ms(),
             processed,
-            open: all - processed.iter().sum::<u64>(),
+            retries: node.pending_retries,
+            open: all.saturating_sub(processed.iter().sum::<u64>() + node.pending_retries),
             invoices: all - count(node, InvoiceStatus::Processing),
         }
     }
 
     fn per_minute_since(&self, earlier: &Sample) -> Option<u64> {
         let sum = |sample: &Sample| sample.processed.iter().sum::<u64>();
-        let processed = sum(self).saturating_sub(sum(earlier));
+        // Retries that become due must not cancel out the payments.
+        let processed =
+            sum(self).saturating_sub(sum(earlier)) + self.retries.saturating_sub(earlier.retries);
         let ms = self.at_ms.saturating_sub(earlier.at_ms);
         (ms > 0).then(|| (processed * MINUTE_MS).div_ceil(ms))
     }
@@ -81,6 +86,8 @@ pub struct Progress {
     pub saw_beginning: bool,
     /// The growth of each status in [`PROCESSED`].
     pub processed: [u64; 5],
+    /// All invoices that wait for a retry, including those of earlier runs.
+    pub retries: u64,
     pub open: u64,
     /// Over the last minute. `None`: too few samples.
     pub per_minute: Option<u64>,
@@ -90,7 +97,7 @@ pub struct Progress {
 }
 
 impl History {
-    /// A run begins with a batch of more new invoices than were open before it.
+    /// A run begins with a batch of more new invoices than were open or waited for a retry.
     fn record(&mut self, now: Sample) {
         self.first.get_or_insert(now);
         if now.at_ms.saturating_sub(self.submitted_at_ms) > BATCH_PAUSE_MS {
@@ -101,7 +108,7 @@ impl History {
         {
             let before = *self.before_batch.get_or_insert(*last);
             self.submitted_at_ms = now.at_ms;
-            if now.invoices - before.invoices > before.open {
+            if now.invoices - before.invoices > before.open + before.retries {
                 self.before_run = Some(before);
             }
         }
@@ -125,6 +132,7 @@ impl History {
             since_wall_ms: start.wall_ms,
             saw_beginning: self.before_run.is_some(),
             processed: std::array::from_fn(|n| now.processed[n].saturating_sub(start.processed[n])),
+            retries: now.retries,
             open: now.open,
             per_minute: minute_ago.and_then(|earlier| now.per_minute_since(earlier)),
             bars: bars
@@ -165,6 +173,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn declines_and_paid_retries_count_in_the_pace() {
+        let sample = |minute, paid, retries| Sample {
+            at_ms: minute * MINUTE_MS,
+            wall_ms: 0,
+            processed: [paid, 0, 0, 0, 0],
+            retries,
+            open: 100 - paid - retries,
+            invoices: 100,
+        };
+        let (start, tried, retried) = (sample(0, 0, 0), sample(1, 70, 30), sample(2, 90, 10));
+        assert_eq!(tried.per_minute_since(&start), Some(100));
+        assert_eq!(retried.per_minute_since(&tried), Some(20));
+    }
+
+    #[test]
     fn a_run_leaves_out_earlier_months_and_survives_a_late_invoice() {
         let mut history = History::default();
         // The minute, paid and open invoices in the ledger; then paid in the run, and the pace.
@@ -186,6 +209,7 @@ mod tests {
                 at_ms: minute * MINUTE_MS,
                 wall_ms: 0,
                 processed: [paid, 0, 0, 0, 0],
+                retries: 0,
                 open,
                 invoices: paid + open,
             };

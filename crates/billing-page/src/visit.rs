@@ -33,6 +33,11 @@ impl Visit<'_> {
             .any(|role| role == Role::Operator.as_str())
     }
 
+    /// Whether this node reaches another member. `None`: not known yet.
+    pub fn reaches(&self, node_id: u64) -> Option<bool> {
+        self.site.reach.borrow().get(&node_id).copied()
+    }
+
     pub fn local_time(&self, unix_ms: u64) -> String {
         billing_explain::text::local(unix_ms, &self.zone)
     }

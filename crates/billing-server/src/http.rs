@@ -110,7 +110,10 @@ impl Http {
         // The firewall in front of such a cluster may not cover a port that an upgrade opens.
         let page = match self.insecure && self.by_default {
             true => Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF)),
-            false => billing_page::router(serving.api(), self.env.clone(), self.page.clone()),
+            false => {
+                let reach = serving.node().watch_reach();
+                billing_page::router(serving.api(), reach, self.env.clone(), self.page.clone())
+            }
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),

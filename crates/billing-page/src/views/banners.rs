@@ -17,6 +17,7 @@ pub fn all(visit: &Visit<'_>) -> Markup {
             (plain("bad", "No leader answers this node.",
                 "These figures may be old. Open another node's page, or run billingctl doctor."))
         }
+        (missing_voters(visit))
         @if node.disk_full {
             (plain("bad", "This node's disk is full.",
                 "Free some space. While most disks are full, no charge begins."))
@@ -46,4 +47,24 @@ pub fn all(visit: &Visit<'_>) -> Markup {
                 button(visit, Action::Resume, provider)))
         }
     }
+}
+
+fn missing_voters(visit: &Visit<'_>) -> Markup {
+    let voters = visit.node.members.iter().filter(|member| member.voter);
+    let all = voters.clone().count();
+    let missing: Vec<String> = voters
+        .filter(|voter| visit.reaches(voter.node_id) == Some(false))
+        .map(|voter| format!("node {}", voter.node_id))
+        .collect();
+    if missing.is_empty() {
+        return html! {};
+    }
+    let (reached, needed) = (all - missing.len(), all / 2 + 1);
+    let title = format!("This node does not reach {}.", missing.join(" or "));
+    let text = format!(
+        "It reaches {reached} of {all} voters, and the cluster needs {needed}. \
+         Restart no other node, and run billingctl doctor."
+    );
+    let tone = if reached < needed { "bad" } else { "warn" };
+    banner(tone, &title, &text, html! {})
 }

@@ -21,7 +21,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let node = &visit.node;
     let content = html! {
         div.heading { h1 { "Cluster" } }
-        div.columns { (members(node)) (this_node(node)) }
+        div.columns { (members(visit)) (this_node(node)) }
         section.card {
             h2 { "Leases " span.count { (grouped(node.leases)) } }
             p.note {
@@ -51,19 +51,18 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok(layout::live(visit, "Cluster", content))
 }
 
-fn members(node: &v1::GetStatusResponse) -> Markup {
+fn members(visit: &Visit<'_>) -> Markup {
+    let node = &visit.node;
     let leads = node.role() == v1::NodeRole::Leader;
     html! {
         section.card {
             h2 { "Nodes " span.count { (node.members.len()) } }
             p.note {
-                @if leads { "A node that stays behind is slow, down or cut off." }
-                @else { "Only the leader's page shows whether the other nodes keep up." }
+                @if leads { "Lag counts the committed log entries that a node has not confirmed." }
+                @else { "Only the leader's page shows how far each node lags." }
             }
             table {
-                thead { tr {
-                    th { "Node" } th { "Role" } @if leads { th.number { "Lag in entries" } }
-                } }
+                thead { tr { th { "Node" } th { "Role" } th { "Contact" } } }
                 tbody {
                     @for member in &node.members {
                         tr data-key=(member.node_id) {
@@ -77,7 +76,15 @@ fn members(node: &v1::GetStatusResponse) -> Markup {
                                 @else { span.badge { "Learner" } }
                             }
                             @let lag = node.committed_index.saturating_sub(member.matched_index);
-                            @if leads { td.number { (grouped(lag)) } }
+                            td {
+                                @match visit.reaches(member.node_id) {
+                                    _ if member.node_id == node.node_id => "This node",
+                                    Some(true) => "Reachable",
+                                    Some(false) => span.badge.bad { "Unreachable" },
+                                    None => "Not known yet",
+                                }
+                                @if leads { small { "Lag " (grouped(lag)) } }
+                            }
                         }
                     }
                 }

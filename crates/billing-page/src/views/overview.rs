@@ -51,7 +51,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let content = html! {
         div #alarms aria-live="polite" {
             @if reviews.first().is_some_and(|state| !payments(state).is_empty()) {
-                (banner("bad", "The provider reported an unexpected payment.",
+                (banner("bad", "An unexpected payment was recorded.",
                     "An operator must keep it or refund it.",
                     html! { a.button href="#REVIEW" { "Show invoices" } }))
             }
@@ -75,7 +75,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
 }
 
 fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
-    let done: u64 = run.processed.iter().sum();
+    let done = run.processed.iter().sum::<u64>() + run.retries;
     let total = done + run.open;
     let share = |count: u64| format!("{:.2}%", count as f64 * 100.0 / total as f64);
     html! {
@@ -92,6 +92,8 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
                             x=(share(run.processed[..n].iter().sum()))
                             width=(share(run.processed[n])) {}
                     }
+                    rect.retry height="100%" x=(share(done - run.retries))
+                        width=(share(run.retries)) {}
                 }
                 dl.legend {
                     @for (status, count) in PROCESSED.into_iter().zip(run.processed) {
@@ -99,6 +101,7 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
                             dt { (status_name(status)) } dd { (grouped(count)) }
                         }
                     }
+                    div.retry { dt { "Retry later" } dd { (grouped(run.retries)) } }
                     div { dt { "Open" } dd { (grouped(run.open)) } }
                 }
             } @else {
@@ -111,10 +114,11 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
                     @else { ", when this node started" }
                 }
                 p {
-                    "A run begins when more new invoices arrive than were still open. The figures "
+                    "A run begins when more new invoices arrive than were unfinished. The figures "
                     "show how much each status has grown since then, or since this node started. "
-                    "Open counts all invoices that are pending, with a worker or in doubt, even if "
-                    "they wait for a retry or their due date. "
+                    "Retry later counts all unpaid invoices that wait for their next try, such as "
+                    "after a decline. Open counts the other pending invoices, even before their "
+                    "due date, and those with a worker or in doubt. "
                     a href="/invoices" { "Invoices" } " has the totals of all months."
                 }
             }
@@ -156,6 +160,7 @@ async fn outlook(visit: &Visit<'_>, run: &Progress, paused: bool) -> Result<Mark
         node.leases == 0 && (node.sessions == 0 || run.bars.iter().take(3).all(|pace| *pace == 0));
     let text: String = match run.per_minute {
         _ if !visit.is_current => "The time left is not known.".into(),
+        _ if run.open == 0 && run.retries > 0 => "Only retries are left.".into(),
         _ if run.open == 0 => "Nothing is left to charge.".into(),
         _ if paused || !node.charges_allowed => "The run waits for an operator.".into(),
         _ if is_idle => {

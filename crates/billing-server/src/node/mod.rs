@@ -20,6 +20,7 @@ pub(crate) mod peers;
 pub(crate) mod proposals;
 mod proposer;
 mod raft_node;
+mod reach;
 mod reads;
 mod recall;
 mod releases;

@@ -1,0 +1,38 @@
+// The page of a follower in a cluster of three, after 6 payments and 4 declines. The arguments are
+// the node id and the process id of the other follower.
+
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+
+const [follower, pid] = process.argv.slice(2).map(Number);
+
+test("a run is complete when only retries are left", async (t) => {
+  const page = await open(t, "/");
+  const part = (hasText) => page.locator(".legend div", { hasText }).waitFor();
+  await sees(page, /100% (\d+) of \1 invoices processed/);
+  await part(/^Retry later4$/);
+  await sees(page, "Only retries are left");
+  billingctl("invoice retry inv-1");
+  await part(/^Retry later3$/);
+  await part(/^Open1$/);
+  assert.equal(await page.getByText("100%").count(), 0);
+});
+
+test("a follower says when it does not reach another follower", async (t) => {
+  const page = await open(t, "/cluster");
+  const row = page.getByRole("row", { name: `Node ${follower} ` });
+  await sees(row, /^Reachable/);
+  process.kill(pid, "SIGSTOP");
+  await sees(row, "Unreachable");
+  process.kill(pid, "SIGCONT");
+  await page.getByText("does not reach").waitFor({ state: "detached" });
+  await sees(row, /^Reachable/);
+
+  process.kill(pid, "SIGKILL");
+  await sees(row, "Unreachable");
+  await checkAccessible(page);
+  await page.goto("/");
+  await sees(page, `This node does not reach node ${follower}. It reaches 2 of 3 voters`);
+  await sees(page, "Restart no other node");
+});
