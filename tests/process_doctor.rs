@@ -78,5 +78,13 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
         .cancel_invoice("inv-1", "wrong amount")
         .await?;
     check(&cluster, "ok failed 2 FAILED after a decline").await?;
+
+    // The earlier decline does not hide a refund.
+    let client = &cluster.client;
+    client.mark_invoice_paid("inv-2", "transfer").await?;
+    client
+        .strike_payment("inv-2", "transfer", "refunded")
+        .await?;
+    check(&cluster, "inv-2 (its payment was struck)").await?;
     cluster.stop().await
 }

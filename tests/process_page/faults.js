@@ -19,6 +19,13 @@ test("a run is complete when only retries are left", async (t) => {
   assert.equal(await page.getByText("100%").count(), 0);
 });
 
+test("an earlier decline does not hide a refund", async (t) => {
+  billingctl("invoice paid inv-2 --reference transfer");
+  billingctl("charge strike inv-2 --reference transfer --evidence refunded");
+  const page = await open(t, "/");
+  await sees(page.getByRole("row", { name: "inv-2" }), "may have been refunded");
+});
+
 test("a follower says when it does not reach another follower", async (t) => {
   const page = await open(t, "/cluster");
   const row = page.getByRole("row", { name: `Node ${follower} ` });

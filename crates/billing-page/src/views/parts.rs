@@ -148,6 +148,10 @@ pub fn why(state: &GetInvoiceResponse) -> String {
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
+        // The newest decline may be older than that payment.
+        InvoiceStatus::Failed if !state.struck_references.is_empty() => {
+            "A payment was struck. The customer may have been refunded.".into()
+        }
         InvoiceStatus::Pending | InvoiceStatus::Failed => match (reason, last_decline(state)) {
             (Some(reason), _) => reason.into(),
             (None, Some(code)) => format!("Declined: {code}"),

@@ -63,13 +63,14 @@ impl FailedInvoices {
     /// Counts one FAILED invoice.
     pub fn add(&mut self, invoice: &GetInvoiceResponse) {
         let cause = match last_decline(invoice) {
+            // The newest decline may be older than that payment.
+            _ if !invoice.struck_references.is_empty() => "its payment was struck",
             Some(code) if NOT_BY_BANK.iter().any(|start| code.starts_with(start)) => code,
             Some(_) => {
                 self.declined += 1;
                 return;
             }
-            None if invoice.struck_references.is_empty() => "no payment was found",
-            None => "its payment was struck",
+            None => "no payment was found",
         };
         self.not_declined += 1;
         if self.named.len() < NAMED_MAX {
