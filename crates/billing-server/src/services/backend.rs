@@ -122,7 +122,7 @@ impl Backend {
     ///
     /// When this future is dropped meanwhile, a waiter is withdrawn. A granted lease stays, because
     /// the client may repeat its request, unless this node drew the id of the request.
-    async fn propose(
+    pub async fn propose(
         &self,
         actor: Actor,
         command: Command,
