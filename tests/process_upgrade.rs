@@ -165,6 +165,8 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
     options.billingd = old.map(Path::to_path_buf);
+    // Upgraded nodes serve the page, and so greet the older ones more often.
+    options.http = true;
     let mut test = Upgrade {
         cluster: Cluster::start(options).await?,
         provider: Provider::start(folder.path(), &["--delay-ms", "50..150"]).await?,

@@ -72,7 +72,7 @@ impl Traces {
         Ok(Traces { provider })
     }
 
-    /// Passes the spans of the program to this exporter, whatever the log level is.
+    /// Passes the spans of the program to this exporter at every log level.
     #[must_use]
     pub fn layer(&self) -> Box<dyn Layer<Registry> + Send + Sync> {
         tracing_opentelemetry::layer()

@@ -51,7 +51,7 @@ pub const RESOLVE_AS_NOT_CHARGED: &str = "ResolveCharge with not_charged";
 /// This request requeues a FAILED invoice, so it needs as much as `RequeueInvoice` does.
 pub const RETRY_FAILED: &str = "RetryInvoice without only_waiting";
 
-/// These change what is owed or paid outside a charge, so an anonymous gate may not call them.
+/// These change invoices or payments outside a charge, so an anonymous gate may not call them.
 /// `billing-worker` needs them for `--source`, webhooks and `reconcile --fix`.
 const CORRECTIONS: [&str; 7] = [
     "SubmitInvoices",
