@@ -24,7 +24,7 @@ SABOTAGE_BUILD := $(SIM_BUILD) billing-sim-sabotaged --features sabotage
 # Each switch must break the rule that it names.
 SABOTAGE_TESTS := $(CARGO) test --quiet --locked --profile sim -p billing-core -p billing-gate -p billing-store --features billing-core/sabotage,billing-gate/sabotage,billing-store/sabotage --test sabotage
 
-.PHONY: help build debug profiled deb check fix test test-install test-release test-upgrade demo cluster bench bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
+.PHONY: help build debug profiled deb check fix test test-install test-release test-stripe-types test-upgrade demo cluster bench bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,6 +70,12 @@ test: debug ## stories, model, disks, processes, the simulation's smoke test
 test-release: ## with the optimized billingd: a node whose state differs from the majority's must end
 	$(CARGO) build --release --locked -p billing-server
 	TESTED_BILLINGD=target/release/billingd $(CARGO) test --locked --test process_divergence
+
+# This version of Stripe's package is generated from the API version in profiles.toml.
+test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
+	python3 -m venv target/tools/stripe-types
+	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
+	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(CARGO) test --locked --test gate -- --ignored stripe_types
 
 test-upgrade: debug ## upgrade a cluster from the released version during a charge run; builds that version first, from the history
 	$(CARGO) test --locked --test process_upgrade -- --ignored

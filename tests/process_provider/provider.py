@@ -35,7 +35,7 @@ def add_missing_parameters():
     create, confirm, cancel = Intent._api_create, Intent._api_confirm, Intent._api_cancel
     raise_failure = resources.Charge._raise_failure
 
-    def create_today(automatic_payment_methods=None, **parameters):
+    def create_today(automatic_payment_methods=None, description=None, **parameters):
         return create(**parameters)
 
     def confirm_today(id, payment_method=None, off_session=None, **parameters):

@@ -157,3 +157,17 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
     assert_eq!(provider.charged().await?, 1);
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn an_account_that_cannot_charge_ends_the_run_and_fails_no_invoice() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+    cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
+    let error = r#"{"error":{"type":"invalid_request_error","code":"testmode_charges_only"}}"#;
+    let url = start_server("400 Bad Request\r\nConnection: close", error).await?;
+    let case = format!("inactive | {url} | test | | 1 | on this account & testmode_charges_only");
+    check(folder.path(), &cluster.endpoints().join(","), &case).await?;
+    let found = cluster.client.get_invoice("inv-1", false).await?;
+    ensure!(found.status() == v1::InvoiceStatus::Pending, "{found:?}");
+    cluster.stop().await
+}

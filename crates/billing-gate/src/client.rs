@@ -92,6 +92,11 @@ impl HeldLease for LeaseGuard {
     fn is_valid(&self) -> bool {
         self.is_valid()
     }
+
+    fn nothing_in_flight(&self) -> bool {
+        self.open_attempt()
+            .is_some_and(|attempt| attempt.look_up_in_ms == 0)
+    }
 }
 
 impl TryFrom<&v1::ChargeAttempt> for Attempt {

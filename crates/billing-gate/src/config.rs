@@ -29,7 +29,7 @@ pub struct GateConfig {
     pub live: bool,
     /// Requests per second. None: the profile's rates over TLS, and no limit over plain HTTP.
     pub rate: Option<f64>,
-    /// Check before an invoice's first charge whether it was charged outside this ledger.
+    /// Check before each attempt whether the invoice was charged outside this ledger.
     pub look_for_earlier_payments: bool,
     pub payers: Payers,
 }

@@ -45,6 +45,7 @@ pub fn answer(bytes: &[u8]) {
         customer: "cus_1".to_owned(),
         created_from: 0,
         after: None,
+        size: 100,
     };
     for name in ["stripe", "stripe-charges"] {
         let profile = Profile::named(name, SHIPPED).expect("it is shipped");

@@ -13,17 +13,18 @@ mod keys;
 mod objects;
 mod payments_cache;
 mod settle;
+mod waits;
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-use billing_core::{
-    Bill, Charged, CustomerId, Finality, ObjectId, Rejection, RetryInMs, Terms, rule,
-};
+use billing_core::{Bill, Charged, CustomerId, Finality, ObjectId, Rejection, Terms, rule};
 use billing_env::{BootTime, Env};
 use billing_proto::Failure;
 use http::header::HeaderMap;
 
+use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, terms};
 use crate::http::Connections;
 use crate::metrics::GateMetrics;
@@ -46,10 +47,6 @@ const SEND_BACK_OFF: Duration = Duration::from_millis(100);
 const LEDGER_TRIES_MAX: u32 = 3;
 const LEDGER_BACK_OFF: Duration = Duration::from_millis(200);
 const LEDGER_BACK_OFF_MAX: Duration = Duration::from_secs(5);
-/// When to try an invoice again whose customer has no usable payment method. A changed payers file
-/// ends the wait.
-const PAYER_RETRY: Duration = Duration::from_secs(60);
-const PAYER_RETRY_MS: RetryInMs = RetryInMs::MINUTE;
 
 /// Charges invoices through one provider account.
 pub struct Gate {
@@ -64,6 +61,8 @@ pub struct Gate {
     payers: RwLock<Payers>,
     payments: payments_cache::PaymentsCache,
     terms: Terms,
+    /// First attempts that the provider has rejected for an unknown reason since the last charge.
+    rejections_in_a_row: AtomicU32,
 }
 
 /// Why the provider cannot be used.
@@ -83,7 +82,7 @@ pub enum ProviderProblem {
 #[derive(Debug)]
 enum Finding {
     Charged(Charged),
-    /// Charged outside this ledger, before its first attempt.
+    /// Charged outside this ledger, for example on the shop's own payment page.
     ChargedEarlier(Charged),
     /// Several charges with one key: the provider did not honour the key, or forgot it too early.
     ChargedTwice {
@@ -133,7 +132,26 @@ struct ChargeJob<'a, L, H> {
     send_until: BootTime,
 }
 
-impl<L, H> ChargeJob<'_, L, H> {
+impl<'a, L, H> ChargeJob<'a, L, H> {
+    /// A job whose send window is closed, so that it cannot move money.
+    fn without_sends(
+        ledger: &'a L,
+        lease: &'a H,
+        bill: &'a Bill,
+        params: &'a ChargeParams,
+        attempt: &'a Attempt,
+    ) -> Self {
+        ChargeJob {
+            ledger,
+            lease,
+            bill,
+            params,
+            customer: None,
+            attempt,
+            send_until: BootTime::default(),
+        }
+    }
+
     fn context(&self) -> CallContext<'_> {
         CallContext {
             charge: self.params,
@@ -145,11 +163,19 @@ impl<L, H> ChargeJob<'_, L, H> {
 /// Whether a bill can be charged now.
 enum Chargeable {
     Now(Payer, ChargeParams),
-    /// The customer has no payment method yet.
-    NotYet(String),
+    /// The customer has no payment method yet. Holds the reason and the wait.
+    NotYet(String, Duration),
     /// The provider could not be asked for the customer's payment method.
     Hindered(Obstacle),
     Never(Refusal),
+}
+
+/// Why a gate must not send the charge of an open attempt.
+#[derive(Clone, Copy)]
+enum NoSend<'a> {
+    /// The attempt's key must not be sent with other parameters.
+    PayerChanged,
+    Because(&'a str),
 }
 
 impl Gate {
@@ -172,6 +198,7 @@ impl Gate {
             metrics: GateMetrics::new(),
             payers: RwLock::new(config.payers.clone()),
             payments: payments_cache::PaymentsCache::default(),
+            rejections_in_a_row: AtomicU32::new(0),
             env,
             config,
             provider,
@@ -268,7 +295,8 @@ impl Gate {
         if !lease.is_valid() {
             return Outcome::LeaseLost;
         }
-        let look_up = |attempt, why| self.look_up_only(ledger, lease, bill, attempt, why);
+        let look_up =
+            |attempt, why| self.look_up_only(ledger, lease, bill, attempt, NoSend::Because(why));
         if let Some(attempt) = open_attempt
             && (attempt.closing || (attempt.withdrawn && rule!(WithdrawnAttemptNeverSent)))
         {
@@ -280,23 +308,33 @@ impl Gate {
             };
             return look_up(attempt, why).await;
         }
+        let payer = self.chosen_payer(&bill.customer, payer);
+        if let Some(attempt) = open_attempt
+            && payer.as_ref().is_ok_and(Payer::uses_default_method)
+            && let Some(outcome) = self.poll(ledger, lease, bill, attempt).await
+        {
+            return outcome;
+        }
         let (payer, params) = match (self.chargeable(bill, payer).await, open_attempt) {
             (Chargeable::Now(payer, params), _) => (payer, params),
             // The gate that opened the attempt could charge this bill, so a charge may have
             // succeeded.
-            (Chargeable::NotYet(why), Some(attempt)) => return look_up(attempt, &why).await,
+            (Chargeable::NotYet(why, _), Some(attempt)) => return look_up(attempt, &why).await,
             (Chargeable::Never(refusal), Some(attempt)) => {
                 return look_up(attempt, refusal.code.as_str()).await;
             }
             (Chargeable::Hindered(obstacle), Some(attempt)) => {
                 return look_up(attempt, &obstacle.why).await;
             }
-            (Chargeable::NotYet(why), None) => {
-                return self.postpone(ledger, lease, bill, why).await;
+            (Chargeable::NotYet(why, wait), None) => {
+                return self.postpone(ledger, lease, bill, why, wait).await;
             }
             (Chargeable::Hindered(obstacle), None) => {
                 let key_refused = obstacle.key_refused();
-                return match self.postpone(ledger, lease, bill, obstacle.why).await {
+                return match self
+                    .postpone(ledger, lease, bill, obstacle.why, WAIT_MIN)
+                    .await
+                {
                     Outcome::Postponed { why } => Outcome::NotHandled { why, key_refused },
                     outcome => outcome,
                 };
@@ -311,12 +349,12 @@ impl Gate {
         };
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
             (Ok(begun), _) => begun,
-            // The customer's payment method has changed since the attempt was opened. Its key must
-            // not be sent with other parameters.
             (Err(Outcome::Refused(Rejection::WrongTerms { field, .. })), Some(attempt))
                 if field == "fingerprint" =>
             {
-                return look_up(attempt, "it was begun with another payment method").await;
+                return self
+                    .look_up_only(ledger, lease, bill, attempt, NoSend::PayerChanged)
+                    .await;
             }
             (Err(outcome), _) => return outcome,
         };
@@ -339,28 +377,48 @@ impl Gate {
         self.settle(&job, finding).await
     }
 
-    async fn chargeable(&self, bill: &Bill, payer: PayerChoice) -> Chargeable {
-        let customer = &bill.customer;
-        let payer = match payer {
-            PayerChoice::Configured => self.payer(customer),
-            PayerChoice::Given(payer) => Some(payer),
-            PayerChoice::Withheld(why) => return Chargeable::NotYet(why),
+    /// The error says why there is no payer.
+    fn chosen_payer(&self, customer: &CustomerId, choice: PayerChoice) -> Result<Payer, String> {
+        match choice {
+            PayerChoice::Configured => self.payer(customer).ok_or_else(|| {
+                format!("customer {customer} has no payment method: add it to the payers file")
+            }),
+            PayerChoice::Given(payer) => Ok(payer),
+            PayerChoice::Withheld(why) => Err(why),
+        }
+    }
+
+    /// Settles an attempt whose payment is running or has succeeded. That saves the read of the
+    /// customer's default payment method. None: the attempt has to be continued.
+    async fn poll<L: LedgerPort, H: HeldLease>(
+        &self,
+        ledger: &L,
+        lease: &H,
+        bill: &Bill,
+        attempt: &Attempt,
+    ) -> Option<Outcome> {
+        if attempt.account != Some(self.account()) {
+            return None;
+        }
+        let params = self.provider.params(bill, &Payer::NONE).ok()?;
+        let job = ChargeJob::without_sends(ledger, lease, bill, &params, attempt);
+        let finding = self.look_up_recorded(attempt, job.context()).await;
+        match matches!(finding, Finding::Processing | Finding::Charged(_)) {
+            true => Some(self.settle(&job, finding).await),
+            false => None,
+        }
+    }
+
+    async fn chargeable(&self, bill: &Bill, payer: Result<Payer, String>) -> Chargeable {
+        let mut payer = match payer {
+            Ok(payer) => payer,
+            Err(why) => return Chargeable::NotYet(why, WAIT_MIN),
         };
-        let Some(mut payer) = payer else {
-            return Chargeable::NotYet(format!(
-                "customer {customer} has no payment method: add it to the payers file"
-            ));
-        };
-        if payer.payment_method.is_empty() {
-            let Some(provider_customer) = &payer.provider_customer else {
-                return Chargeable::NotYet(format!(
-                    "customer {customer} has neither a payment method nor an id at the provider"
-                ));
-            };
-            match self.default_method(provider_customer).await {
-                Ok(Ok(method)) => payer.payment_method = method,
-                Ok(Err(why)) => return Chargeable::NotYet(why),
-                Err(obstacle) => return Chargeable::Hindered(obstacle),
+        if payer.uses_default_method() {
+            match self.default_method(bill, &payer).await {
+                // A mandate may follow the empty method.
+                Ok(method) => payer.payment_method.insert_str(0, &method),
+                Err(not_now) => return not_now,
             }
         }
         match self.provider.params(bill, &payer) {
@@ -374,25 +432,29 @@ impl Gate {
         }
     }
 
-    /// Reads the customer's default payment method from the provider. The inner error says why
-    /// there is none.
-    async fn default_method(&self, customer: &str) -> Result<Result<String, String>, Obstacle> {
+    /// Reads the customer's default payment method from the provider.
+    async fn default_method(&self, bill: &Bill, payer: &Payer) -> Result<String, Chargeable> {
+        let Some(customer) = &payer.provider_customer else {
+            let why = format!(
+                "customer {} has neither a payment method nor an id at the provider",
+                bill.customer
+            );
+            return Err(Chargeable::NotYet(why, WAIT_MIN));
+        };
         let call = ProviderCall::DefaultMethod(customer);
-        let reply = self
-            .send_without_lease(call, CallContext::NO_CHARGE)
-            .await?;
-        Ok(match reply.answer {
-            ProviderAnswer::DefaultMethod(method) => method.ok_or_else(|| {
+        let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
+        let why = match reply.map_err(Chargeable::Hindered)?.answer {
+            ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),
+            ProviderAnswer::DefaultMethod(None) => {
                 format!("customer {customer} has no default payment method at the provider")
-            }),
-            ProviderAnswer::Refused(refusal) => Err(refusal
+            }
+            ProviderAnswer::Refused(refusal) => refusal
                 .message
-                .map_or(refusal.code.to_string(), |message| message.to_string())),
-            ProviderAnswer::Unclear(why) => Err(why),
-            other => Err(format!(
-                "unexpected answer to the request for a payment method: {other:?}"
-            )),
-        })
+                .map_or(refusal.code.to_string(), |message| message.to_string()),
+            ProviderAnswer::Unclear(why) => return Err(Chargeable::NotYet(why, WAIT_MIN)),
+            other => format!("unexpected answer to the request for a payment method: {other:?}"),
+        };
+        Err(Chargeable::NotYet(why, self.default_method_wait(bill)))
     }
 
     /// Ends the lease without an attempt. The invoice shows `why` and is tried again later.
@@ -402,12 +464,13 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         why: String,
+        wait: Duration,
     ) -> Outcome {
         let Some(reason) = bounded_detail(&why) else {
             return Outcome::LeaseLost;
         };
         match ledger
-            .postpone(&bill.invoice, lease.token(), &reason, PAYER_RETRY)
+            .postpone(&bill.invoice, lease.token(), &reason, wait)
             .await
         {
             Ok(_) => Outcome::Postponed { why },
@@ -487,15 +550,22 @@ impl Gate {
     }
 
     /// Handles an attempt for which this gate must not send a charge. Looks up the payment, or
-    /// cancels it if an operator has cancelled the invoice. `why` says why it must not charge.
+    /// cancels it if an operator has cancelled the invoice.
     async fn look_up_only<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
         lease: &H,
         bill: &Bill,
         attempt: &Attempt,
-        why: &str,
+        no_send: NoSend<'_>,
     ) -> Outcome {
+        let (why, decline_counts) = match no_send {
+            // The decline says nothing about the new payment method.
+            NoSend::PayerChanged => ("it was begun with another payment method", false),
+            // The decline may belong to an earlier attempt, while a confirmation of this one is
+            // still on its way.
+            NoSend::Because(why) => (why, lease.nothing_in_flight()),
+        };
         if attempt.account.as_ref() != Some(&Account::from(&self.terms)) {
             // Our credential shows no payments of another account, so finding none proves nothing.
             return Outcome::InDoubt {
@@ -513,22 +583,12 @@ impl Gate {
                 };
             }
         };
-        let job = ChargeJob {
-            ledger,
-            lease,
-            bill,
-            params: &params,
-            customer: None,
-            attempt,
-            send_until: BootTime::default(),
-        };
+        let job = ChargeJob::without_sends(ledger, lease, bill, &params, attempt);
         let objects = self.config.profile.single_use_object;
         let finding = match (objects, attempt.withdrawn) {
             (true, true) => self.cancel_object(attempt, job.context()).await,
             (true, false) => match self.look_up_recorded(attempt, job.context()).await {
-                // The decline may belong to an earlier attempt, while a confirmation of this one is
-                // still on its way.
-                Finding::Confirmable(_) => Finding::Confirmable(None),
+                Finding::Confirmable(_) if !decline_counts => Finding::Confirmable(None),
                 finding => finding,
             },
             (false, _) => self.look_up_key(attempt, job.context()).await,
@@ -549,15 +609,8 @@ impl Gate {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
         };
-        let job = ChargeJob {
-            ledger,
-            lease,
-            bill,
-            params: &ChargeParams::NONE,
-            customer: None,
-            attempt: &begun.attempt,
-            send_until: BootTime::default(),
-        };
+        let params = ChargeParams::NONE;
+        let job = ChargeJob::without_sends(ledger, lease, bill, &params, &begun.attempt);
         let finality = self.finality_unsent(&job);
         self.settle(&job, Finding::Refused(refusal, finality)).await
     }

@@ -86,7 +86,7 @@ impl GateMetrics {
             ProviderAnswer::Refused(refusal) if refusal.by_bank => "declined",
             ProviderAnswer::Refused(_) => "rejected",
             ProviderAnswer::Processing(_) => "processing",
-            ProviderAnswer::Unclear(_) => "unclear",
+            ProviderAnswer::OtherParameters | ProviderAnswer::Unclear(_) => "unclear",
             ProviderAnswer::Ready
             | ProviderAnswer::Confirmable { .. }
             | ProviderAnswer::Cancelled(_)

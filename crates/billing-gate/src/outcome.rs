@@ -21,8 +21,8 @@ pub enum Outcome {
     /// The invoice cannot be charged yet, because the customer has no payment method. No attempt
     /// was used up.
     Postponed { why: String },
-    /// The provider did not carry out the request. `key_refused`: it refuses the secret key, so
-    /// every other charge would fail too.
+    /// The provider did not carry out the request. `key_refused`: it refuses the secret key or the
+    /// merchant's account, so other charges would fail too.
     NotHandled { why: String, key_refused: bool },
     /// The provider is processing the payment. A worker looks it up later.
     Pending { status: InvoiceStatus },

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use billing_core::CustomerId;
 
+const MANDATE_PREFIX: &str = "mandate_";
+
 /// How one customer pays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payer {
     /// The provider's id of the customer. None: a test card, which belongs to no customer.
     pub provider_customer: Option<String>,
-    /// Empty: the customer's default payment method at the provider.
+    /// Empty: the customer's default payment method at the provider. At Stripe, a space and the id
+    /// of a mandate may follow, see [`Payer::with_mandate`].
     pub payment_method: String,
 }
 
@@ -19,6 +22,29 @@ impl Payer {
         provider_customer: None,
         payment_method: String::new(),
     };
+
+    /// Charges under this Stripe mandate, as Canadian bank debits require. Ignores a text that does
+    /// not begin with `mandate_`, such as an empty cell or a bank's own reference.
+    #[must_use]
+    pub fn with_mandate(mut self, mandate: &str) -> Payer {
+        if mandate.starts_with(MANDATE_PREFIX) {
+            self.payment_method = format!("{} {mandate}", self.method_and_mandate().0);
+        }
+        self
+    }
+
+    pub(crate) fn method_and_mandate(&self) -> (&str, Option<&str>) {
+        match self.payment_method.split_once(' ') {
+            Some((method, mandate)) if mandate.starts_with(MANDATE_PREFIX) => {
+                (method, Some(mandate))
+            }
+            Some(_) | None => (&self.payment_method, None),
+        }
+    }
+
+    pub(crate) fn uses_default_method(&self) -> bool {
+        self.method_and_mandate().0.is_empty()
+    }
 }
 
 /// Who pays one bill.

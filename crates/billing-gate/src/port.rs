@@ -147,4 +147,10 @@ pub trait HeldLease: Send + Sync {
 
     /// False once the lease may have expired. Reads the local clock only.
     fn is_valid(&self) -> bool;
+
+    /// Whether the ledger granted the lease so late that no request of the open attempt can still
+    /// reach the provider. False is the safe answer.
+    fn nothing_in_flight(&self) -> bool {
+        false
+    }
 }

@@ -51,7 +51,8 @@ pub enum Ending {
 pub struct Traits {
     pub brand: &'static str,
     pub last4: &'static str,
-    pub bank_account: bool,
+    /// Stripe's `type`.
+    pub kind: &'static str,
     /// Attaching it to a customer is declined.
     pub attach_declines: bool,
     pub behaviour: Behaviour,
@@ -178,7 +179,7 @@ const fn card(brand: &'static str, last4: &'static str, behaviour: Behaviour) ->
     Traits {
         brand,
         last4,
-        bank_account: false,
+        kind: "card",
         attach_declines: false,
         behaviour,
     }
@@ -193,7 +194,7 @@ const fn declining(last4: &'static str, decline: Decline) -> Traits {
 
 const fn bank(ending: Ending) -> Traits {
     Traits {
-        bank_account: true,
+        kind: "us_bank_account",
         ..card("STRIPE TEST BANK", "6789", Behaviour::Processes(ending))
     }
 }
@@ -316,6 +317,23 @@ const CARDS: &[(&str, &str, Traits)] = &[
         bank(Ending::Fails(BANK_NOT_AUTHORIZED)),
     ),
     ("", "pm_usBankAccount_processing", bank(Ending::Never)),
+    // These two names are the sandbox's own.
+    (
+        "",
+        "pm_sandbox_paypal",
+        Traits {
+            kind: "paypal",
+            ..card("", "", Behaviour::Succeeds)
+        },
+    ),
+    (
+        "",
+        "pm_sandbox_acssDebit",
+        Traits {
+            kind: "acss_debit",
+            ..bank(Ending::Succeeds)
+        },
+    ),
 ];
 
 /// The properties of a test payment method or token, such as `pm_card_visa` or `tok_visa`. `None`

@@ -155,6 +155,15 @@ impl ApiError {
         error.with("code", Some("payment_intent_unexpected_state"))
     }
 
+    /// The PaymentIntent excludes this type of payment method.
+    pub fn incompatible_method(kind: &str, intent: Value) -> Self {
+        let message = format!("This PaymentIntent does not allow the type {kind}.");
+        let code = "payment_intent_incompatible_payment_method";
+        let mut error = Self::invalid(code, "payment_method", message);
+        error.set("payment_intent", intent);
+        error
+    }
+
     /// A declined card. The idempotency key stores this response.
     pub fn card(code: &str, decline_code: Option<&str>, message: &str) -> Self {
         Self::new(StatusCode::PAYMENT_REQUIRED, "card_error", message)

@@ -54,15 +54,13 @@ pub struct Method {
 
 impl Method {
     pub fn to_json(&self) -> Value {
-        let kind = if self.traits.bank_account {
-            "us_bank_account"
-        } else {
-            "card"
-        };
-        let details = if self.traits.bank_account {
-            json!({ "bank_name": self.traits.brand, "last4": self.traits.last4 })
-        } else {
-            json!({ "brand": self.traits.brand, "last4": self.traits.last4, "exp_month": 12, "exp_year": 2040 })
+        let Traits {
+            kind, brand, last4, ..
+        } = self.traits;
+        let details = match kind {
+            "card" => json!({ "brand": brand, "last4": last4, "exp_month": 12, "exp_year": 2040 }),
+            "paypal" => json!({}),
+            _ => json!({ "bank_name": brand, "last4": last4 }),
         };
         json!({
             "id": self.id, "object": "payment_method", "created": self.created, "livemode": false, "type": kind,
@@ -105,6 +103,7 @@ pub struct Intent {
     pub method: Option<String>,
     pub description: Option<String>,
     pub metadata: Metadata,
+    pub allows_redirects: bool,
     pub status: IntentStatus,
     pub latest_charge: Option<String>,
     pub last_error: Option<Value>,
@@ -123,10 +122,16 @@ impl Intent {
         };
         let action = (self.status == IntentStatus::RequiresAction)
             .then(|| json!({ "type": "use_stripe_sdk", "use_stripe_sdk": { "type": "three_d_secure_redirect" } }));
+        let redirects = if self.allows_redirects {
+            "always"
+        } else {
+            "never"
+        };
         json!({
             "id": self.id, "object": "payment_intent", "created": self.created, "livemode": false,
             "amount": self.amount, "amount_received": received, "amount_capturable": 0, "currency": self.currency,
             "capture_method": "automatic", "confirmation_method": "automatic",
+            "automatic_payment_methods": { "enabled": true, "allow_redirects": redirects },
             "client_secret": format!("{}_secret_sandbox", self.id),
             "customer": self.customer, "payment_method": self.method, "description": self.description,
             "metadata": self.metadata, "status": self.status.as_str(), "latest_charge": self.latest_charge,
@@ -165,6 +170,7 @@ pub struct Charge {
     /// `None` for a direct charge.
     pub intent: Option<String>,
     pub method: String,
+    pub method_kind: Option<&'static str>,
     pub description: Option<String>,
     pub metadata: Metadata,
     pub status: ChargeStatus,
@@ -188,6 +194,7 @@ impl Charge {
             "captured": captured, "paid": self.status == ChargeStatus::Succeeded, "currency": self.currency,
             "customer": self.customer, "payment_intent": self.intent, "payment_method": self.method,
             "description": self.description, "metadata": self.metadata, "status": self.status.as_str(),
+            "payment_method_details": { "type": self.method_kind },
             "failure_code": self.failure.map(|decline| decline.code),
             "failure_message": self.failure.map(|decline| decline.message),
             "outcome": self.outcome(), "disputed": self.dispute.is_some(),

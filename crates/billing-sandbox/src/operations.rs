@@ -360,7 +360,9 @@ pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> 
         let message = "The sandbox captures automatically.";
         return Err(ApiError::invalid_value("capture_method", message));
     }
+    let redirects = params.take("automatic_payment_methods[allow_redirects]");
     let new = NewIntent {
+        allows_redirects: redirects.as_deref() != Some("never"),
         amount,
         currency,
         customer: params.take("customer"),
@@ -396,7 +398,6 @@ fn confirm(params: &mut Params, context: &mut Context<'_>) -> Result<Confirm, Ap
     for ignored in [
         "return_url",
         "use_stripe_sdk",
-        "mandate",
         "mandate_data",
         "payment_method_options",
         "setup_future_usage",
@@ -405,6 +406,7 @@ fn confirm(params: &mut Params, context: &mut Context<'_>) -> Result<Confirm, Ap
     }
     Ok(Confirm {
         method: params.take("payment_method"),
+        mandate: params.take("mandate"),
         off_session: params.take_bool("off_session")?,
         error_on_requires_action: params.take_bool("error_on_requires_action")?,
         injected_decline: context.generator.happens(context.decline_share),

@@ -33,7 +33,7 @@ pub enum PayersError {
     },
 }
 
-const COLUMNS: [Column; 3] = [
+const COLUMNS: [Column; 4] = [
     CUSTOMER_ID,
     Column::expected("provider_customer")
         .id()
@@ -41,6 +41,7 @@ const COLUMNS: [Column; 3] = [
     Column::expected("payment_method")
         .id()
         .aliases("paymentmethodid cardid zahlungsmethode zahlungsmittel"),
+    Column::optional("mandate"),
 ];
 
 // The flags that say how to read the payers file.
@@ -79,7 +80,7 @@ impl PayersSheet {
 
 /// Reads a CSV file with the columns `customer_id`, `provider_customer` and `payment_method`. One
 /// of the last two may be empty: a test card belongs to no customer of the provider, and without a
-/// payment method the customer's default one is charged.
+/// payment method the customer's default one is charged. The column `mandate` is optional.
 pub fn read(path: &Path, options: &Options) -> Result<Payers, PayersError> {
     let shown = path.display().to_string();
     let file = File::open(path).map_err(|error| PayersError::Malformed {
@@ -165,8 +166,8 @@ fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers, Paye
     Ok(Payers::Listed(listed))
 }
 
-fn payer(row: Row<3>) -> Result<(CustomerId, Payer), String> {
-    let [customer, provider_customer, payment_method] = row.cells;
+fn payer(row: Row<4>) -> Result<(CustomerId, Payer), String> {
+    let [customer, provider_customer, payment_method, mandate] = row.cells;
     // A line that was cut off must not select the customer's default payment method.
     if row.is_short {
         return Err("has fewer fields than the header".into());
@@ -178,7 +179,7 @@ fn payer(row: Row<3>) -> Result<(CustomerId, Payer), String> {
         provider_customer: Some(provider_customer).filter(|id| !id.is_empty()),
         payment_method,
     };
-    Ok((customer_id(&customer)?, payer))
+    Ok((customer_id(&customer)?, payer.with_mandate(&mandate)))
 }
 
 #[cfg(test)]
@@ -259,6 +260,17 @@ mod tests {
             payer.and_then(|payer| payer.provider_customer),
             Some("cus_1".to_owned())
         );
+    }
+
+    #[test]
+    fn only_a_mandate_of_stripe_is_passed_on() {
+        let file = "customer_id,provider_customer,payment_method,mandate\n\
+                    ana,cus_1,pm_1,mandate_1\nben,cus_2,pm_2,\neve,cus_3,pm_3,SEPA-0042\n";
+        let payers = parse(file.as_bytes(), "payers", &Options::default()).expect("a table");
+        for (customer, method) in [("ana", "pm_1 mandate_1"), ("ben", "pm_2"), ("eve", "pm_3")] {
+            let payer = payers.of(&CustomerId::new(customer).expect("an id"));
+            assert_eq!(payer.expect("listed").payment_method, method);
+        }
     }
 
     #[test]

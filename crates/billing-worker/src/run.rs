@@ -600,6 +600,10 @@ async fn charge(
     log_outcome(&bill.invoice, &outcome, took);
     match &outcome {
         Outcome::Postponed { .. } => without_payer.add(bill.invoice.clone(), bill.customer.clone()),
+        // Stripe knows no such customer or payment method.
+        Outcome::Declined { code, .. } if code.as_str() == "resource_missing" => {
+            without_payer.add(bill.invoice.clone(), bill.customer.clone());
+        }
         _ => without_payer.remove(&bill.invoice),
     }
     let mut set_aside = None;

@@ -1,6 +1,6 @@
 //! Looks for payments of the invoice that were made outside this ledger: by another ledger on the
-//! same account, or by hand. Reads the provider's list of the customer's payments, because a search
-//! may lag.
+//! same account, by the shop, or by hand. Runs before every attempt. Reads the provider's list of
+//! the customer's payments, because a search may lag.
 //!
 //! With single-use objects, two ledgers that check at the same time cannot both charge: each gate
 //! creates its object before it lists the payments, so the later one sees the earlier object and
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use billing_core::{Finality, ObjectId, rule};
 
-use super::{ChargeJob, Finding, Gate, Obstacle};
+use super::{ChargeJob, Finding, Gate, Obstacle, waits};
 use crate::books::{BooksAnswer, BooksQuery};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{DisputedCharge, PaymentState, PaymentsQuery, ProviderAnswer, ProviderCall};
@@ -18,9 +18,14 @@ use crate::provider::{DisputedCharge, PaymentState, PaymentsQuery, ProviderAnswe
 /// How long before the due date to look. An invoice without a due date is due when it is submitted,
 /// and another ledger may have charged it long before.
 const LOOK_BACK_S: u64 = 366 * 86_400;
-/// Pages of one listing. A customer with more payments is only charged with
-/// --skip-earlier-payments.
-const PAGES_MAX: u32 = 200;
+/// Payments of one listing. A customer with more is only charged with --skip-earlier-payments.
+const PAYMENTS_MAX: usize = 20_000;
+/// Stripe's largest page first. The next size follows a page that could not be read, because it
+/// may have exceeded `ANSWER_BYTES_MAX`.
+const PAGE_SIZES: [u32; 3] = [100, 25, 5];
+/// For this long after its creation, a payment that waits for 3-D Secure delays the charge. Later
+/// it counts like any other open payment page.
+const CUSTOMER_PRESENT_S: u64 = 3_600;
 
 impl Gate {
     /// Fails if another payment of the invoice succeeded or is being processed. `ours` is this
@@ -40,18 +45,22 @@ impl Gate {
             return Ok(());
         };
         let invoice = job.bill.invoice.as_str();
-        let due = job.bill.due_at.0.min(self.env.clock.wall_ms()) / 1_000;
+        let now_s = self.env.clock.wall_ms() / 1_000;
+        let due = now_s.min(job.bill.due_at.0 / 1_000);
         let wanted = due.saturating_sub(LOOK_BACK_S);
-        let others = loop {
+        let mut others = loop {
             if !self.list_payments(job, customer, wanted).await? {
                 return Ok(());
             }
             // None: another charge has emptied the cache meanwhile.
             if let Some(payments) = self.payments.of_invoice(customer, invoice, wanted) {
-                break payments.into_iter();
+                break payments;
             }
         };
-        for other in others.filter(|payment| Some(&payment.id) != ours) {
+        others.retain(|payment| Some(&payment.id) != ours);
+        // A payment that has succeeded decides, even if another one is still running.
+        others.sort_by_key(|payment| !matches!(payment.state, PaymentState::Charged(_)));
+        for other in others {
             match other.state {
                 PaymentState::Ended => {}
                 PaymentState::Charged(charged) => {
@@ -69,12 +78,21 @@ impl Gate {
                 PaymentState::Processing => {
                     return Err(self.other_payment_processing(job, &other.id));
                 }
-                PaymentState::Confirmable if !rule!(OtherLedgersObjectCancelled) => {}
-                PaymentState::Confirmable if other.by_billingd && ours.is_some() => {
-                    self.cancel_other_payment(job, &other.id).await?;
+                PaymentState::AwaitsCustomer
+                    if now_s.saturating_sub(other.created) < CUSTOMER_PRESENT_S =>
+                {
+                    let why = format!(
+                        "the customer is authenticating {}, another payment of this invoice",
+                        other.id
+                    );
+                    return Err(self.try_later(job, why));
                 }
-                // Another program created it and may never confirm it.
-                PaymentState::Confirmable => {}
+                PaymentState::Confirmable | PaymentState::AwaitsCustomer => {
+                    // Another program's payment stays as it is. It may never be confirmed.
+                    if other.by_billingd && ours.is_some() && rule!(OtherLedgersObjectCancelled) {
+                        self.cancel_other_payment(job, &other.id).await?;
+                    }
+                }
             }
         }
         Ok(())
@@ -89,17 +107,16 @@ impl Gate {
         let query = BooksQuery::Disputes(charge.id.clone());
         let call = ProviderCall::ReadBooks(&query);
         let reply = self.send_without_lease(call, job.context()).await;
-        let obstacle = match reply.map(|reply| reply.answer) {
+        match reply.map(|reply| reply.answer) {
             Ok(ProviderAnswer::Books(BooksAnswer::Disputes { lost, .. })) => {
-                return Ok(lost >= charge.amount);
+                Ok(lost >= charge.amount)
             }
-            Ok(other) => retry_soon(format!(
-                "cannot read the disputes of {}: {other:?}",
-                charge.id
-            )),
-            Err(obstacle) => obstacle,
-        };
-        Err(Finding::NotHandled(obstacle, self.finality_unsent(job)))
+            Ok(other) => {
+                let why = format!("cannot read the disputes of {}: {other:?}", charge.id);
+                Err(self.try_later(job, why))
+            }
+            Err(obstacle) => Err(self.held_back(job, obstacle)),
+        }
     }
 
     async fn is_struck<L: LedgerPort, H: HeldLease>(
@@ -110,7 +127,7 @@ impl Gate {
         let struck = job.ledger.is_struck(&job.bill.invoice, payment).await;
         struck.map_err(|failure| {
             let why = format!("cannot read whether {payment} was struck: {failure}");
-            Finding::NotHandled(retry_soon(why), self.finality_unsent(job))
+            self.try_later(job, why)
         })
     }
 
@@ -130,9 +147,9 @@ impl Gate {
                 let why = format!(
                     "{other}, another payment of this invoice, could not be cancelled: {answer:?}"
                 );
-                Err(Finding::NotHandled(retry_soon(why), Finality::NoObject))
+                Err(self.try_later(job, why))
             }
-            Err(obstacle) => Err(Finding::NotHandled(obstacle, Finality::NoObject)),
+            Err(obstacle) => Err(self.held_back(job, obstacle)),
         }
     }
 
@@ -142,12 +159,25 @@ impl Gate {
         job: &ChargeJob<'_, L, H>,
         other: &ObjectId,
     ) -> Finding {
-        let obstacle = Obstacle {
-            code: "earlier_payments",
-            why: format!("{other}, another payment of this invoice, is being processed"),
-            retry_in: self.config.profile.pending_every,
-        };
-        Finding::NotHandled(obstacle, self.finality_unsent(job))
+        let why = format!("{other}, another payment of this invoice, is being processed");
+        self.held_back(job, obstacle(why, self.pending_wait(job.bill)))
+    }
+
+    fn try_later<L, H>(&self, job: &ChargeJob<'_, L, H>, why: String) -> Finding {
+        self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
+    }
+
+    fn held_back<L, H>(&self, job: &ChargeJob<'_, L, H>, obstacle: Obstacle) -> Finding {
+        Finding::NotHandled(obstacle, self.finality_held_back(job))
+    }
+
+    /// An attempt that another gate may have confirmed stays open. Ending it here would lose its
+    /// decline.
+    fn finality_held_back<L, H>(&self, job: &ChargeJob<'_, L, H>) -> Finality {
+        match job.attempt.taken_over && job.attempt.object.is_some() {
+            true => Finality::None,
+            false => self.finality_unsent(job),
+        }
     }
 
     /// Brings the cache up to date. False: this provider cannot list payments.
@@ -159,18 +189,18 @@ impl Gate {
     ) -> Result<bool, Finding> {
         let invoice = job.bill.invoice.as_str();
         let from = self.payments.list_from(customer, invoice, wanted);
-        let finality = self.finality_unsent(job);
         let mut query = PaymentsQuery {
             customer: customer.to_owned(),
             created_from: from,
             after: None,
+            size: PAGE_SIZES[0],
         };
         let mut listed = Vec::new();
-        for _ in 0..PAGES_MAX {
+        while listed.len() < PAYMENTS_MAX {
             let call = ProviderCall::ListPayments(&query);
             let page = match self.send_without_lease(call, job.context()).await {
                 Ok(reply) => reply.answer,
-                Err(obstacle) => return Err(Finding::NotHandled(obstacle, finality)),
+                Err(obstacle) => return Err(self.held_back(job, obstacle)),
             };
             let page = match page {
                 ProviderAnswer::Payments(page) => page,
@@ -179,9 +209,16 @@ impl Gate {
                 {
                     return Ok(false);
                 }
+                ProviderAnswer::Refused(refusal) => {
+                    return Err(Finding::Refused(refusal, self.finality_held_back(job)));
+                }
                 other => {
+                    if let Some(smaller) = PAGE_SIZES.into_iter().find(|size| *size < query.size) {
+                        query.size = smaller;
+                        continue;
+                    }
                     let why = format!("the customer's earlier payments cannot be read: {other:?}");
-                    return Err(Finding::NotHandled(retry_soon(why), finality));
+                    return Err(self.try_later(job, why));
                 }
             };
             listed.extend(page.payments);
@@ -192,17 +229,16 @@ impl Gate {
             }
         }
         let why = format!(
-            "customer {customer} has more than {} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them",
-            PAGES_MAX * 100
+            "customer {customer} has more than {PAYMENTS_MAX} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them"
         );
-        Err(Finding::NotHandled(retry_soon(why), finality))
+        Err(self.try_later(job, why))
     }
 }
 
-fn retry_soon(why: String) -> Obstacle {
+fn obstacle(why: String, retry_in: Duration) -> Obstacle {
     Obstacle {
         code: "earlier_payments",
         why,
-        retry_in: Duration::from_secs(60),
+        retry_in,
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use billing_client::{AcquireOptions, Client};
 use billing_core::{Charged, FencingToken, ObjectId, Outcome as Settlement, Rejection};
-use billing_env::BootTime;
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 
@@ -215,15 +214,7 @@ impl EventRecorder {
         if lease.open_attempt().map(|leased| leased.number) != Some(open.number) {
             return Ok(NOT_WAITING);
         }
-        let job = ChargeJob {
-            ledger: &self.client,
-            lease: &lease,
-            bill: &bill,
-            params: &params,
-            customer: None,
-            attempt: &attempt,
-            send_until: BootTime::default(),
-        };
+        let job = ChargeJob::without_sends(&self.client, &lease, &bill, &params, &attempt);
         let finding = match attempt.object {
             Some(_) if attempt.withdrawn => self.gate.cancel_object(&attempt, job.context()).await,
             Some(_) => self.gate.look_up_recorded(&attempt, job.context()).await,

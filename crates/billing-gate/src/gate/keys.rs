@@ -7,7 +7,7 @@ use billing_core::{Finality, ObjectId};
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, SENDS_MAX};
 use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
+use crate::provider::{CallContext, ProviderAnswer, ProviderCall, RetryAdvice};
 
 impl Gate {
     pub(super) async fn charge_by_key<L: LedgerPort, H: HeldLease>(
@@ -80,6 +80,15 @@ impl Gate {
                 ProviderAnswer::Charged(charged) => return Finding::Charged(charged),
                 ProviderAnswer::ChargedTwice { first, others } => {
                     return Finding::ChargedTwice { first, others };
+                }
+                // The provider may not store a rejection under the key. Once its cause is gone,
+                // another request with the key can still charge.
+                ProviderAnswer::Refused(refusal)
+                    if !refusal.by_bank
+                        && refusal.retry != RetryAdvice::Stop
+                        && (sends > 0 || job.attempt.taken_over) =>
+                {
+                    return Finding::Refused(refusal, Finality::None);
                 }
                 ProviderAnswer::Refused(refusal) => {
                     return Finding::Refused(refusal, self.finality(job, sends + 1));

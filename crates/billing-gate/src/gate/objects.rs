@@ -2,13 +2,13 @@
 //! the ledger, and confirms the recorded one. Never confirms an object that the ledger has not
 //! recorded.
 
-use billing_core::{Finality, ObjectId};
+use billing_core::{AttemptNumber, Charged, Finality, ObjectId};
 use billing_proto::Failure;
 
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
 use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall, Refusal};
+use crate::provider::{CallContext, ProviderAnswer, ProviderCall, Refusal, RetryAdvice};
 
 impl Gate {
     pub(super) async fn charge_by_object<L: LedgerPort, H: HeldLease>(
@@ -35,7 +35,35 @@ impl Gate {
                 finding => return finding,
             }
         }
+        // `create_and_attach` has looked for other payments. For a recorded object, that may have
+        // been days ago.
+        if job.attempt.object.is_some() {
+            if self.env.clock.boottime() >= job.send_until {
+                return Finding::Confirmable(refused);
+            }
+            match self.check_no_other_payment(job, Some(&object)).await {
+                Ok(()) => {}
+                Err(Finding::ChargedEarlier(other)) => return self.adopt(job, other).await,
+                Err(finding) => return finding,
+            }
+        }
         self.confirm(job, &object, refused).await
+    }
+
+    /// Cancels the recorded object before another payment ends the invoice. Otherwise the customer
+    /// or a late confirmation could still complete it, and no gate would look at it again.
+    async fn adopt<L, H>(&self, job: &ChargeJob<'_, L, H>, other: Charged) -> Finding {
+        if !self.config.profile.cancel {
+            return Finding::ChargedEarlier(other);
+        }
+        match self.cancel_object(job.attempt, job.context()).await {
+            Finding::Cancelled(_) => Finding::ChargedEarlier(other),
+            Finding::Charged(first) => Finding::ChargedTwice {
+                first,
+                others: vec![other],
+            },
+            finding => finding,
+        }
     }
 
     /// Returns the object that the ledger has recorded. If another gate's object was recorded
@@ -44,10 +72,22 @@ impl Gate {
         &self,
         job: &ChargeJob<'_, L, H>,
     ) -> Result<ObjectId, Finding> {
+        // The invoice may be waiting for another payment. Each try would leave a cancelled object.
+        if job.attempt.key.number != AttemptNumber::FIRST {
+            self.check_no_other_payment(job, None).await?;
+        }
+        let mut params = job.params.clone();
         let mut why = String::new();
         for sends in 0..SENDS_MAX {
             self.pause_between_sends(sends).await;
-            let reply = match self.send_under_lease(job, ProviderCall::CreateObject).await {
+            let creating = ChargeJob {
+                params: &params,
+                ..*job
+            };
+            let reply = match self
+                .send_under_lease(&creating, ProviderCall::CreateObject)
+                .await
+            {
                 Ok(reply) => reply,
                 Err(NotCarriedOut::LeaseLost) => return Err(Finding::LeaseLost),
                 Err(NotCarriedOut::TooLate) => return Err(Finding::NothingFound),
@@ -66,7 +106,11 @@ impl Gate {
                     }
                     return self.attach(job, object).await;
                 }
-                ProviderAnswer::Refused(refusal) => {
+                ProviderAnswer::Refused(mut refusal) => {
+                    // The request names no payment method, and its amount and customer are valid.
+                    if refusal.retry == RetryAdvice::Unexplained {
+                        refusal.retry = RetryAdvice::CorrectAccount;
+                    }
                     return Err(Finding::Refused(refusal, Finality::NoObject));
                 }
                 ProviderAnswer::Unclear(unclear) => {
@@ -74,6 +118,11 @@ impl Gate {
                     if reply.replayed || reply.should_not_retry {
                         break;
                     }
+                }
+                // A gate of an earlier release has created the object, and did not record it.
+                ProviderAnswer::OtherParameters => {
+                    why = "the key was used with other parameters".to_owned();
+                    params.create.clone_from(&job.params.released_create);
                 }
                 other => why = format!("unexpected answer {other:?}"),
             }
@@ -169,6 +218,13 @@ impl Gate {
                 ProviderAnswer::Refused(refusal) if refusal.by_bank => {
                     return Finding::Refused(refusal, Finality::Object);
                 }
+                ProviderAnswer::Refused(refusal)
+                    if refusal.retry == RetryAdvice::ReplaceObject
+                        && job.attempt.object.is_some()
+                        && self.config.profile.cancel =>
+                {
+                    return self.cancel_object(job.attempt, job.context()).await;
+                }
                 // The provider rejected the request. One reason is that the object has succeeded
                 // already.
                 ProviderAnswer::Refused(refusal) => {
@@ -251,8 +307,7 @@ impl Gate {
         }
     }
 
-    /// Cancels the payment of an attempt that an operator has withdrawn. If that fails, looks up
-    /// whether it was charged.
+    /// Cancels the attempt's recorded object. If that fails, looks up whether it was charged.
     pub(super) async fn cancel_object(
         &self,
         attempt: &Attempt,

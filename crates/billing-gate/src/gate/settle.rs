@@ -1,19 +1,25 @@
 //! Reports the outcome of an attempt to the ledger. Repeats the report while its answer is lost, a
 //! limited number of times.
 
+use std::sync::atomic::Ordering;
+
 use billing_core::{
     AttemptNumber, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
-    Outcome as Settlement, Rejection, Retry, RetryInMs, WallTime, rule,
+    Outcome as Settlement, Rejection, Retry, RetryWaits, WallTime, rule,
 };
 use billing_proto::Failure;
 
-use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, PAYER_RETRY_MS, ledger_back_off};
+use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off, waits};
 use crate::outcome::Outcome;
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
+/// How often a returned bank debit is presented again. Stripe's own retries have the same limit.
+const DEBIT_REPEATS_MAX: usize = 2;
+/// This many rejections in a row for an unknown reason count as an error of the account.
+const REJECTIONS_IN_A_ROW_MAX: u32 = 10;
 
 impl Gate {
     pub(super) async fn settle<L: LedgerPort, H: HeldLease>(
@@ -58,13 +64,11 @@ impl Gate {
             }
             Finding::NotHandled(obstacle, finality) => {
                 let key_refused = obstacle.key_refused();
-                let ms = u64::try_from(obstacle.retry_in.as_millis()).unwrap_or(u64::MAX);
-                let retry_in = RetryInMs::new(ms.max(1_000)).unwrap_or(RetryInMs::MAX);
                 let settlement = Settlement::NotCharged(Box::new(NotCharged {
                     code: decline_code(obstacle.code),
                     reason: bounded_detail(&obstacle.why),
                     finality,
-                    retry: Retry::Uncounted(retry_in),
+                    retry: Retry::Uncounted(waits::bounded(obstacle.retry_in)),
                 }));
                 let why = obstacle.why;
                 self.report(job, settlement, |_| Outcome::NotHandled {
@@ -74,8 +78,9 @@ impl Gate {
                 .await
             }
             Finding::Processing => {
-                let look_again = u64::try_from(self.config.profile.pending_every.as_millis())
-                    .unwrap_or(u64::MAX);
+                self.rejections_in_a_row.store(0, Ordering::Relaxed);
+                let look_again =
+                    u64::try_from(self.pending_wait(job.bill).as_millis()).unwrap_or(u64::MAX);
                 let expected_by = WallTime(self.env.clock.wall_ms()).plus(look_again);
                 self.report(job, Settlement::Pending { expected_by }, |status| {
                     Outcome::Pending { status }
@@ -126,10 +131,29 @@ impl Gate {
             retry,
             ..
         } = refusal;
+        let account_refused = match retry {
+            // Retries do not count, because those of a few bad invoices come one after the other.
+            RetryAdvice::Unexplained if job.attempt.key.number == AttemptNumber::FIRST => {
+                self.rejections_in_a_row.fetch_add(1, Ordering::Relaxed)
+                    >= REJECTIONS_IN_A_ROW_MAX - 1
+            }
+            advice => advice == RetryAdvice::CorrectAccount,
+        };
+        let schedule = self.config.profile.retries.after(code.as_str());
         let retry = match retry {
             RetryAdvice::Stop => Retry::Never,
-            RetryAdvice::TryLater => Retry::After(self.config.profile.retries.after(code.as_str())),
-            RetryAdvice::CorrectPayer => Retry::Uncounted(PAYER_RETRY_MS),
+            RetryAdvice::TryLater => Retry::After(schedule),
+            RetryAdvice::RepeatDebit => {
+                let mut schedule = Vec::from(schedule);
+                schedule.truncate(DEBIT_REPEATS_MAX);
+                RetryWaits::new(schedule).map_or(Retry::Never, Retry::After)
+            }
+            RetryAdvice::CorrectPayer
+            | RetryAdvice::CorrectAccount
+            | RetryAdvice::ReplaceObject
+            | RetryAdvice::Unexplained => {
+                Retry::Uncounted(waits::bounded(waits::after_uncounted(job.attempt)))
+            }
         };
         let settlement = Settlement::NotCharged(Box::new(NotCharged {
             code: code.clone(),
@@ -137,10 +161,19 @@ impl Gate {
             finality,
             retry,
         }));
-        self.report(job, settlement, |status| Outcome::Declined {
-            code,
-            reason: message,
-            status,
+        self.report(job, settlement, |status| match account_refused {
+            true => Outcome::NotHandled {
+                why: format!(
+                    "the provider refuses charges on this account ({code}): {}",
+                    message.as_ref().map_or("", |message| message.as_str())
+                ),
+                key_refused: true,
+            },
+            false => Outcome::Declined {
+                code,
+                reason: message,
+                status,
+            },
         })
         .await
     }
@@ -166,6 +199,7 @@ impl Gate {
     ) -> Outcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
+        self.rejections_in_a_row.store(0, Ordering::Relaxed);
         let settlement = Settlement::Charged(charged.clone());
         match self.repeat_settle(job, settlement, CHARGED_TRIES_MAX).await {
             Ok(status) => {

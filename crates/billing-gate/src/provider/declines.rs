@@ -2,6 +2,7 @@
 //! else by its code. The profile has the schedule.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::interface::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
@@ -9,11 +10,18 @@ use super::interface::{Refusal, RetryAdvice, bounded_detail, decline_code};
 /// operator acts.
 const FINAL: &[&str] = &[
     "account_closed",
+    "authentication_not_handled",
     "authentication_required",
+    "authorization_revoked",
+    "bank_account_closed",
+    "bank_account_frozen",
+    "bank_account_invalid_details",
     "bank_account_restricted",
     "bank_ownership_changed",
     "card_not_supported",
     "currency_not_supported",
+    "debit_authorization_not_match",
+    "debit_disputed",
     "debit_not_authorized",
     "duplicate_transaction",
     "expired_card",
@@ -24,6 +32,7 @@ const FINAL: &[&str] = &[
     "incorrect_pin",
     "incorrect_zip",
     "invalid_account",
+    "invalid_account_number",
     "invalid_cvc",
     "invalid_expiry_month",
     "invalid_expiry_year",
@@ -40,6 +49,7 @@ const FINAL: &[&str] = &[
     "online_or_offline_pin_required",
     "pickup_card",
     "pin_try_exceeded",
+    "recipient_deceased",
     "recurring_authorization_revoked",
     "restricted_card",
     "revocation_of_all_authorizations",
@@ -51,6 +61,36 @@ const FINAL: &[&str] = &[
     "test_mode_live_card",
     "testmode_decline",
     "transaction_not_allowed",
+];
+
+/// Codes that only the merchant can correct, in the account at Stripe.
+const ACCOUNT: &[&str] = &[
+    "account_invalid",
+    "api_key_expired",
+    "capability_not_active",
+    "charge_exceeds_source_limit",
+    "livemode_mismatch",
+    "not_allowed_on_standard_account",
+    "payment_method_unactivated",
+    "platform_account_required",
+    "platform_api_key_expired",
+    "progressive_onboarding_limit_exceeded",
+    "secret_key_required",
+    "sepa_unsupported_account",
+    "testmode_charges_only",
+    "tls_version_unsupported",
+];
+
+/// Codes of a rejected request that fail the invoice: Stripe cannot charge its amount, or a bank
+/// may have been asked.
+const FINAL_REJECTIONS: &[&str] = &[
+    "amount_too_large",
+    "amount_too_small",
+    "charge_exceeds_transaction_limit",
+    "charge_exceeds_weekly_limit",
+    "invalid_charge_amount",
+    "payment_intent_payment_attempt_failed",
+    "payment_intent_unexpected_state",
 ];
 
 /// Mastercard's advice codes 03 (do not try again) and 21 (payment cancelled). The card schemes
@@ -74,6 +114,16 @@ pub struct RawError {
     pub advice_code: Option<String>,
     #[serde(default)]
     pub network_advice_code: Option<String>,
+    /// The id of the failed charge.
+    #[serde(default)]
+    pub charge: Value,
+    #[serde(default)]
+    pub payment_intent: Value,
+    #[serde(default)]
+    pub payment_method: Value,
+    /// Stands for `payment_method` if that was saved through the older APIs.
+    #[serde(default)]
+    pub source: Value,
 }
 
 #[derive(Deserialize)]
@@ -84,10 +134,44 @@ pub struct RawEnvelope {
 impl RawError {
     /// The decline of the customer's bank. None: this is another kind of error.
     pub fn declined(&self) -> Option<Refusal> {
-        // A returned bank debit is not a `card_error`, but has a decline code as well.
-        let code = self.decline_code.as_deref().or(self.code.as_deref())?;
-        (self.kind == "card_error" || self.kind.is_empty() || self.decline_code.is_some())
-            .then(|| self.refusal(code, true, self.advice(code)))
+        // A returned bank debit is not always a `card_error`, and may have no code.
+        let code = self.decline_code.as_deref().or(self.code.as_deref());
+        let code = code.or(self.is_debit().then_some("debit_returned"))?;
+        let declined = matches!(self.kind.as_str(), "card_error" | "")
+            || self.decline_code.is_some()
+            || self.is_debit()
+            || self.concerns_account()
+            || FINAL.contains(&code);
+        declined.then(|| self.declined_with(code))
+    }
+
+    /// For an error that is known to be a decline.
+    pub fn declined_with(&self, code: &str) -> Refusal {
+        let no_funds = [Some(code), self.code.as_deref()].contains(&Some("insufficient_funds"));
+        let retry = match self.advice(code) {
+            _ if self.concerns_account() => RetryAdvice::CorrectAccount,
+            RetryAdvice::TryLater if self.is_debit() && no_funds => RetryAdvice::RepeatDebit,
+            _ if self.is_debit() => RetryAdvice::Stop,
+            advice => advice,
+        };
+        self.refusal(code, true, retry)
+    }
+
+    pub fn concerns_account(&self) -> bool {
+        let mut codes = self.code.iter().chain(&self.decline_code);
+        codes.any(|code| ACCOUNT.contains(&code.as_str()))
+    }
+
+    /// Such as `sepa_debit`, `bacs_debit`, `us_bank_account` and the older `bank_account`.
+    fn is_debit(&self) -> bool {
+        [
+            &self.payment_method["type"],
+            &self.source["type"],
+            &self.source["object"],
+        ]
+        .into_iter()
+        .filter_map(Value::as_str)
+        .any(|kind| kind.ends_with("_debit") || kind.ends_with("bank_account"))
     }
 
     /// Stripe rejected the request and carried nothing out. None: this is another kind of error.
@@ -96,9 +180,17 @@ impl RawError {
             return None;
         }
         let code = self.code.as_deref().unwrap_or("invalid_request");
+        let redirects = &self.payment_intent["automatic_payment_methods"]["allow_redirects"];
         let retry = match self.param.as_deref() {
-            Some("customer" | "payment_method" | "source") => RetryAdvice::CorrectPayer,
-            Some(_) | None => RetryAdvice::Stop,
+            _ if self.concerns_account() => RetryAdvice::CorrectAccount,
+            _ if self.decline_code.is_some() || !self.charge.is_null() => RetryAdvice::Stop,
+            _ if code == "payment_intent_incompatible_payment_method" && redirects == "never" => {
+                RetryAdvice::ReplaceObject
+            }
+            Some("customer" | "mandate" | "payment_method" | "source") => RetryAdvice::CorrectPayer,
+            Some("amount" | "currency") => RetryAdvice::Stop,
+            _ if FINAL_REJECTIONS.contains(&code) || FINAL.contains(&code) => RetryAdvice::Stop,
+            Some(_) | None => RetryAdvice::Unexplained,
         };
         Some(self.refusal(code, false, retry))
     }
@@ -138,7 +230,7 @@ impl RawError {
 
 /// The advice for a code. An unknown code may be tried again, because the schedule limits the
 /// tries.
-pub fn advice_on(code: &str) -> RetryAdvice {
+fn advice_on(code: &str) -> RetryAdvice {
     match FINAL.binary_search(&code) {
         Ok(_) => RetryAdvice::Stop,
         Err(_) => RetryAdvice::TryLater,
@@ -160,7 +252,12 @@ mod tests {
         for later in ["insufficient_funds", "processing_error", "brand_new_code"] {
             assert_eq!(advice_on(later), RetryAdvice::TryLater, "{later}");
         }
-        for stop in ["stolen_card", "authentication_required", "account_closed"] {
+        for stop in [
+            "stolen_card",
+            "authentication_not_handled",
+            "authentication_required",
+            "account_closed",
+        ] {
             assert_eq!(advice_on(stop), RetryAdvice::Stop, "{stop}");
         }
     }

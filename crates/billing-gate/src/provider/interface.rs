@@ -98,6 +98,8 @@ pub struct PaymentsQuery {
     pub created_from: u64,
     /// The last payment of the previous page.
     pub after: Option<String>,
+    /// The most payments on the page.
+    pub size: u32,
 }
 
 /// The charge that a call belongs to.
@@ -149,6 +151,8 @@ pub enum ProviderAnswer {
     Books(BooksAnswer),
     /// None: the customer has no default payment method.
     DefaultMethod(Option<String>),
+    /// The provider knows the key of this `CreateObject` with other parameters.
+    OtherParameters,
     /// The response proves nothing. The text tells an operator why.
     Unclear(String),
 }
@@ -229,11 +233,20 @@ impl Refusal {
 pub enum RetryAdvice {
     /// Try again by the schedule in the profile.
     TryLater,
+    /// A bank debit was returned for lack of funds. Only the first waits of the schedule apply.
+    RepeatDebit,
     /// Do not try again. The customer or an operator has to act first.
     Stop,
     /// The provider does not know this customer or payment method. An operator has to correct the
     /// payer; the attempt does not count.
     CorrectPayer,
+    /// The merchant's account cannot make this charge. The run stops; the attempt does not count.
+    CorrectAccount,
+    /// The object was created with parameters that exclude this payment method.
+    ReplaceObject,
+    /// The provider rejected the request for a reason that the gate does not know. No bank was
+    /// asked, so the attempt does not count.
+    Unexplained,
 }
 
 /// One page of a customer's payments.
@@ -272,6 +285,8 @@ pub enum PaymentState {
     Charged(Charged),
     /// It may still succeed without another request.
     Processing,
+    /// It succeeds when the customer completes a page, such as that of 3-D Secure.
+    AwaitsCustomer,
     /// It succeeds when it is confirmed.
     Confirmable,
     /// It failed, was cancelled or was refunded.

@@ -19,6 +19,10 @@ const HASH_BYTES: usize = 32;
 pub struct ChargeParams {
     /// Creates the object. Empty: the provider has no objects.
     pub create: String,
+    /// The same as ff7b829 and 27cb240 sent it. The fingerprint covers this body and not `create`,
+    /// so that workers of all releases continue each other's attempts. The two must not differ in
+    /// who pays how much.
+    pub released_create: String,
     /// Moves the money: confirms the object, or charges at once.
     pub confirm: String,
     /// In the provider's unit, see `amount.rs`.
@@ -31,6 +35,7 @@ impl ChargeParams {
     /// Charges nothing.
     pub const NONE: ChargeParams = ChargeParams {
         create: String::new(),
+        released_create: String::new(),
         confirm: String::new(),
         amount: 0,
         currency: String::new(),
@@ -39,26 +44,35 @@ impl ChargeParams {
     /// Parameters for a Stripe PaymentIntent.
     pub fn for_object(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
         let currency = bill.currency.as_str();
-        let mut create = Serializer::new(String::new());
-        create
-            .append_pair("amount", &amount.to_string())
-            .append_pair("currency", &currency.to_lowercase())
-            .append_pair("automatic_payment_methods[enabled]", "true")
-            // The customer is not present, so a redirect cannot be followed.
-            .append_pair("automatic_payment_methods[allow_redirects]", "never")
-            .append_pair("metadata[invoice_id]", bill.invoice.as_str())
-            .append_pair("metadata[customer_id]", bill.customer.as_str());
-        if let Some(customer) = &payer.provider_customer {
-            create.append_pair("customer", customer);
-        }
+        let create = |name: &str, value: &str| {
+            let mut create = Serializer::new(String::new());
+            create
+                .append_pair("amount", &amount.to_string())
+                .append_pair("currency", &currency.to_lowercase())
+                .append_pair("automatic_payment_methods[enabled]", "true")
+                .append_pair(name, value)
+                .append_pair("metadata[invoice_id]", bill.invoice.as_str())
+                .append_pair("metadata[customer_id]", bill.customer.as_str());
+            if let Some(customer) = &payer.provider_customer {
+                create.append_pair("customer", customer);
+            }
+            create.finish()
+        };
+        let (method, mandate) = payer.method_and_mandate();
         let mut confirm = Serializer::new(String::new());
         // In the confirmation, not in the object: the next attempt may confirm the same object with
         // another payment method.
         confirm
-            .append_pair("payment_method", &payer.payment_method)
+            .append_pair("payment_method", method)
             .append_pair("off_session", "true");
+        if let Some(mandate) = mandate {
+            confirm.append_pair("mandate", mandate);
+        }
         ChargeParams {
-            create: create.finish(),
+            // Stripe shows the description on the customer's receipt.
+            create: create("description", &format!("Invoice {}", bill.invoice)),
+            // This excludes saved wallets. A confirmation with `off_session` does not need it.
+            released_create: create("automatic_payment_methods[allow_redirects]", "never"),
             confirm: confirm.finish(),
             amount,
             currency: currency.to_owned(),
@@ -72,7 +86,7 @@ impl ChargeParams {
         charge
             .append_pair("amount", &amount.to_string())
             .append_pair("currency", &currency.to_lowercase())
-            .append_pair("source", &payer.payment_method)
+            .append_pair("source", payer.method_and_mandate().0)
             .append_pair("metadata[invoice_id]", bill.invoice.as_str())
             .append_pair("metadata[customer_id]", bill.customer.as_str());
         if let Some(customer) = &payer.provider_customer {
@@ -80,6 +94,7 @@ impl ChargeParams {
         }
         ChargeParams {
             create: String::new(),
+            released_create: String::new(),
             confirm: charge.finish(),
             amount,
             currency: currency.to_owned(),
@@ -90,6 +105,7 @@ impl ChargeParams {
     pub fn for_json(body: String, amount: u64, currency: &str) -> ChargeParams {
         ChargeParams {
             create: String::new(),
+            released_create: String::new(),
             confirm: body,
             amount,
             currency: currency.to_owned(),
@@ -107,7 +123,7 @@ impl ChargeParams {
     /// from being the same input. The prefix `key:` says that the charge has no object.
     pub fn fingerprint(&self) -> Fingerprint {
         let mut hasher = blake3::Hasher::new();
-        for body in [&self.create, &self.confirm] {
+        for body in [&self.released_create, &self.confirm] {
             hasher.update(&(body.len() as u64).to_le_bytes());
             hasher.update(body.as_bytes());
         }

@@ -22,12 +22,11 @@ use super::stripe_books;
 use super::stripe_events::interpret_description;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
+use crate::profile::Api;
 use crate::secret::SecretKey;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const STRIPE_VERSION: HeaderName = HeaderName::from_static("stripe-version");
-/// Stripe's largest page.
-const PAGE_SIZE: u32 = 100;
 
 /// The provider for `api = "payment_intents"`.
 pub struct PaymentIntents {
@@ -52,6 +51,8 @@ struct RawIntent {
     /// An id, or the whole charge if the request expanded it.
     #[serde(default)]
     latest_charge: serde_json::Value,
+    #[serde(default)]
+    next_action: serde_json::Value,
 }
 
 #[derive(Deserialize)]
@@ -122,9 +123,14 @@ impl Provider for PaymentIntents {
             ProviderCall::Ping => interpret_ping(response),
             ProviderCall::Describe(object) => interpret_description(response, object),
             ProviderCall::ReadBooks(query) => stripe_books::interpret(query, response),
-            ProviderCall::DefaultMethod(customer) => default_method(response, customer),
+            ProviderCall::DefaultMethod(customer) => {
+                default_method(response, customer, Api::PaymentIntents)
+            }
             ProviderCall::ListPayments(_) => {
                 interpret_payments(response, |raw: &RawIntent| raw.payment())
+            }
+            ProviderCall::CreateObject if key_has_other_parameters(response) => {
+                ProviderAnswer::OtherParameters
             }
             ProviderCall::CreateObject | ProviderCall::ChargeByKey | ProviderCall::FindByKey => {
                 interpret_intent(response, None, context.charge)
@@ -188,7 +194,7 @@ pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     query
         .append_pair("customer", &payments.customer)
         .append_pair("created[gte]", &payments.created_from.to_string())
-        .append_pair("limit", &PAGE_SIZE.to_string());
+        .append_pair("limit", &payments.size.to_string());
     if let Some(after) = &payments.after {
         query.append_pair("starting_after", after);
     }
@@ -203,13 +209,16 @@ pub(super) fn interpret_ping(response: &HttpResponse) -> ProviderAnswer {
     }
 }
 
-pub(super) fn default_method(response: &HttpResponse, customer: &str) -> ProviderAnswer {
+pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) -> ProviderAnswer {
     #[derive(Deserialize)]
     struct RawCustomer {
         #[serde(default)]
         deleted: bool,
         #[serde(default)]
         invoice_settings: RawSettings,
+        /// A card or bank account that was saved through the older APIs.
+        #[serde(default)]
+        default_source: serde_json::Value,
     }
     #[derive(Default, Deserialize)]
     struct RawSettings {
@@ -227,6 +236,12 @@ pub(super) fn default_method(response: &HttpResponse, customer: &str) -> Provide
     match serde_json::from_slice::<RawCustomer>(&response.body) {
         Ok(raw) if response.status == StatusCode::OK => {
             let method = id_of(&raw.invoice_settings.default_payment_method);
+            let source = id_of(&raw.default_source);
+            // Stripe's own invoices prefer the payment method. The Charges API needs a source.
+            let method = match api == Api::Charges {
+                true => source.or(method),
+                false => method.or(source),
+            };
             ProviderAnswer::DefaultMethod(method.filter(|_| !raw.deleted))
         }
         Ok(_) | Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
@@ -246,7 +261,17 @@ pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
     payment: impl Fn(&T) -> Result<Payment, String>,
 ) -> ProviderAnswer {
     if response.status != StatusCode::OK {
-        return ProviderAnswer::Unclear(error_text(response));
+        return match interpret_refusal(response) {
+            Ok(refusal)
+                if matches!(
+                    refusal.retry,
+                    RetryAdvice::CorrectPayer | RetryAdvice::CorrectAccount
+                ) =>
+            {
+                ProviderAnswer::Refused(refusal)
+            }
+            Ok(_) | Err(_) => ProviderAnswer::Unclear(error_text(response)),
+        };
     }
     let list: RawList<T> = match serde_json::from_slice(&response.body) {
         Ok(list) => list,
@@ -268,13 +293,25 @@ pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
 /// The invoice in a payment's metadata, and whether a billingd cluster made the payment.
 pub(super) fn invoice_of(metadata: &BTreeMap<String, String>) -> (String, bool) {
     let invoice = metadata.get("invoice_id").cloned().unwrap_or_default();
-    // The first release wrote no idempotency key into the metadata, but always a customer id.
-    let by_billingd =
-        metadata.contains_key(KEY_IN_METADATA) || metadata.contains_key("customer_id");
+    // Other programs use the same field names, so the key must be a ledger's key of this invoice.
+    let key = metadata.get(KEY_IN_METADATA);
+    let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
+    let by_billingd = metadata.contains_key("customer_id")
+        && key.is_some_and(|key| key.invoice.as_str() == invoice);
     (invoice, by_billingd)
 }
 
 impl RawIntent {
+    /// Whether the customer's next step takes days: a voucher, a transfer or micro-deposits.
+    fn awaits_bank(&self) -> bool {
+        let action = self.next_action["type"].as_str().unwrap_or_default();
+        action.ends_with("_display_details")
+            || matches!(
+                action,
+                "display_bank_transfer_instructions" | "verify_with_microdeposits"
+            )
+    }
+
     fn payment(&self) -> Result<Payment, String> {
         let (invoice, by_billingd) = invoice_of(&self.metadata);
         let refunded = self.latest_charge["refunded"] == serde_json::Value::Bool(true);
@@ -287,6 +324,7 @@ impl RawIntent {
                 let currency = self.currency.to_uppercase();
                 PaymentState::Charged(charged(&self.id, self.amount_received, &currency)?)
             }
+            "requires_action" if !self.awaits_bank() => PaymentState::AwaitsCustomer,
             "processing" | "requires_action" | "requires_capture" => PaymentState::Processing,
             "requires_payment_method" | "requires_confirmation" => PaymentState::Confirmable,
             "canceled" => PaymentState::Ended,
@@ -334,11 +372,18 @@ pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, Stri
         return Err(response.describe_unreadable());
     };
     let refusal = match response.status {
+        StatusCode::PAYMENT_REQUIRED if error.concerns_account() => error.declined(),
         StatusCode::PAYMENT_REQUIRED => error.declined().filter(|_| error.kind == "card_error"),
         StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => error.refused_request(),
         _ => None,
     };
     refusal.ok_or_else(|| error.to_text(response.status.as_u16()))
+}
+
+fn key_has_other_parameters(response: &HttpResponse) -> bool {
+    response.status == StatusCode::BAD_REQUEST
+        && serde_json::from_slice(&response.body)
+            .is_ok_and(|RawEnvelope { error }| error.kind == "idempotency_error")
 }
 
 pub(super) fn error_text(response: &HttpResponse) -> String {
@@ -557,7 +602,7 @@ mod tests {
         let row = |id: &str, status: &str, more: &str| {
             intent_json(id, 1500, status).replace("\"object\"", &format!("{more}\"object\""))
         };
-        let named = r#""metadata":{"invoice_id":"inv-1","customer_id":"ana"},"created":7,"#;
+        let named = r#""metadata":{"invoice_id":"inv-1","customer_id":"ana","idempotency_key":"main.1.inv-1"},"created":7,"#;
         let refunded = format!(r#"{named}"latest_charge":{{"refunded":true}},"#);
         let page = format!(
             r#"{{"object":"list","has_more":true,"data":[{},{},{}]}}"#,

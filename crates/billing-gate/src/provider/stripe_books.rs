@@ -58,6 +58,8 @@ struct IntentWithCharge {
 
 #[derive(Deserialize)]
 struct RawDispute {
+    #[serde(default)]
+    balance_transactions: Vec<RawBalanceTransaction>,
     amount: u64,
     status: String,
 }
@@ -162,14 +164,35 @@ fn single(id: &str, response: &HttpResponse) -> Result<ChargesPage, String> {
     }
 }
 
+#[derive(Deserialize)]
+struct RawBalanceTransaction {
+    amount: i64,
+}
+
+impl RawDispute {
+    /// What the merchant has lost for good. None: the dispute is open, won, or only an inquiry.
+    fn lost(&self) -> Option<u64> {
+        let moved = self.balance_transactions.iter().map(|moved| moved.amount);
+        match self.status.as_str() {
+            "lost" => Some(self.amount),
+            // A chargeback is prevented either by blocking it or by paying the customer back.
+            "prevented" if moved.fold(0, i64::saturating_add) < 0 => Some(self.amount),
+            "prevented" => Some(0),
+            _ => None,
+        }
+    }
+}
+
 fn disputes(response: &HttpResponse) -> Result<BooksAnswer, String> {
     let list: RawList<RawDispute> = parse(response)?;
     // A status with `warning_` belongs to an inquiry, which withdraws no money.
     let harmless = |raw: &RawDispute| raw.status == "won" || raw.status.starts_with("warning_");
-    let is_lost = |raw: &RawDispute| raw.status == "lost";
-    let lost = list.data.iter().filter(|raw| is_lost(raw));
-    let lost = lost.map(|raw| raw.amount).fold(0, u64::saturating_add);
-    let decided = list.data.iter().all(|raw| harmless(raw) || is_lost(raw));
+    let lost = list.data.iter().filter_map(RawDispute::lost);
+    let lost = lost.fold(0, u64::saturating_add);
+    let decided = list
+        .data
+        .iter()
+        .all(|raw| harmless(raw) || raw.lost().is_some());
     let state = match lost {
         _ if list.has_more || list.data.is_empty() || !decided => ChargeState::DisputeOpen,
         0 => ChargeState::Succeeded,
@@ -300,6 +323,23 @@ mod tests {
             "{}",
         ] {
             assert!(page(&HttpResponse::with(200, body)).is_err(), "{body}");
+        }
+    }
+
+    #[test]
+    fn a_prevented_dispute_is_lost_only_if_money_left_the_balance() {
+        for (moved, state, lost) in [
+            (json!([]), ChargeState::Succeeded, 0),
+            (json!([{"amount": -300}]), ChargeState::Disputed, 300),
+        ] {
+            let query = BooksQuery::Disputes("ch_1".parse().expect("an id"));
+            let dispute =
+                json!({"status": "prevented", "amount": 300, "balance_transactions": moved});
+            let list = json!({"has_more": false, "data": [dispute]});
+            assert_eq!(
+                answer(query, 200, list),
+                Some(BooksAnswer::Disputes { state, lost })
+            );
         }
     }
 

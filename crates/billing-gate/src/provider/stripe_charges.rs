@@ -9,10 +9,10 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use serde::Deserialize;
 
-use super::declines::advice_on;
+use super::declines::RawError;
 use super::interface::{
     CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
-    Refusal, bounded_detail, decline_code,
+    Refusal,
 };
 use super::params::{ChargeParams, KEY_IN_METADATA};
 use super::stripe::{
@@ -23,6 +23,7 @@ use super::stripe_books;
 use super::stripe_events::interpret_description;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
+use crate::profile::Api;
 use crate::secret::SecretKey;
 
 /// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
@@ -55,6 +56,8 @@ struct RawCharge {
     failure_message: Option<String>,
     #[serde(default)]
     outcome: Option<RawOutcome>,
+    #[serde(default)]
+    payment_method_details: serde_json::Value,
 }
 
 #[derive(Deserialize)]
@@ -126,7 +129,7 @@ impl Provider for Charges {
             (ProviderCall::Describe(id), _) => return interpret_description(response, id),
             (ProviderCall::ReadBooks(query), _) => return stripe_books::interpret(query, response),
             (ProviderCall::DefaultMethod(customer), _) => {
-                return default_method(response, customer);
+                return default_method(response, customer, Api::Charges);
             }
             (ProviderCall::ListPayments(_), _) => {
                 return stripe::interpret_payments(response, |raw: &RawCharge| raw.payment());
@@ -166,12 +169,13 @@ impl RawCharge {
                     .as_ref()
                     .and_then(|outcome| outcome.reason.as_deref());
                 let code = reason.or(self.failure_code.as_deref()).unwrap_or("failed");
-                Ok(ProviderAnswer::Refused(Refusal {
-                    code: decline_code(code),
-                    message: self.failure_message.as_deref().and_then(bounded_detail),
-                    by_bank: true,
-                    retry: advice_on(code),
-                }))
+                let error = RawError {
+                    code: self.failure_code.clone(),
+                    message: self.failure_message.clone(),
+                    payment_method: self.payment_method_details.clone(),
+                    ..RawError::default()
+                };
+                Ok(ProviderAnswer::Refused(error.declined_with(code)))
             }
             other => Err(format!("{} has the unknown status {other}", self.id)),
         }

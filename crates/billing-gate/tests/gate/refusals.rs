@@ -6,7 +6,9 @@ use std::time::Duration;
 use billing_core::{CancelInvoice, Command, InvoiceStatus};
 use billing_gate::{Outcome, ProviderProblem, Slowed};
 use billing_sandbox::Settings;
+use serde_json::json;
 
+use crate::proxy::{Proxy, Script};
 use crate::world::{World, everyone, id, summary};
 
 const VISA: &str = "pm_card_visa";
@@ -172,4 +174,50 @@ async fn a_missing_object_names_the_command_that_frees_the_invoice() {
         matches!(&doubt, Outcome::InDoubt { why, .. } if why.contains("forget-object")),
         "{doubt:?}"
     );
+}
+
+#[tokio::test]
+async fn an_error_of_the_merchants_account_stops_the_run_and_uses_up_no_attempt() {
+    const INVALID: &str = "invalid_request_error";
+    for (path, status, kind, code) in [
+        ("/payment_intents", 400, INVALID, "testmode_charges_only"),
+        ("/payment_intents", 400, INVALID, "brand_new_code"),
+        ("/confirm", 400, INVALID, "payment_method_unactivated"),
+        ("/confirm", 402, INVALID, "capability_not_active"),
+        ("/confirm", 402, "card_error", "charge_exceeds_source_limit"),
+    ] {
+        println!("{code}");
+        let world = World::new().await;
+        let customer = world.customer("").await;
+        let error = json!({ "type": kind, "code": code });
+        let proxy = Proxy::start(&world, Script::Reject(path, status, error)).await;
+        let refused = proxy.gate(&world, "stripe", &customer, VISA);
+        world.submit("inv-1");
+        for _ in 0..10 {
+            world.check(&refused, "inv-1", "key refused").await;
+        }
+        let poor = world.gate_of_customer(&customer, "pm_card_chargeDeclined");
+        for _ in 0..7 {
+            world.check(&poor, "inv-1", "declined: PENDING").await;
+        }
+        world
+            .check_paid_once(&world.gate_of_customer(&customer, VISA), "inv-1")
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_rejection_fails_no_invoice_and_the_tenth_in_a_row_stops_the_run() {
+    let world = World::new().await;
+    let error = json!({ "type": "invalid_request_error", "message": "Not today." });
+    let proxy = Proxy::start(&world, Script::Reject("/confirm", 400, error)).await;
+    let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
+    for number in 1..10 {
+        let invoice = format!("inv-{number}");
+        world.submit(&invoice);
+        world.check(&gate, &invoice, "declined: PENDING").await;
+        world.check(&gate, &invoice, "declined: PENDING").await;
+    }
+    world.submit("inv-10");
+    world.check(&gate, "inv-10", "key refused").await;
 }

@@ -215,6 +215,7 @@ impl LedgerPort for Desk {
 pub struct Held {
     bill: Bill,
     known: Option<Attempt>,
+    nothing_in_flight: bool,
     token: FencingToken,
     stands: Arc<AtomicBool>,
 }
@@ -226,6 +227,10 @@ impl HeldLease for Held {
 
     fn is_valid(&self) -> bool {
         self.stands.load(Ordering::SeqCst)
+    }
+
+    fn nothing_in_flight(&self) -> bool {
+        self.nothing_in_flight
     }
 }
 
@@ -333,9 +338,37 @@ impl World {
 
     /// Creates a customer at the provider and returns its id.
     pub async fn customer(&self, more: &str) -> String {
-        let address = self.sandbox.local_addr().to_string();
-        let made = post(&address, "/v1/customers", more).await;
+        self.create("/v1/customers", more).await
+    }
+
+    /// Creates an object at the provider, as another program would. Returns its id.
+    pub async fn create(&self, path: &str, form: &str) -> String {
+        let made = post(&self.sandbox.local_addr().to_string(), path, form).await;
+        assert!(made["id"].is_string(), "{made}");
         made["id"].as_str().expect("an id").to_owned()
+    }
+
+    /// Creates a customer with this default payment method.
+    pub async fn customer_with(&self, method: &str) -> String {
+        let default = "invoice_settings[default_payment_method]";
+        self.customer(&format!("payment_method={method}&{default}={method}"))
+            .await
+    }
+
+    /// The shop creates its own PaymentIntent for `inv-1`.
+    pub async fn shop_payment(&self, customer: &str, more: &str) -> String {
+        let form = format!(
+            "amount=1500&currency=eur&customer={customer}&metadata[invoice_id]=inv-1&{more}"
+        );
+        self.create("/v1/payment_intents", &form).await
+    }
+
+    /// One field of every PaymentIntent, the oldest first.
+    pub async fn intents(&self, field: &str) -> Vec<Value> {
+        let address = self.sandbox.local_addr().to_string();
+        let list = request(&address, "GET /v1/payment_intents?limit=100", "", "").await;
+        let intents = list["data"].as_array().expect("a list").iter().rev();
+        intents.map(|intent| intent[field].clone()).collect()
     }
 
     /// The provider has these faults from now on, and no others. The text is the form of the
@@ -415,6 +448,15 @@ impl World {
         panic!("{invoice} cannot be leased: {}", self.status(invoice));
     }
 
+    /// Advances the clock until the ledger would offer the invoice to a worker.
+    pub fn wait_until_claimable(&self, invoice: &str) {
+        self.clock
+            .advance(Duration::from_millis(self.view(invoice).next_try_in_ms));
+        while self.status(invoice) == InvoiceStatus::Waiting {
+            self.clock.advance(Duration::from_secs(600));
+        }
+    }
+
     pub fn try_lease(&self, invoice: &str) -> Option<Held> {
         let number = self.desk.leases.fetch_add(1, Ordering::SeqCst) + 1;
         let acquire = AcquireLease {
@@ -432,6 +474,9 @@ impl World {
         Some(Held {
             bill: self.view(invoice).bill.expect("submitted"),
             known: leased.open_attempt.as_deref().map(Attempt::from),
+            nothing_in_flight: leased
+                .open_attempt
+                .is_some_and(|open| open.look_up_in_ms == 0),
             token: leased.lease.token,
             stands: Arc::new(AtomicBool::new(true)),
         })
@@ -617,12 +662,17 @@ pub const QUIET: Duration = Duration::from_secs(41 * 60);
 
 /// Sends one POST to the test provider, without a gate.
 pub async fn post(address: &str, path: &str, body: &str) -> Value {
+    request(address, &format!("POST {path}"), "", body).await
+}
+
+/// `call` is the method and the path. Each line of `headers` ends with CRLF.
+pub async fn request(address: &str, call: &str, headers: &str, body: &str) -> Value {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = tokio::net::TcpStream::connect(address)
         .await
         .expect("the sandbox listens");
     let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer sk_test_gate\r\nConnection: close\r\n\
+        "{call} HTTP/1.1\r\n{headers}Host: {address}\r\nAuthorization: Bearer sk_test_gate\r\nConnection: close\r\n\
          Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );

@@ -77,6 +77,7 @@ impl Provider {
             currency: new.currency,
             customer: new.customer,
             intent: None,
+            method_kind: self.methods.get(&method).map(|method| method.traits.kind),
             method,
             description: new.description,
             metadata: new.metadata,

@@ -44,12 +44,16 @@ pub struct NewIntent {
     pub method: Option<String>,
     pub description: Option<String>,
     pub metadata: Metadata,
+    /// False excludes wallets, even saved ones.
+    pub allows_redirects: bool,
 }
 
 /// The parameters of a confirmation.
 #[derive(Clone, Debug, Default)]
 pub struct Confirm {
     pub method: Option<String>,
+    /// A Canadian bank debit needs one. Any id is accepted.
+    pub mandate: Option<String>,
     /// The customer is absent, so a payment that needs authentication is declined.
     pub off_session: bool,
     /// Declines such a payment, too, although the customer is present.
@@ -172,6 +176,7 @@ impl Provider {
             method,
             description: new.description,
             metadata: new.metadata,
+            allows_redirects: new.allows_redirects,
             status,
             latest_charge: None,
             last_error: None,
@@ -373,6 +378,13 @@ impl Provider {
         let Some(traits) = self.traits_of(position) else {
             return Err(ApiError::missing("payment_method"));
         };
+        let intent = &self.intents[position];
+        if traits.kind == "paypal" && !intent.allows_redirects {
+            return Err(ApiError::incompatible_method(traits.kind, intent.to_json()));
+        }
+        if traits.kind == "acss_debit" && confirm.mandate.is_none() {
+            return Err(ApiError::missing("mandate"));
+        }
         let behaviour = if confirm.injected_decline {
             Behaviour::Declines(INJECTED)
         } else {
@@ -447,8 +459,10 @@ impl Provider {
     fn decline_intent(&mut self, position: usize, decline: &Decline) {
         let intent = &mut self.intents[position];
         intent.status = IntentStatus::RequiresPaymentMethod;
-        intent.method = None;
         let mut error = decline.error().to_json();
+        if let Some(method) = intent.method.take().and_then(|id| self.methods.get(&id)) {
+            error["error"]["payment_method"] = method.to_json();
+        }
         if let (Some(charge), Some(fields)) =
             (&intent.latest_charge, error["error"].as_object_mut())
         {
@@ -475,6 +489,7 @@ impl Provider {
             customer: intent.customer.clone(),
             intent: Some(intent.id.clone()),
             method: intent.method.clone().unwrap_or_default(),
+            method_kind: self.traits_of(position).map(|traits| traits.kind),
             description: intent.description.clone(),
             metadata: intent.metadata.clone(),
             status,

@@ -1,0 +1,46 @@
+//! Decides how long an invoice waits before a gate asks the provider about it again. Stripe allows
+//! an account 500 reads per payment in 30 days, so each wait grows. The waits depend only on what
+//! the ledger stores, so they also grow across workers and restarts.
+
+use std::time::Duration;
+
+use billing_core::{Bill, RetryInMs};
+
+use super::Gate;
+use crate::port::Attempt;
+
+pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
+/// Allows 120 tries in 30 days. A try usually takes one to three reads.
+const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
+/// A running payment is looked up after at most this many times `pending_every`.
+const PENDING_FACTOR_MAX: u32 = 6;
+
+/// The wait after an attempt that does not count. Doubles with each attempt of the invoice.
+pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
+    let factor = 2_u32.saturating_pow(attempt.key.number.get() - 1);
+    WAIT_MIN.saturating_mul(factor).min(WAIT_MAX)
+}
+
+/// The nearest wait that the ledger accepts.
+pub(super) fn bounded(wait: Duration) -> RetryInMs {
+    let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    RetryInMs::new(ms.max(1_000)).unwrap_or(RetryInMs::MAX)
+}
+
+impl Gate {
+    /// The wait for a customer who has no default payment method at the provider.
+    pub(super) fn default_method_wait(&self, bill: &Bill) -> Duration {
+        (self.overdue(bill) / 4).clamp(WAIT_MIN, WAIT_MAX)
+    }
+
+    /// The wait for a payment that the provider still processes. Grows by `pending_every` a day.
+    pub(super) fn pending_wait(&self, bill: &Bill) -> Duration {
+        let every = self.config.profile.pending_every;
+        let day = u32::try_from(self.overdue(bill).as_secs() / 86_400 + 1).unwrap_or(u32::MAX);
+        (every * day.min(PENDING_FACTOR_MAX)).min(WAIT_MAX.max(every))
+    }
+
+    fn overdue(&self, bill: &Bill) -> Duration {
+        Duration::from_millis(self.env.clock.wall_ms().saturating_sub(bill.due_at.0))
+    }
+}

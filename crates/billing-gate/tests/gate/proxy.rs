@@ -1,0 +1,98 @@
+//! Stands between a gate and the sandbox. Records the requests, and gives answers that the sandbox
+//! does not have.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+
+use billing_gate::{Endpoint, Gate, Profile, SHIPPED};
+use billing_sandbox::Witness;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use crate::world::{World, everyone};
+
+pub enum Script {
+    Forward,
+    /// Changes each answer of the sandbox.
+    Edit(fn(&mut Value)),
+    /// Answers each POST whose path ends with this text with the status and the error.
+    Reject(&'static str, u16, Value),
+}
+
+pub struct Proxy {
+    address: String,
+    sandbox: Witness,
+    script: Script,
+    requests: Mutex<Vec<Value>>,
+}
+
+impl Proxy {
+    pub async fn start(world: &World, script: Script) -> Arc<Proxy> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let proxy = Arc::new(Proxy {
+            address: listener.local_addr().expect("an address").to_string(),
+            sandbox: world.sandbox.witness(),
+            script,
+            requests: Mutex::default(),
+        });
+        let serving = proxy.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let proxy = serving.clone();
+                let service = service_fn(move |request| proxy.clone().answer(request));
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            }
+        });
+        proxy
+    }
+
+    /// A gate with a shipped profile that charges this customer through the proxy.
+    pub fn gate(&self, world: &World, profile: &str, customer: &str, method: &str) -> Gate {
+        world.gate_with("", |config| {
+            config.provider = profile.to_owned();
+            config.profile = Profile::named(profile, SHIPPED).expect("shipped");
+            config.endpoint = Endpoint::plain(&self.address).expect("an address");
+            config.payers = everyone(Some(customer), method);
+        })
+    }
+
+    pub fn requests(&self) -> Vec<Value> {
+        self.requests.lock().expect("the requests").clone()
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<String>, Infallible> {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await.expect("a body").to_bytes();
+        self.requests.lock().expect("the requests").push(json!({
+            "method": head.method.as_str(),
+            "url": head.uri.to_string(),
+            "body": String::from_utf8_lossy(&body),
+            "version": head.headers["stripe-version"].to_str().ok(),
+        }));
+        if let Script::Reject(path, status, error) = &self.script
+            && head.method == "POST"
+            && head.uri.path().ends_with(path)
+        {
+            let response = Response::builder().status(*status);
+            return Ok(response
+                .body(json!({ "error": error }).to_string())
+                .expect("a status"));
+        }
+        let response = self.sandbox.answer(Request::from_parts(head, body.into()));
+        let (mut head, body) = response.await.expect("no reply is lost").into_parts();
+        let body = body.collect().await.expect("a body").to_bytes();
+        let mut answer = serde_json::from_slice(&body).expect("JSON");
+        if let Script::Edit(edit) = self.script {
+            edit(&mut answer);
+        }
+        head.headers.remove("content-length");
+        Ok(Response::from_parts(head, answer.to_string()))
+    }
+}

@@ -1,0 +1,89 @@
+//! Attempts that a worker of 27cb240 has opened. The bodies and the fingerprint are built here as
+//! that release built them.
+
+use billing_core::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};
+use billing_gate::{HeldLease, LedgerPort};
+
+use crate::world::{World, id, request};
+
+const CREATE: &str = "amount=1500&currency=eur&automatic_payment_methods%5Benabled%5D=true\
+    &automatic_payment_methods%5Ballow_redirects%5D=never\
+    &metadata%5Binvoice_id%5D=inv-1&metadata%5Bcustomer_id%5D=ana&customer=cus_ana";
+
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+enum Step {
+    Begin,
+    Create,
+    Attach,
+    Confirm,
+}
+
+fn terms(confirm: &str) -> Terms {
+    let mut hasher = blake3::Hasher::new();
+    for body in [CREATE, confirm] {
+        hasher.update(&(body.len() as u64).to_le_bytes());
+        hasher.update(body.as_bytes());
+    }
+    Terms {
+        provider: ProviderId::new("stripe").expect("a name"),
+        account: AccountId::new("default").expect("a name"),
+        live: false,
+        fingerprint: Fingerprint::new(hasher.finalize().as_bytes()).expect("a hash"),
+        valid_for: ValidForMs::new(1_800_000).expect("a time"),
+        in_flight_max: InFlightMs::new(600_000).expect("a time"),
+        can_look_up: true,
+        sticky: true,
+    }
+}
+
+async fn released_worker_dies_after(last: Step, method: &str) -> World {
+    let world = World::new().await;
+    world.create("/_config/customers", "id=cus_ana").await;
+    world.submit("inv-1");
+    let (invoice, held) = (id("inv-1"), world.lease("inv-1"));
+    let address = world.sandbox.local_addr().to_string();
+    let key = |suffix| format!("Idempotency-Key: test.1.inv-1:{suffix}\r\n");
+    let confirm = format!("payment_method={method}&off_session=true");
+    let begun = world
+        .desk
+        .begin(&invoice, held.token(), &terms(&confirm))
+        .await;
+    begun.expect("begun");
+    if last >= Step::Create {
+        let body = format!("{CREATE}&metadata%5Bidempotency_key%5D=test.1.inv-1");
+        let made = request(&address, "POST /v1/payment_intents", &key("create"), &body).await;
+        let object = ObjectId::new(made["id"].as_str().expect("created")).expect("an id");
+        if last >= Step::Attach {
+            let attached = world.desk.attach(&invoice, held.token(), &object).await;
+            attached.expect("attached");
+        }
+        if last >= Step::Confirm {
+            let call = format!("POST /v1/payment_intents/{object}/confirm");
+            request(&address, &call, &key("confirm"), &confirm).await;
+        }
+    }
+    world.release(&held);
+    world
+}
+
+#[tokio::test]
+async fn an_attempt_continues_with_its_key_and_its_object() {
+    for last in [Step::Begin, Step::Create, Step::Attach, Step::Confirm] {
+        println!("{last:?}");
+        let world = released_worker_dies_after(last, "pm_card_visa").await;
+        let gate = world.gate_of_customer("cus_ana", "pm_card_visa");
+        world.check_paid_once(&gate, "inv-1").await;
+        assert_eq!(
+            (world.attempts("inv-1"), world.total("payment_intents")),
+            (1, 1)
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_object_that_excludes_the_customers_wallet_is_replaced() {
+    let world = released_worker_dies_after(Step::Confirm, "pm_sandbox_paypal").await;
+    let gate = world.gate_of_customer("cus_ana", "pm_sandbox_paypal");
+    world.check(&gate, "inv-1", "cancelled: PENDING").await;
+    world.check_paid_once(&gate, "inv-1").await;
+}
