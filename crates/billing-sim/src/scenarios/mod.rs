@@ -22,6 +22,7 @@ mod refusing_provider;
 mod repeated_claims;
 mod restore;
 mod rolled_back_folder;
+mod shop_payment;
 mod signed_webhooks;
 mod smoke;
 mod snapshot_install;
@@ -77,7 +78,7 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 36] = [
+pub const ALL: [Scenario; 37] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -114,4 +115,5 @@ pub const ALL: [Scenario; 36] = [
     scenario!(late_completion),
     scenario!(refusing_provider),
     scenario!(signed_webhooks),
+    scenario!(shop_payment),
 ];
