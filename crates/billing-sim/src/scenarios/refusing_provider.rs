@@ -16,6 +16,8 @@ use crate::replay::SeenRecord;
 use crate::world::{World, WorldSettings};
 
 const ROUNDS: u64 = 4;
+/// A round may draw no refusal, so more rounds follow until one has.
+const ROUNDS_MAX: u64 = 16;
 
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
@@ -26,7 +28,10 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 }
 
 pub fn run(world: &mut World) -> Result<()> {
-    for _ in 0..ROUNDS {
+    for round in 0..ROUNDS_MAX {
+        if round >= ROUNDS && world.records().iter().any(is_refusal) {
+            break;
+        }
         let refuse_all = pick(
             world,
             &[
@@ -73,13 +78,15 @@ pub fn run(world: &mut World) -> Result<()> {
         );
         return Err(broken("refusals_leave_no_doubt", invoice, what));
     }
-    let refused =
-        |seen: &SeenRecord| matches!(seen.record.what, What::NotCharged { counted: false, .. });
     ensure!(
-        world.records().iter().any(refused),
+        world.records().iter().any(is_refusal),
         "nothing was refused: this run proves nothing"
     );
     Ok(())
+}
+
+fn is_refusal(seen: &SeenRecord) -> bool {
+    matches!(seen.record.what, What::NotCharged { counted: false, .. })
 }
 
 /// Whether the record leaves open if the invoice was charged.
