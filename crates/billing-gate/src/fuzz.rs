@@ -2,6 +2,8 @@
 //! file. Each target is a function of bytes that panics if the decoder breaks a promise. The tests
 //! below and cargo-fuzz call them.
 
+use std::sync::LazyLock;
+
 use billing_core::{
     AmountMinor, Bill, Currency, CustomerId, IdempotencyKey, InvoiceId, ObjectId, Priority,
     WallTime,
@@ -18,6 +20,14 @@ use crate::secret::SecretKey;
 use crate::signature::WebhookSecrets;
 
 const AMOUNT: u64 = 1_500;
+
+/// Built once, so that the memory for parsing the profiles does not count as that of a response.
+static PROVIDERS: LazyLock<[Box<dyn Provider>; 2]> = LazyLock::new(|| {
+    ["stripe", "stripe-charges"].map(|name| {
+        let profile = Profile::named(name, SHIPPED).expect("it is shipped");
+        provider::for_profile(name, &profile).expect("it is shipped")
+    })
+});
 
 /// The charge that every response is interpreted for.
 fn charge(provider: &dyn Provider, currency: &str) -> ChargeParams {
@@ -47,9 +57,7 @@ pub fn answer(bytes: &[u8]) {
         after: None,
         size: 100,
     };
-    for name in ["stripe", "stripe-charges"] {
-        let profile = Profile::named(name, SHIPPED).expect("it is shipped");
-        let provider = provider::for_profile(name, &profile).expect("it is shipped");
+    for provider in PROVIDERS.iter() {
         for currency in ["USD", "JPY", "KWD", "ISK"] {
             let charge = charge(provider.as_ref(), currency);
             let context = CallContext {
@@ -170,6 +178,7 @@ mod tests {
 
     #[test]
     fn no_response_proves_another_charge() {
+        LazyLock::force(&PROVIDERS);
         let decline = r#"{"error":{"type":"card_error","code":"card_declined","decline_code":"insufficient_funds","message":"no \u00e9"}}"#;
         let seeds = [
             intent("succeeded"),
