@@ -611,3 +611,36 @@ async fn one_signal_finishes_the_calls_in_flight_and_a_second_ends_the_node_at_o
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
+    let setup = NodeSetup::new()?;
+    fs::File::create(setup.path("large.csv"))?.set_len(2 << 30)?;
+    let small = "has more than 1048576 bytes";
+    for (line, words) in [
+        ("billingd check-config --config /dev/zero", small),
+        (
+            "billing-sandbox --tls-cert /dev/zero --tls-key /dev/zero",
+            small,
+        ),
+        ("billing-worker --profiles /dev/zero", small),
+        ("billing-worker --provider-key-file /dev/zero", small),
+        ("billing-worker --payers large.csv", "split it"),
+        ("billingctl invoice submit large.csv", "split it"),
+        ("billingctl cluster verify /dev/zero", "not a regular file"),
+    ] {
+        let (program, flags) = line.split_once(' ').context("no flags")?;
+        let mut command = Command::new(binary(program)?);
+        command
+            .args(flags.split(' '))
+            .current_dir(setup.folder.path())
+            .env("BILLINGCTL_ENDPOINTS", &setup.listen)
+            .env("BILLING_WORKER_ENDPOINTS", &setup.listen)
+            .env(
+                "BILLING_WORKER_PROVIDER_URL",
+                format!("http://{}", setup.raft_listen),
+            );
+        refused(&setup, command, EXIT_USAGE, &[words]).await?;
+    }
+    Ok(())
+}

@@ -217,3 +217,52 @@ async fn retry_a_declined_invoice(cluster: &Cluster, worker: &Worker) -> Result<
         .expect(0, &["PAID", "pi-poor-1"])?;
     Ok(())
 }
+
+#[tokio::test]
+async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let file = cluster.folder().join("export.csv").display().to_string();
+    let submit = async |rows: &str, flags: &[&str]| {
+        std::fs::write(
+            &file,
+            format!("invoice_id,customer_id,Line Total,Date Paid\n{rows}"),
+        )?;
+        let notation = [
+            "--currency=USD",
+            "--amounts=decimal",
+            "--columns=amount=Line Total",
+        ];
+        cluster
+            .billingctl(&[&["invoice", "submit", &file], &notation[..], flags].concat())
+            .await
+    };
+    let list = ["invoice", "list", "--customer", "ada", "-o", "csv"];
+    // More than a batch lies between the two items.
+    let others: String = (0..1_100)
+        .map(|nth| format!("other-{nth},ben,1.00,\n"))
+        .collect();
+    let rows =
+        format!("bill-1,ada,65.00,\n{others}bill-1,ada,700.00,\nbill-2,ada,9.00,2026-02-01\n");
+    submit(&rows, &[])
+        .await?
+        .expect(1, &["--items sum for 765.00 USD"])?;
+    let listed = cluster.billingctl(&list).await?.expect(0, &[])?;
+    ensure!(!listed.contains("bill-"), "{listed}");
+    submit(&rows, &["--items=sum"]).await?.expect(0, &[])?;
+    cluster
+        .billingctl(&list)
+        .await?
+        .expect(0, &["bill-1,ada,76500,"])?;
+
+    let paid = "bill-0,ada,9.00,2026-02-01\nbill-1,ada,765.00,2026-02-02\n";
+    submit(paid, &[])
+        .await?
+        .expect(1, &["bill-1 was submitted before"])?;
+    cluster
+        .billingctl(&["invoice", "paid", "bill-1", "--reference", "cash"])
+        .await?
+        .expect(0, &[])?;
+    submit(paid, &[]).await?.expect(0, &[])?;
+    Ok(())
+}

@@ -5,6 +5,7 @@
 //! random number generator directly. `billing-store` has the same for disks.
 
 mod clock;
+mod files;
 mod net;
 mod pause;
 mod random;
@@ -12,6 +13,7 @@ mod random;
 use std::sync::Arc;
 
 pub use clock::{BootTime, Clock, MonoTime, RealClock};
+pub use files::{open_regular_file, read_small_file, read_small_text};
 pub use futures::future::BoxFuture;
 pub use net::{BoxIo, Io, Listener, Net, RealNet, loopback_or_insecure};
 pub use pause::{NoPauses, PausePoints};

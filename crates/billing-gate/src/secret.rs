@@ -62,7 +62,7 @@ impl SecretKey {
 
     /// Reads a key file without checking its content.
     pub fn read(path: &Path) -> Result<String, SecretError> {
-        std::fs::read_to_string(path).map_err(|source| SecretError::Unreadable {
+        billing_env::read_small_text(path).map_err(|source| SecretError::Unreadable {
             path: path.display().to_string(),
             source,
         })

@@ -65,8 +65,8 @@ impl TlsHandshake {
 
 fn roots_of(path: &Path) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    let listed = CertificateDer::pem_file_iter(path).map_err(|error| error.to_string())?;
-    for certificate in listed {
+    let pem = billing_env::read_small_file(path).map_err(|error| error.to_string())?;
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
         let certificate = certificate.map_err(|error| error.to_string())?;
         roots.add(certificate).map_err(|error| error.to_string())?;
     }

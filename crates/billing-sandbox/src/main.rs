@@ -128,8 +128,10 @@ fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
     let (Some(certificate), Some(key)) = (&args.tls_cert, &args.tls_key) else {
         return Ok(None);
     };
-    let read =
-        |path: &PathBuf| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let read = |path: &PathBuf| {
+        billing_env::read_small_file(path)
+            .with_context(|| format!("cannot read {}", path.display()))
+    };
     let tls = Tls::from_pem(&read(certificate)?, &read(key)?).with_context(|| {
         format!(
             "cannot use {} and {} for TLS",

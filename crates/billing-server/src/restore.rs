@@ -5,7 +5,6 @@
 //! id, which the first node draws. `cluster_name` says why nodes that were made differently never
 //! work together, and `node/restore_meeting` covers a restore that is repeated for one node.
 
-use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::Path;
 
@@ -113,7 +112,8 @@ pub fn run(
     env: &Env,
 ) -> Result<Restored, Fatal> {
     let refused = |why: String| Fatal::Settings(format!("{}: {why}", file.display()));
-    let opened = File::open(file).map_err(|error| refused(error.to_string()))?;
+    let opened =
+        billing_env::open_regular_file(file).map_err(|error| refused(error.to_string()))?;
     let id = given_id.unwrap_or_else(|| {
         let mut drawn = [0; RestoreId::BYTES];
         env.random.fill(&mut drawn);

@@ -150,7 +150,7 @@ pub fn read_file(path: &Path) -> Result<Values, ConfigError> {
         path: path.to_owned(),
         why,
     };
-    let content = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+    let content = billing_env::read_small_text(path).map_err(|error| ConfigError::Unreadable {
         path: path.to_owned(),
         why: error.to_string(),
     })?;

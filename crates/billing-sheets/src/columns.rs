@@ -6,12 +6,13 @@ use crate::text::{folded, wrong};
 
 pub const INVOICE_ID: Column = Column::required("invoice_id").id().aliases(
     "invoice invoice# invoiceno invoicenr invoicenum* num no number id docnumber documentnumber \
-     rechnung rechnungsnummer rechnungsnr rechnungnr renr belegnummer belegnr nummer nr",
+     rechnung rechnungsnummer rechnungsnr rechnungnr renr belegnummer belegnr nummer nr \
+     invoiceinvoicenumber",
 );
 
 pub const CUSTOMER_ID: Column = Column::required("customer_id").id().aliases(
     "customer customer# customerno customernum* customername customerfullname client clientid \
-     name contactname kunde kundennummer kundennr kundenid kdnr debitor*",
+     name clientname contactname kunde kundennummer kundennr kundenid kdnr debitor*",
 );
 
 /// A column that a program reads. A heading matches in any letter case and with any punctuation.
@@ -26,6 +27,7 @@ pub struct Column {
     pub(crate) is_amount: bool,
     pub(crate) is_keyword: bool,
     aliases: &'static str,
+    pub(crate) preferred: &'static str,
 }
 
 impl Column {
@@ -40,6 +42,7 @@ impl Column {
             is_amount: false,
             is_keyword: false,
             aliases: "",
+            preferred: "",
         }
     }
 
@@ -93,6 +96,11 @@ impl Column {
     /// accents and punctuation. A `*` at the end matches any rest.
     pub const fn aliases(self, aliases: &'static str) -> Column {
         Column { aliases, ..self }
+    }
+
+    /// Headings to propose before any alias, the best first. Write them like aliases, without `*`.
+    pub const fn preferred(self, preferred: &'static str) -> Column {
+        Column { preferred, ..self }
     }
 
     /// Whether a folded heading is an alias, or the name with a typing error.

@@ -1,11 +1,14 @@
 //! Reads dates as spreadsheets write them: `31.12.2026`, `12/31/2026`, `31 Dec 2026`.
 
-use jiff::{ToSpan, civil::Date};
+use jiff::{
+    ToSpan,
+    civil::{Date, Time},
+};
 
 use crate::text::{is_digits, quoted, unanimous};
 
 /// Formats with only one reading, if the year has four digits.
-const CLEAR_FORMATS: [&str; 8] = [
+const CLEAR_FORMATS: [&str; 12] = [
     "%Y-%m-%d",
     "%Y/%m/%d",
     "%Y.%m.%d",
@@ -14,9 +17,12 @@ const CLEAR_FORMATS: [&str; 8] = [
     "%d-%b-%Y",
     "%b %d, %Y",
     "%B %d, %Y",
+    "%b %d %Y",
+    "%B %d %Y",
+    "%b. %d, %Y",
+    "%d %b, %Y",
 ];
-/// Exports add these to a date that has no time.
-const MIDNIGHTS: [&str; 5] = [" 00:00:00", " 00:00", " 0:00", " 12:00:00 AM", " 12:00 AM"];
+const TIME_FORMATS: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M %p", "%I:%M:%S %p"];
 
 /// The order of day and month in a date that ends with the year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +36,7 @@ impl DateOrder {
     /// like `01.02.2026` have the day first.
     pub fn proved_by<'a>(dates: impl Iterator<Item = &'a str>) -> Option<DateOrder> {
         let (mut forms, mut proofs) = (Vec::new(), Vec::new());
-        for text in dates.map(without_midnight) {
+        for (text, _) in dates.map(split_time) {
             let Some(readings) = Readings::of(text) else {
                 continue;
             };
@@ -89,18 +95,22 @@ impl Readings {
     }
 }
 
-fn without_midnight(text: &str) -> &str {
-    MIDNIGHTS
-        .iter()
-        .find_map(|time| text.strip_suffix(time))
-        .unwrap_or(text)
+/// Splits `2026-12-04 12:33` into the text of its date, and its time. Without a time that can be
+/// read, returns the whole text and midnight.
+pub fn split_time(text: &str) -> (&str, Time) {
+    let split = text.find(':').and_then(|colon| {
+        let gap = text[..colon].rfind([' ', 'T'])?;
+        let parse = |format| Time::strptime(format, &text[gap + 1..]).ok();
+        let time = TIME_FORMATS.into_iter().find_map(parse)?;
+        Some((text[..gap].trim_end_matches([' ', ',']), time))
+    });
+    split.unwrap_or((text, Time::midnight()))
 }
 
 /// Reads a date. Without `order`, a date with two readings is an error. None: the text is not a
 /// date.
 pub fn date(text: &str, order: Option<DateOrder>) -> Option<Result<Date, String>> {
     let fault = |fault: String| Some(Err(format!("{} {fault}", quoted(text))));
-    let text = without_midnight(text);
     if text.len() == 5 && is_digits(text) {
         let days = text.parse::<i32>().ok()?.days();
         let [usual, old_mac] = [Date::constant(1899, 12, 30), Date::constant(1904, 1, 1)]

@@ -26,6 +26,8 @@ pub struct Header {
     pub(crate) headings: Vec<String>,
     /// For each column, its index in `headings`.
     pub(crate) places: Vec<Option<usize>>,
+    /// The columns that the user has switched off, as in `status=`.
+    declined: Vec<Column>,
 }
 
 impl Header {
@@ -34,10 +36,23 @@ impl Header {
         Some(&self.headings[(*self.places.get(nth)?)?])
     }
 
-    /// Lists the headings that no column uses, if there are any.
-    pub fn ignored(&self) -> Option<String> {
-        let unused = (0..self.headings.len()).filter(|place| !self.places.contains(&Some(*place)));
-        Some(listed(unused.map(|place| &self.headings[place]))).filter(|list| !list.is_empty())
+    /// The headings that no column uses, each with its index in [`Row::all`](crate::Row::all).
+    pub fn unused(&self) -> impl Iterator<Item = (usize, &String)> {
+        let headings = self.headings.iter().enumerate();
+        headings.filter(|(place, _)| !self.places.contains(&Some(*place)))
+    }
+
+    /// Whether a heading belongs to a column that the user has switched off.
+    pub fn is_declined(&self, heading: &str) -> bool {
+        self.declined
+            .iter()
+            .any(|column| column.resembles(&folded(heading)))
+    }
+
+    /// Lists the unused headings that the caller does not read either, if there are any.
+    pub fn ignored(&self, is_read: impl Fn(usize) -> bool) -> Option<String> {
+        let ignored = self.unused().filter(|(place, _)| !is_read(*place));
+        Some(listed(ignored.map(|(_, heading)| heading))).filter(|list| !list.is_empty())
     }
 
     /// Tries each separator on each line at the top, and takes the best match. Consumes only blank
@@ -53,9 +68,7 @@ impl Header {
         let Some(first) = records.skip_blanks(',')? else {
             return Err(Unreadable::Refused("the file is empty".to_owned()));
         };
-        let text = records
-            .peek_line(0)?
-            .and_then(|line| line.text.as_deref().ok());
+        let text = records.peek_line(0)?.map(|line| line.text.as_str());
         let declared = text.and_then(declared_separator);
         let mut best: Option<Candidate> = None;
         for offset in usize::from(declared.is_some())..TOP_LINES_MAX {
@@ -76,7 +89,10 @@ impl Header {
         let line = best.as_ref().map_or(first.line, |best| best.line);
         let header = match best {
             Some(best) => best.into_header(columns, options),
-            None => first.cells.and(Err("the header is missing".to_owned())),
+            None => first
+                .cells
+                .map_err(|unsplit| unsplit.reason)
+                .and(Err("the header is missing".to_owned())),
         };
         header.map_err(|reason| Unreadable::Refused(format!("line {line}: {reason}")))
     }
@@ -118,9 +134,18 @@ impl Candidate {
         let similar = columns.iter().zip(&exact).map(|(column, exact)| {
             let is_open = exact.is_empty() && chosen(column).is_none();
             let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
-            unused
+            let similar: Vec<_> = unused
+                .clone()
                 .filter(|place| column.resembles(&names[*place]))
-                .collect()
+                .collect();
+            let mut preferred = column.preferred.split_whitespace();
+            let best =
+                preferred.find_map(|name| unused.clone().find(|place| names[*place] == name));
+            match (&similar[..], best) {
+                ([place], _) if headings[*place] == column.key => similar,
+                (_, Some(best)) => vec![best],
+                (_, None) => similar,
+            }
         });
         let similar = similar.collect();
         Candidate {
@@ -215,7 +240,9 @@ impl Candidate {
             let (key, headings, choices) = (column.key, listed(headings), choices.join(" or "));
             return Err(format!("{key} can be any of {headings}: pass {choices}"));
         }
+        let is_declined = |column: &Column| options.columns.heading(column) == Some("");
         Ok(Header {
+            declined: columns.iter().copied().filter(is_declined).collect(),
             line: self.line,
             proposal: (mapping != options.columns).then_some(mapping),
             separator: self.separator,
@@ -225,7 +252,7 @@ impl Candidate {
     }
 }
 
-fn listed<'a>(headings: impl Iterator<Item = &'a String>) -> String {
+pub(crate) fn listed<'a>(headings: impl Iterator<Item = &'a String>) -> String {
     let mut headings = headings
         .filter(|heading| !heading.is_empty())
         .map(|heading| quoted(heading));

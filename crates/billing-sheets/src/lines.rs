@@ -1,20 +1,50 @@
 //! Decodes a file into lines of text. Accepts UTF-8, UTF-16 and Windows code pages, and the line
-//! ends LF, CR LF and CR.
+//! ends LF, CR LF and CR. The rows of a workbook become lines too.
 
 use std::{
-    io::{self, BufRead, BufReader, Chain, Cursor, Read},
+    fs::File,
+    io::{self, BufRead, BufReader, Chain, Cursor, Read, Take},
+    path::Path,
     str::FromStr,
 };
 
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
-use crate::Unreadable;
+use crate::{Options, Unreadable, workbook};
 
-/// Longer lines are broken. A binary file may have no line ends at all.
-const LINE_BYTES_MAX: usize = 16 * 1024;
+/// Larger files are refused.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+const FILE_LINES_MAX: u64 = 20_000_000;
+/// Longer lines are broken.
+pub const LINE_BYTES_MAX: usize = 16 * 1024;
+/// A file with a longer line is refused. A device or a pipe may never end its line.
+const BROKEN_LINE_BYTES_MAX: u64 = 16 << 20;
 /// The bytes that identify the format of a file.
 const SIGNATURE_BYTES: u64 = 8;
+
+/// Opens a table. Refuses a file that is too large without reading it. A pipe has no size, so the
+/// reader fails when it reaches the limit.
+pub fn open_file(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    if metadata.is_dir() {
+        return Err(io::Error::new(
+            io::ErrorKind::IsADirectory,
+            "it is a folder",
+        ));
+    }
+    check_limit(metadata.len(), FILE_BYTES_MAX, "bytes; split it")?;
+    Ok(file)
+}
+
+fn check_limit(count: u64, count_max: u64, what: &str) -> io::Result<()> {
+    if count > count_max {
+        let why = format!("it has more than {count_max} {what}");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
+    Ok(())
+}
 
 /// A character encoding, parsed from a name such as `windows-1250`.
 #[derive(Clone, Copy, Debug)]
@@ -33,56 +63,58 @@ impl FromStr for Encoding {
 pub struct Line {
     /// Counted from 1.
     pub number: u64,
-    /// The text without its line end, or why it cannot be read.
-    pub text: Result<String, String>,
+    /// The text without its line end.
+    pub text: String,
+    /// `text` may be only the start of the line.
+    pub is_too_long: bool,
     /// The line is not UTF-8, so it was decoded as Windows-1252.
     pub assumed_code_page: bool,
 }
 
-type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
+type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, Take<R>>, Vec<u8>>;
 
 pub struct Lines<R> {
     input: BufReader<Decoder<R>>,
     number: u64,
     decoded_bytes: u64,
-    utf_16: bool,
+    pub is_workbook: bool,
     after_carriage_return: bool,
     /// A terminal reports its end only once.
     ended: bool,
 }
 
 impl<R: Read> Lines<R> {
-    /// A byte order mark overrides `encoding`.
-    pub fn open(mut input: R, encoding: Option<Encoding>) -> Result<Self, Unreadable> {
+    /// A byte order mark overrides the encoding in `options`.
+    pub fn open(mut input: R, options: &Options) -> Result<Self, Unreadable> {
         let mut start = Vec::new();
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
-        if let Some(format) = other_format(&start) {
+        let is_workbook = start.starts_with(b"PK\x03\x04");
+        if is_workbook {
+            start = workbook::read(start.chain(&mut input), options)?.into_bytes();
+        } else if let Some(format) = other_format(&start) {
             return Err(Unreadable::Refused(format!(
                 "the file is {format}; save the table as \"CSV UTF-8\""
             )));
         }
         let encoding = match start[..] {
+            _ if is_workbook => None,
             [0xff, 0xfe, ..] | [_, 0, _, 0, ..] => Some(UTF_16LE),
             [0xfe, 0xff, ..] | [0, _, 0, _, ..] => Some(UTF_16BE),
             [0xef, 0xbb, 0xbf, ..] => Some(UTF_8),
-            _ => encoding.map(|encoding| encoding.0),
+            _ => options.encoding.map(|encoding| encoding.0),
         };
+        let rest = input.take(if is_workbook { 0 } else { u64::MAX });
         let decoder = DecodeReaderBytesBuilder::new()
             .encoding(encoding)
-            .build(Cursor::new(start).chain(input));
+            .build(Cursor::new(start).chain(rest));
         Ok(Lines {
             input: BufReader::new(decoder),
             number: 0,
             decoded_bytes: 0,
-            utf_16: encoding == Some(UTF_16LE) || encoding == Some(UTF_16BE),
+            is_workbook,
             after_carriage_return: false,
             ended: false,
         })
-    }
-
-    /// The position in the file. Exact for ASCII text.
-    pub fn bytes(&self) -> u64 {
-        self.decoded_bytes * if self.utf_16 { 2 } else { 1 }
     }
 
     /// None: the file has ended.
@@ -91,25 +123,25 @@ impl<R: Read> Lines<R> {
             return Ok(None);
         };
         self.number += 1;
+        check_limit(self.number, FILE_LINES_MAX, "lines; split it")?;
         let mut assumed_code_page = false;
-        let text = match bytes.len() {
-            ..=LINE_BYTES_MAX => Ok(String::from_utf8(bytes).unwrap_or_else(|error| {
-                assumed_code_page = true;
-                let (text, _) = WINDOWS_1252.decode_without_bom_handling(error.as_bytes());
-                text.into_owned()
-            })),
-            _ => Err(format!("is longer than {LINE_BYTES_MAX} bytes")),
-        };
+        let is_too_long = bytes.len() > LINE_BYTES_MAX;
+        let text = String::from_utf8(bytes).unwrap_or_else(|error| {
+            assumed_code_page = true;
+            let (text, _) = WINDOWS_1252.decode_without_bom_handling(error.as_bytes());
+            text.into_owned()
+        });
         Ok(Some(Line {
             number: self.number,
             text,
+            is_too_long,
             assumed_code_page,
         }))
     }
 
     /// Consumes a whole line, and stops copying it once it is too long.
     fn read_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
+        let (mut line, start) = (Vec::new(), self.decoded_bytes);
         while !self.ended {
             let ahead = match self.input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -125,6 +157,12 @@ impl<R: Read> Lines<R> {
             let used = end.map_or(ahead.len(), |end| end + 1);
             self.input.consume(used);
             self.decoded_bytes += used as u64;
+            check_limit(self.decoded_bytes, FILE_BYTES_MAX, "bytes; split it")?;
+            check_limit(
+                self.decoded_bytes - start,
+                BROKEN_LINE_BYTES_MAX,
+                "bytes in one line",
+            )?;
             if end.is_some() && !ends_previous_line {
                 return Ok(Some(line));
             }
@@ -136,7 +174,6 @@ impl<R: Read> Lines<R> {
 /// Names the format of a file that is not CSV.
 fn other_format(start: &[u8]) -> Option<&'static str> {
     Some(match start {
-        [b'P', b'K', 3, 4, ..] => "a workbook (.xlsx, .ods, .numbers) or a ZIP archive",
         [0xd0, 0xcf, 0x11, 0xe0, ..] => "an Excel workbook (.xls, or .xlsx with a password)",
         [b'%', b'P', b'D', b'F', ..] => "a PDF document",
         [b'<', b'?' | b'!', ..] | [b'<', b'h', b't', b'm', b'l', ..] => "XML or HTML",

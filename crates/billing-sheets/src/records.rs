@@ -6,7 +6,7 @@ use std::{
     io::{self, Read},
 };
 
-use crate::lines::{Line, Lines};
+use crate::lines::{LINE_BYTES_MAX, Line, Lines};
 
 /// A quote that stays open for more lines counts as not closed.
 const RECORD_LINES_MAX: usize = 100;
@@ -18,10 +18,16 @@ pub struct Record {
     pub line: u64,
     pub line_count: usize,
     /// The cells without the spaces around them, or why the line cannot be split.
-    pub cells: Result<Vec<String>, String>,
+    pub cells: Result<Vec<String>, Unsplit>,
     pub assumed_code_page: bool,
     /// The indexes of the cells with a space before their opening quote.
     pub padded: Vec<usize>,
+}
+
+/// A line that cannot be split into cells.
+pub struct Unsplit {
+    pub reason: String,
+    pub text: String,
 }
 
 impl Record {
@@ -58,11 +64,17 @@ impl<R: Read> Records<R> {
             return Ok(None);
         };
         let line = first.number;
-        let unreadable = first.text.as_ref().err().cloned();
         let (mut cells, mut open_cell, mut assumed_code_page) = (Vec::new(), None, false);
         let mut padded = Vec::new();
         for nth in 0..RECORD_LINES_MAX {
-            let Some(next @ Line { text: Ok(text), .. }) = self.peek_line(offset + nth)? else {
+            let Some(
+                next @ Line {
+                    text,
+                    is_too_long: false,
+                    ..
+                },
+            ) = self.peek_line(offset + nth)?
+            else {
                 break;
             };
             assumed_code_page |= next.assumed_code_page;
@@ -80,10 +92,18 @@ impl<R: Read> Records<R> {
                 }
             }
         }
+        let first = &self.ahead[offset];
+        let reason = match first.is_too_long {
+            true => format!("is longer than {LINE_BYTES_MAX} bytes"),
+            false => QUOTE_NOT_CLOSED.to_owned(),
+        };
         Ok(Some(Record {
             line,
             line_count: 1,
-            cells: Err(unreadable.unwrap_or_else(|| QUOTE_NOT_CLOSED.to_owned())),
+            cells: Err(Unsplit {
+                reason,
+                text: first.text.clone(),
+            }),
             assumed_code_page,
             padded,
         }))

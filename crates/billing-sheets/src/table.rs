@@ -1,5 +1,5 @@
-//! Reads the rows of a table one by one, in constant memory. Tells data from titles and totals, and
-//! reports cells that a spreadsheet damaged.
+//! Reads the rows of a table one by one. Tells data from titles and totals, and reports
+//! cells that a spreadsheet damaged.
 
 use std::io::{self, Read};
 
@@ -9,7 +9,7 @@ use crate::{
     Column, Encoding, Header, Mapping,
     amounts::{is_split_amount, thousandths},
     lines::Lines,
-    records::{QUOTE_NOT_CLOSED, Record, Records},
+    records::{QUOTE_NOT_CLOSED, Record, Records, Unsplit},
     text::{is_formula_error, is_rounded, is_total, quoted, without_text_marks},
 };
 
@@ -18,6 +18,8 @@ use crate::{
 pub struct Options {
     pub columns: Mapping,
     pub encoding: Option<Encoding>,
+    /// The name of a sheet, if the file is a workbook.
+    pub sheet: Option<String>,
     /// For messages: `payers-` if the flags are `--payers-columns` and `--payers-encoding`.
     pub flag_prefix: &'static str,
 }
@@ -53,6 +55,8 @@ pub struct Row<const N: usize> {
     pub line: u64,
     /// In the order of the columns. A cell that the file does not have is empty.
     pub cells: [String; N],
+    /// Every cell of the line, in the order of the file.
+    pub all: Vec<String>,
     /// The line ends before one of the columns that the header has.
     pub is_short: bool,
 }
@@ -71,7 +75,8 @@ pub struct Broken {
     pub reason: String,
 }
 
-/// An iterator over the rows of a CSV file. The first of its `N` columns identifies a row.
+/// An iterator over the rows of a CSV file, in constant memory, or of a workbook. The first of its
+/// `N` columns identifies a row.
 ///
 /// ```
 /// # use billing_sheets::*;
@@ -93,6 +98,7 @@ pub struct Table<R, const N: usize> {
     /// The file has billingd's own format, in which `'-7` is an id with an apostrophe.
     verbatim: bool,
     after_total: bool,
+    broken_ids: Vec<String>,
     /// The sum of the amounts so far in thousandths, read with each decimal mark.
     sums: [u64; 2],
     /// The user has said that a number after an amount is not a part of it.
@@ -123,7 +129,7 @@ impl<R: Read, const N: usize> Table<R, N> {
         columns: [Column; N],
         options: &Options,
     ) -> Result<Self, Unreadable> {
-        let mut records = Records::new(Lines::open(input, options.encoding)?);
+        let mut records = Records::new(Lines::open(input, options)?);
         let header = Header::find(&mut records, &columns, options)?;
         let is_ours = |heading: &String| columns.iter().any(|column| column.name == heading);
         Ok(Table {
@@ -133,6 +139,7 @@ impl<R: Read, const N: usize> Table<R, N> {
             header,
             encoding_flag: options.flag("encoding"),
             after_total: false,
+            broken_ids: Vec::new(),
             sums: [0; 2],
             numbers_after_amount: false,
         })
@@ -147,9 +154,40 @@ impl<R: Read, const N: usize> Table<R, N> {
         self.verbatim
     }
 
-    /// About how many bytes of the file were read, for a progress bar.
-    pub fn bytes(&self) -> u64 {
-        self.records.lines.bytes()
+    pub fn is_workbook(&self) -> bool {
+        self.records.lines.is_workbook
+    }
+
+    /// The ids that the last broken row may have. There are several if its cells may have shifted.
+    pub fn broken_ids(&self) -> &[String] {
+        &self.broken_ids
+    }
+
+    /// The cells that may be the id. Each surplus separator may have moved it to the right.
+    fn possible_ids(&self, cells: &[impl AsRef<str>]) -> Vec<String> {
+        let surplus = cells.len().saturating_sub(self.header.headings.len());
+        let from_id = cells.iter().skip(self.header.places[0].unwrap_or(0));
+        from_id
+            .take(surplus + 1)
+            .map(|cell| self.value(cell.as_ref()))
+            .collect()
+    }
+
+    /// Like `possible_ids`, for lines whose quotes are wrong.
+    fn possible_ids_in_text(&self, text: &str) -> Vec<String> {
+        let ids = text.lines().flat_map(|line| {
+            let cells = line.split(self.header.separator);
+            let cells = cells.map(|cell| cell.trim_matches([' ', '"', '=']));
+            self.possible_ids(&cells.collect::<Vec<_>>())
+        });
+        ids.collect()
+    }
+
+    fn value(&self, cell: &str) -> String {
+        match self.verbatim {
+            true => cell.to_owned(),
+            false => without_text_marks(cell),
+        }
     }
 
     fn read(&mut self) -> io::Result<Option<Entry<Row<N>>>> {
@@ -166,7 +204,8 @@ impl<R: Read, const N: usize> Table<R, N> {
         let line = record.line;
         let all = match &record.cells {
             Ok(all) => all,
-            Err(reason) => {
+            Err(Unsplit { reason, text }) => {
+                self.broken_ids = self.possible_ids_in_text(text);
                 return Ok(Entry::Broken(Broken {
                     line,
                     reason: reason.clone(),
@@ -174,11 +213,8 @@ impl<R: Read, const N: usize> Table<R, N> {
             }
         };
         let cells: [String; N] = std::array::from_fn(|nth| {
-            match self.header.places[nth].and_then(|place| all.get(place)) {
-                Some(cell) if self.verbatim => cell.clone(),
-                Some(cell) => without_text_marks(cell),
-                None => String::new(),
-            }
+            let cell = self.header.places[nth].and_then(|place| all.get(place));
+            cell.map(|cell| self.value(cell)).unwrap_or_default()
         });
         // Two stray quotes enclose at least the separators of one whole row.
         let hides_rows = |cell: &String| {
@@ -186,6 +222,8 @@ impl<R: Read, const N: usize> Table<R, N> {
                 && cell.matches(self.header.separator).count() + 1 >= all.len().max(2)
         };
         if all.iter().any(hides_rows) {
+            let text = all.join(&self.header.separator.to_string());
+            self.broken_ids = self.possible_ids_in_text(&text);
             let last = line + record.line_count as u64 - 1;
             let reason = format!(
                 "{QUOTE_NOT_CLOSED} until line {last}, and may hide rows; remove the quote or the line breaks"
@@ -208,8 +246,12 @@ impl<R: Read, const N: usize> Table<R, N> {
                     .places
                     .iter()
                     .any(|place| *place >= Some(all.len())),
+                all: record.cells.unwrap_or_default(),
             }),
-            Err(reason) => Entry::Broken(Broken { line, reason }),
+            Err(reason) => {
+                self.broken_ids = self.possible_ids(all);
+                Entry::Broken(Broken { line, reason })
+            }
         })
     }
 

@@ -1,7 +1,5 @@
 //! Reads the PEM files, checks that they fit together, and builds rustls' configurations from them.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,9 +17,6 @@ use crate::accept::Port;
 use crate::certificate;
 use crate::connect::server_name;
 use crate::error::{CredentialsError, NOT_A_NODE, RENEW, explain_certificate};
-
-/// A bundle of all public authorities fits several times.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The files of one process.
 #[derive(Debug)]
@@ -181,18 +176,10 @@ impl Loaded {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, CredentialsError> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| {
-            let why = format!("{error}: check the path, and that this user may read the file");
-            CredentialsError::in_file(path, why)
-        })?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        let why = format!("has more than {FILE_BYTES_MAX} bytes: check the path");
-        return Err(CredentialsError::in_file(path, why));
-    }
-    Ok(bytes)
+    billing_env::read_small_file(path).map_err(|error| {
+        let why = format!("{error}: check the path, and that this user may read the file");
+        CredentialsError::in_file(path, why)
+    })
 }
 
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {

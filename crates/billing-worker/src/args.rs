@@ -241,7 +241,7 @@ impl Args {
     pub fn gate(&self) -> anyhow::Result<GateConfig> {
         let table = match &self.profiles {
             None => SHIPPED.to_owned(),
-            Some(path) => std::fs::read_to_string(path)
+            Some(path) => billing_env::read_small_text(path)
                 .with_context(|| format!("cannot read profiles {}", path.display()))?,
         };
         let payers = match &self.payers {

@@ -2,7 +2,6 @@
 //! changes.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +65,15 @@ pub struct PayersSheet {
         help_heading = "Provider"
     )]
     payers_encoding: Option<Encoding>,
+    /// The sheet to read, if the payers file is a workbook with several.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYERS_SHEET",
+        value_name = "NAME",
+        requires = "payers",
+        help_heading = "Provider"
+    )]
+    payers_sheet: Option<String>,
 }
 
 impl PayersSheet {
@@ -73,6 +81,7 @@ impl PayersSheet {
         Options {
             columns: self.payers_columns.clone().unwrap_or_default(),
             encoding: self.payers_encoding,
+            sheet: self.payers_sheet.clone(),
             flag_prefix: "payers-",
         }
     }
@@ -83,7 +92,7 @@ impl PayersSheet {
 /// payment method the customer's default one is charged. The column `mandate` is optional.
 pub fn read(path: &Path, options: &Options) -> Result<Payers, PayersError> {
     let shown = path.display().to_string();
-    let file = File::open(path).map_err(|error| PayersError::Malformed {
+    let file = billing_sheets::open_file(path).map_err(|error| PayersError::Malformed {
         path: shown.clone(),
         what: error.into(),
     })?;

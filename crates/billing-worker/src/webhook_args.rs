@@ -98,7 +98,8 @@ impl WebhookArgs {
             return WebhookSecrets::new(&text).context(SECRET_VARIABLE);
         };
         // The errors omit the path, because an operator may have passed the secret in its place.
-        let text = std::fs::read_to_string(path).context("cannot read --webhook-secret-file")?;
+        let text =
+            billing_env::read_small_text(path).context("cannot read --webhook-secret-file")?;
         WebhookSecrets::new(&text).context("--webhook-secret-file")
     }
 }

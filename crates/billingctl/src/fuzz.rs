@@ -3,28 +3,31 @@
 
 use billing_core::{MarkInvoicePaid, SubmitInvoice};
 use billing_proto::v1;
-use billing_sheets::{Entry, Options};
+use billing_sheets::Options;
 
 use crate::args::InvoiceSheet;
-use crate::invoices::{InvoiceLines, due_at, read_payments};
+use crate::invoices::{InvoiceLines, Invoices, Outcome, due_at, read_payments};
 
-/// A file of invoices: each line is an invoice or reported by its number, and breaks no other line.
+/// A file of invoices: each line is an invoice or reported by its number.
 pub fn invoices(bytes: &[u8]) {
     let Ok((lines, _)) = InvoiceLines::open(bytes, &InvoiceSheet::default()) else {
+        return;
+    };
+    let Ok(lines) = Invoices::read(lines, |_| {}) else {
         return;
     };
     let (mut last, mut count) = (0, 0);
     for entry in lines {
         let number = match entry.expect("a slice has no I/O errors") {
-            Entry::Row(line) => {
+            Outcome::Invoice(line) => {
                 // Only the cluster refuses a time before 1970.
                 let early = line.invoice.due_at.is_some_and(|due| due.seconds < 0);
                 let taken = SubmitInvoice::try_from(line.invoice);
                 assert!(early || taken.is_ok(), "{taken:?}");
                 line.number
             }
-            Entry::Skipped(skipped) => skipped.line,
-            Entry::Broken(broken) => {
+            Outcome::Skipped(skipped) | Outcome::Settled(skipped, _) => skipped.line,
+            Outcome::Broken(broken) => {
                 assert!(!broken.reason.is_empty());
                 broken.line
             }
@@ -89,6 +92,7 @@ mod tests {
             format!("{HEADER}inv-1,cus-1,1250,EUR,2026-12-01,5\ninv-2,cus-2,1,jpy,2026-12-01T09:00:00+01:00,\ninv-3,c,7,USD\n"),
             format!("\u{feff}{HEADER}\r\n\"inv-1\",\"c\",5,EUR,,-3\r\n"),
             "currency,invoice_id,amount_minor,customer_id\nEUR,a,1,c\n".to_owned(),
+            "Invoice,Client,Line Total,Currency,Total,Amount Paid,Balance,Date Paid\na,c,1.50,EUR,3,0,3,\na,c,1.50,EUR,3,1,2,Jan 2 2026\n".to_owned(),
             "Titel\nNr;Kunde;Betrag;Währung;Fällig;Text\n1;Jörg A;1.234,50 €;EUR;31.12.26;\"a\nb\"\nSumme;;1\n".to_owned(),
         ]
         .map(String::into_bytes);
@@ -160,7 +164,9 @@ mod tests {
             1_u64..=1_000_000_000_000,
             -1_000_i32..=1_000,
         );
-        holds("ctl_lists", vec(row, 0..20), |rows| {
+        holds("ctl_lists", vec(row, 0..20), |mut rows| {
+            rows.sort();
+            rows.dedup_by(|row, previous| row.0 == previous.0);
             let mut file = HEADER.to_owned();
             for (invoice, customer, amount, priority) in &rows {
                 file += &format!("{invoice},{customer},{amount},EUR,,{priority}\n");

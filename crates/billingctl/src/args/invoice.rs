@@ -56,7 +56,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub enum Invoice {
-    /// Submit invoices from a CSV file.
+    /// Submit invoices from a CSV file or an .xlsx workbook.
     ///
     /// The columns are invoice_id,customer_id,amount_minor,currency,due_at,priority (the last two
     /// are optional). due_at is RFC 3339 (2026-12-01T09:00:00Z) or a date (2026-12-01, midnight
@@ -67,7 +67,7 @@ pub enum Invoice {
     /// Check the totals with --dry-run first.
     ///
     /// Broken lines are reported with their numbers and left out, and the exit code is then 1. A
-    /// line is broken too if it repeats an invoice_id, or if a spreadsheet rounded its id.
+    /// broken line keeps its whole invoice out, and so do lines of one invoice that disagree.
     /// Submitting the same file again is safe: invoices that are submitted already are counted as
     /// unchanged.
     ///
@@ -75,7 +75,7 @@ pub enum Invoice {
     /// another amount, currency, customer or due date is refused. A cancelled invoice can be
     /// corrected too, and stays cancelled.
     Submit {
-        /// The CSV file. `-` reads stdin.
+        /// The CSV or .xlsx file. `-` reads stdin.
         file: PathBuf,
         /// Only check the file, and report broken lines and totals.
         #[arg(long)]

@@ -30,7 +30,7 @@ pub use invoice::{Cancel, Generate, Invoice, List, Paid, Retry};
 pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection, TimeBound};
 pub use shared::Limit;
-pub use sheet::{Amounts, Dates, InvoiceSheet, Sheet};
+pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
 pub use source::{Source, SourceInit, SourceUnit};
 pub use token::Token;
 

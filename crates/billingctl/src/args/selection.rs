@@ -51,7 +51,7 @@ pub struct Selection {
     /// The invoice's id.
     #[arg(required_unless_present_any = ["file", "filter"], conflicts_with_all = ["file", "filter", "expect"])]
     pub invoice_id: Option<String>,
-    /// Instead of an id: a CSV file with the column invoice_id. `-` reads stdin.
+    /// Instead of an id: a CSV or .xlsx file with the column invoice_id. `-` reads stdin.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["filter", "expect"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The flags that say how to read a CSV file.
+//! The flags that say how to read a CSV file or a workbook.
 
 use billing_core::Currency;
 use billing_sheets::{Encoding, Mapping, Options};
@@ -16,6 +16,9 @@ pub struct Sheet {
     /// The code page of a file that is neither UTF-8 nor UTF-16, such as windows-1252.
     #[arg(long, value_name = "NAME", requires = "file", help_heading = HEADING)]
     pub encoding: Option<Encoding>,
+    /// The sheet to read, if the file is a workbook with several.
+    #[arg(long = "sheet", value_name = "NAME", requires = "file", help_heading = HEADING)]
+    pub sheet_name: Option<String>,
 }
 
 impl Sheet {
@@ -23,6 +26,7 @@ impl Sheet {
         Options {
             columns: self.columns.clone().unwrap_or_default(),
             encoding: self.encoding,
+            sheet: self.sheet_name.clone(),
             flag_prefix: "",
         }
     }
@@ -45,6 +49,21 @@ pub struct InvoiceSheet {
     /// The currency (ISO 4217) of rows that have none.
     #[arg(long, value_name = "CODE", value_parser = Currency::new, help_heading = HEADING)]
     pub currency: Option<Currency>,
+    /// What the amounts mean in a file with one line per item.
+    #[arg(long, value_enum, value_name = "HOW", help_heading = HEADING)]
+    pub items: Option<ItemAmounts>,
+    /// A column that only seems to show a payment, an open amount or a void invoice. May be
+    /// repeated.
+    #[arg(long, value_name = "HEADING", help_heading = HEADING)]
+    pub ignore_column: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ItemAmounts {
+    /// Each line has the amount of its item. The invoice is their sum.
+    Sum,
+    /// Each line repeats the amount of the whole invoice.
+    Once,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -181,7 +181,7 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Card, Whole),
         Problem::failed(format!("{name}: {error}"), next.to_owned())
     };
     let another = "use another backup; this one was not changed";
-    let mut file = File::open(path).map_err(|error| wrong(&error, ""))?;
+    let mut file = billing_env::open_regular_file(path).map_err(|error| wrong(&error, ""))?;
     let length = file.metadata().map_err(|error| wrong(&error, ""))?.len();
     let mut progress = context.progress(Some(length.saturating_mul(2)));
     let outcome = verify_file(&mut file, |done| progress.update(done, &bytes(done / 2)));

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, DirBuilder, File, Permissions},
+    fs::{DirBuilder, File, Permissions},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown},
     path::{Path, PathBuf},
@@ -48,7 +48,7 @@ pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exi
         )
     };
     let [bundle, key] = files(dir, "ca")
-        .map(|path| fs::read_to_string(&path).map_err(|error| unusable(&path, &error)));
+        .map(|path| billing_env::read_small_text(&path).map_err(|error| unusable(&path, &error)));
     let authority =
         Authority::open(&bundle?, &key?, now).map_err(|error| unusable(dir, &*error))?;
     let subjects = match &issue.name {

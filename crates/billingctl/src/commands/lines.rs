@@ -45,7 +45,7 @@ impl<'a> Input<'a> {
             }),
             Err(error) => Err(Problem::failed(
                 format!("cannot read {name}: {error}"),
-                "name a CSV file, or - for stdin",
+                "name a CSV or .xlsx file, or - for stdin",
             )),
         }
     }
@@ -53,14 +53,8 @@ impl<'a> Input<'a> {
 
 /// Returns the file, and its size unless it is a pipe or a device.
 fn open(path: &Path) -> io::Result<(File, Option<u64>)> {
-    let file = File::open(path)?;
+    let file = billing_sheets::open_file(path)?;
     let data = file.metadata()?;
-    if data.is_dir() {
-        return Err(io::Error::new(
-            io::ErrorKind::IsADirectory,
-            "it is a folder",
-        ));
-    }
     Ok((file, data.is_file().then_some(data.len())))
 }
 

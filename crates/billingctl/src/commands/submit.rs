@@ -1,23 +1,28 @@
 //! `billingctl invoice submit`: submits a file in batches, each of which is safe to repeat. Lines
 //! that are broken or refused are reported, and do not hold up the others.
 
-use std::{collections::BTreeSet, io::Read, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+    path::Path,
+};
 
 use billing_client::Rejection;
-use billing_core::Currency;
+use billing_core::{Currency, InvoiceId};
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
-use billing_sheets::{Entry, Money, Skipped, Total, Totals};
+use billing_sheets::{Money, Skipped, Total, Totals};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
     context::{CALLS_AT_ONCE, Context},
     lines::{Input, RefusedLine, Reporter, unreadable},
+    paid::or_rejection,
 };
 use crate::{
     args::{Format, InvoiceSheet},
     cluster::Cluster,
     failure::{Exit, Problem},
-    invoices::{Broken, FirstLines, InvoiceLines, Line, Plan},
+    invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
     output::{
         Card, Json, Printer,
         json::{object, time},
@@ -44,7 +49,7 @@ struct Report {
     /// Those of `submitted` that replaced an earlier version.
     corrected: u64,
     unchanged: u64,
-    /// By the cluster.
+    /// By the cluster, or settled in the file while the cluster would still charge the invoice.
     refused: u64,
     /// Lines that are not an invoice.
     broken: u64,
@@ -162,12 +167,20 @@ pub fn total_json(total: &Total) -> Json {
     }
 }
 
-/// Describes the first invoice of a file.
+/// Describes the first invoice of a file, or the first broken line of a file without one.
 fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
-    let Line { number, invoice } = lines.map_while(Result::ok).find_map(|entry| match entry {
-        Entry::Row(line) => Some(line),
-        Entry::Skipped(_) | Entry::Broken(_) => None,
-    })?;
+    let mut first_broken = None;
+    for outcome in Invoices::read(lines, |_| {}).ok()?.map_while(Result::ok) {
+        match outcome {
+            Outcome::Invoice(line) => return described(line),
+            Outcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
+            Outcome::Settled(..) | Outcome::Skipped(_) => {}
+        }
+    }
+    first_broken.map(|Broken { line, reason }| format!("line {line} is then broken: {reason}"))
+}
+
+fn described(Line { number, invoice }: Line) -> Option<String> {
     let currency = Currency::new(&invoice.currency).ok()?;
     let amount = Money::new(invoice.amount_minor.unsigned_abs(), currency);
     let due = invoice
@@ -188,10 +201,11 @@ pub async fn file(
 ) -> Result<Exit, Problem> {
     let (streams, format) = (&mut *context.streams, context.options.output);
     let Input { name, text, bytes } = Input::open(path, streams.stdin)?;
-    let (mut lines, proposal) = InvoiceLines::open(text, sheet).map_err(|error| {
+    let refused = |error| {
         let next = "nothing was submitted; see billingctl invoice submit --help";
         unreadable(&name, error, next)
-    })?;
+    };
+    let (lines, proposal) = InvoiceLines::open(text, sheet).map_err(refused)?;
     let ignored_columns = lines.ignored_columns();
     if let Some(proposal) = proposal {
         let mut what = vec![format!("{name} seems to need {}", proposal.flags)];
@@ -205,40 +219,37 @@ pub async fn file(
         context.confirm(&what.join("; "))?;
         return Box::pin(file(context, path, dry_run, &proposal.sheet)).await;
     }
-    let mut progress = Progress::new(
-        streams.stderr,
-        streams.stderr_is_terminal,
-        &*context.env.clock,
-        bytes,
-    );
+    let (terminal, clock) = (streams.stderr_is_terminal, &*context.env.clock);
+    let mut progress = Progress::new(streams.stderr, terminal, clock, None);
+    let invoices = Invoices::read(lines, |line| {
+        progress.update(line, &format!("{line} lines read"))
+    });
+    progress.finish();
+    let invoices = invoices.map_err(refused)?;
+    let last_line = invoices.last_line;
+    let mut progress = Progress::new(streams.stderr, terminal, clock, Some(last_line));
     if let Some(note) = ignored_columns {
         progress.say(&format!("{}: {note}\n", clean(&name)));
     }
     let reporter = Reporter::new(name.clone(), progress, format);
     let mut submission = Submission::new((!dry_run).then_some(&context.cluster), reporter);
-    let mut first_lines = FirstLines::default();
-    while let Some(entry) = lines.next() {
-        match entry {
-            Ok(Entry::Row(line)) => {
-                let Line { number, invoice } = &line;
-                match first_lines.note(&invoice.invoice_id, *number) {
-                    Ok(()) => submission.add(line, lines.bytes()).await?,
-                    // The cluster would take the second line for a correction of the first.
-                    Err(reason) => submission.broken(Broken {
-                        line: *number,
-                        reason,
-                    }),
-                }
+    for outcome in invoices {
+        match outcome {
+            Ok(Outcome::Invoice(line)) => submission.add(line).await?,
+            Ok(Outcome::Broken(broken)) => submission.broken(broken),
+            Ok(Outcome::Skipped(skipped)) => submission.skipped(skipped, format),
+            Ok(Outcome::Settled(skipped, invoice_id)) => {
+                submission.add_settled(skipped.line, invoice_id).await;
+                submission.skipped(skipped, format);
             }
-            Ok(Entry::Broken(broken)) => submission.broken(broken),
-            Ok(Entry::Skipped(skipped)) => submission.skipped(skipped, format),
             Err(error) => {
                 let what = format!("cannot read {name}: {error}");
                 return Err(Problem::failed(what, submission.so_far()));
             }
         }
     }
-    submission.flush(lines.bytes()).await?;
+    submission.flush(last_line).await?;
+    submission.check_settled().await;
     let Submission {
         mut reporter,
         report,
@@ -268,7 +279,7 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
     let mut number = 0;
     for invoice in plan.invoices() {
         number += 1;
-        submission.add(Line { number, invoice }, number).await?;
+        submission.add(Line { number, invoice }).await?;
     }
     submission.flush(number).await?;
     submission.reporter.progress.finish();
@@ -280,11 +291,13 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
 
 /// A file that is being submitted.
 struct Submission<'a> {
-    /// None: a dry run. Called only when there is an invoice to submit.
+    /// None: a dry run. Called only when the file has an invoice.
     cluster: Option<&'a Cluster>,
     reporter: Reporter<'a>,
     report: Report,
     batch: Vec<Line>,
+    /// The next settled invoices to look up, with their lines. None: a dry run, or a look-up failed.
+    settled: Option<BTreeMap<String, u64>>,
 }
 
 impl<'a> Submission<'a> {
@@ -297,15 +310,58 @@ impl<'a> Submission<'a> {
             cluster,
             reporter,
             batch: Vec::new(),
+            settled: cluster.map(|_| BTreeMap::new()),
         }
     }
 
-    /// `position`: how far the progress is after this line.
-    async fn add(&mut self, line: Line, position: u64) -> Result<(), Problem> {
+    async fn add(&mut self, line: Line) -> Result<(), Problem> {
+        let position = line.number;
         self.batch.push(line);
         match self.batch.len() < BATCH_INVOICES {
             true => Ok(()),
             false => self.flush(position).await,
+        }
+    }
+
+    async fn add_settled(&mut self, line: u64, invoice_id: String) {
+        if let Some(settled) = &mut self.settled
+            && InvoiceId::new(&invoice_id).is_ok()
+        {
+            settled.entry(invoice_id).or_insert(line);
+            if settled.len() >= BATCH_INVOICES {
+                self.check_settled().await;
+            }
+        }
+    }
+
+    /// Reports the settled invoices that an earlier file submitted, and that a worker would charge.
+    async fn check_settled(&mut self) {
+        use v1::InvoiceStatus::{Cancelled, Paid};
+        let (Some(cluster), Some(lines)) = (self.cluster, self.settled.take()) else {
+            return;
+        };
+        let is_open = |status| !matches!(status, Paid | Cancelled);
+        let open = match with_status(cluster, lines.keys().cloned().collect(), is_open).await {
+            Ok(open) => open,
+            Err(problem) => {
+                let text = "cannot read whether skipped invoices were submitted before";
+                return self
+                    .reporter
+                    .progress
+                    .say(&format!("{text}: {}\n", clean(&problem.what())));
+            }
+        };
+        self.settled = Some(BTreeMap::new());
+        for invoice_id in open {
+            let id = quoted(&invoice_id);
+            self.refused(RefusedLine {
+                line: lines[&invoice_id],
+                reason: format!(
+                    "invoice {invoice_id} was submitted before, and can still be charged"
+                ),
+                next: format!("run billingctl invoice paid {id} --reference TEXT, or cancel it"),
+                invoice_id,
+            });
         }
     }
 
@@ -374,11 +430,12 @@ impl<'a> Submission<'a> {
             let line = position.and_then(|position| numbers.get(position)).copied();
             self.refused(refused_line(line.unwrap_or_default(), refused));
         }
-        match cancelled(cluster, answer.corrected_invoice_ids).await {
+        let is_cancelled = |status| status == v1::InvoiceStatus::Cancelled;
+        match with_status(cluster, answer.corrected_invoice_ids, is_cancelled).await {
             Ok(ids) => {
                 for invoice_id in ids {
                     let nth = invoices.iter().position(|sent| sent.invoice_id == invoice_id);
-self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
+                    self.still_cancelled(nth.map(|nth| numbers[nth]), invoice_id);
                 }
             }
             // The invoices are submitted: a failed read must not look as if they were not.
@@ -475,15 +532,25 @@ fn refused_line(line: u64, refused: RefusedInvoice) -> RefusedLine {
     }
 }
 
-/// Those of these invoices that are CANCELLED.
-async fn cancelled(cluster: &Cluster, invoice_ids: Vec<String>) -> Result<Vec<String>, Problem> {
-    let client = &cluster.client().await?;
+/// Those of these invoices that were submitted and have a wanted status.
+async fn with_status(
+    cluster: &Cluster,
+    invoice_ids: Vec<String>,
+    is_wanted: fn(v1::InvoiceStatus) -> bool,
+) -> Result<Vec<String>, Problem> {
     let read = |invoice_id: String| async move {
-        let state = client.get_invoice(&invoice_id, false).await?;
-        let cancelled = state.status() == v1::InvoiceStatus::Cancelled;
-        Ok::<_, Problem>(cancelled.then_some(invoice_id))
+        let client = cluster.client().await?;
+        // The cluster rejects the read of an invoice that it does not know.
+        let state = or_rejection(client.get_invoice(&invoice_id, false).await)?;
+        let found = state.is_ok_and(|state| {
+            is_wanted(state.status())
+                && state
+                    .invoice
+                    .is_some_and(|invoice| !invoice.customer_id.is_empty())
+        });
+        Ok::<_, Problem>(found.then_some(invoice_id))
     };
     let reads = futures::stream::iter(invoice_ids).map(read);
-    let cancelled: Vec<Option<String>> = reads.buffered(CALLS_AT_ONCE).try_collect().await?;
-    Ok(cancelled.into_iter().flatten().collect())
+    let found: Vec<Option<String>> = reads.buffered(CALLS_AT_ONCE).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }

@@ -1,18 +1,22 @@
-//! Files of invoices and payments: reads CSV, and generates invoices for tests.
+//! Files of invoices and payments: reads them, and generates invoices for tests.
 
-mod first_lines;
 mod generate;
+mod headings;
+mod items;
 mod notation;
 mod payments;
 mod reader;
+mod settlement;
+mod statuses;
 #[cfg(test)]
 pub mod tests;
+mod whole_file;
 
 pub use billing_sheets::{Broken, Unreadable};
-pub use first_lines::FirstLines;
 pub use generate::{Plan, write_csv};
 pub use payments::{Payment, read_payments};
-pub use reader::{InvoiceLines, Line, due_at};
+pub use reader::{InvoiceLines, due_at};
+pub use whole_file::{Invoices, Line, Outcome};
 
 /// The header of a generated file of invoices.
 pub const COLUMNS: [&str; 6] = [

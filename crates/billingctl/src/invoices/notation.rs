@@ -3,8 +3,8 @@
 
 use billing_core::{AmountMinor, Currency};
 use billing_sheets::{
-    DateOrder, DecimalMark, Header, Money, date, decimal_amount, is_one_of, is_rounded, quoted,
-    wrong,
+    DateOrder, DecimalMark, Header, Money, date, decimal_amount, is_one_of, is_rounded,
+    is_workbook_number, quoted, split_time, wrong,
 };
 
 use super::{
@@ -26,7 +26,10 @@ pub struct Notation {
     mark: Option<DecimalMark>,
     /// One of the first rows has an amount like `12.5`, so `12.0` may be in major units too.
     has_cents: bool,
+    is_workbook: bool,
     date_order: Option<DateOrder>,
+    /// The heading of the due date says UTC.
+    times_are_utc: bool,
     currency: Option<Currency>,
 }
 
@@ -42,6 +45,7 @@ impl Notation {
         header: &Header,
         sample: &[&Cells],
         sheet: &InvoiceSheet,
+        is_workbook: bool,
     ) -> Result<(Notation, Option<Proposal>), String> {
         let column = |nth: usize| sample.iter().map(move |cells| cells[nth].as_str());
         let heading = header.heading(AMOUNT).unwrap_or_default();
@@ -66,6 +70,8 @@ impl Notation {
         }
         let notation = Notation {
             mark,
+            is_workbook,
+            times_are_utc: header.heading(DUE_AT).is_some_and(names_utc),
             has_cents: column(AMOUNT).any(has_cents),
             unit: match sheet.amounts {
                 None | Some(Amounts::Minor) => Unit::Minor,
@@ -140,16 +146,41 @@ impl Notation {
 
     /// None: the amount is 0.00, which exports show for a paid invoice.
     pub fn amount(&self, text: &str, currency: Currency) -> Result<Option<AmountMinor>, String> {
+        match (self.minor_units(text, currency)?, self.unit) {
+            (0, Unit::Major(_)) => Ok(None),
+            (minor, _) => AmountMinor::new(minor)
+                .map(Some)
+                .map_err(|bound| wrong(text, &bound)),
+        }
+    }
+
+    /// Also reads zero, and a discount such as `-5.00`, `5,00-` or `($5.00)`.
+    pub fn signed_amount(&self, text: &str, currency: Currency) -> Result<i64, String> {
+        let negated = text
+            .strip_prefix(['-', '−'])
+            .or_else(|| {
+                text.strip_suffix('-')
+                    .filter(|rest| !rest.ends_with([',', '.']))
+            })
+            .or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
+        let minor = self.minor_units(negated.unwrap_or(text), currency)?;
+        if minor != 0 {
+            AmountMinor::new(minor).map_err(|bound| wrong(text, &bound))?;
+        }
+        Ok(minor.cast_signed() * if negated.is_some() { -1 } else { 1 })
+    }
+
+    fn minor_units(&self, text: &str, currency: Currency) -> Result<u64, String> {
         if is_rounded(text) {
             let fault = "may be rounded; format the column as a number";
             return Err(format!("amount {} {fault}", quoted(text)));
         }
         let proved = self.mark.filter(|mark| mark.is_plausible(text, currency));
-        let minor = match self.unit {
-            Unit::Major(mark) => match decimal_amount(text, currency, mark.or(proved))? {
-                0 => return Ok(None),
-                minor => minor,
-            },
+        match self.unit {
+            Unit::Major(_) if self.is_workbook && is_workbook_number(text) => {
+                decimal_amount(text, currency, Some(DecimalMark::Point))
+            }
+            Unit::Major(mark) => decimal_amount(text, currency, mark.or(proved)),
             Unit::Minor => {
                 let bound = "amount_minor must be a whole number of minor units (1250 for 12.50)";
                 let whole = if self.has_cents {
@@ -157,25 +188,35 @@ impl Notation {
                 } else {
                     without_point_zero(text)
                 };
-                whole.parse().map_err(|_| wrong(text, &bound))?
+                whole.parse().map_err(|_| wrong(text, &bound))
             }
-        };
-        AmountMinor::new(minor)
-            .map(Some)
-            .map_err(|bound| wrong(text, &bound))
+        }
     }
 
     pub fn due_at(&self, text: &str) -> Result<prost_types::Timestamp, String> {
-        due_at(text).or_else(|bound| match date(text, self.date_order) {
-            Some(Ok(date)) => due_at(&date.to_string()).map_err(|bound| wrong(text, &bound)),
-            Some(Err(fault)) => Err(format!("due_at {fault}")),
-            None => Err(wrong(text, &bound)),
-        })
+        due_at(text).or_else(|bound| {
+let without_zone = text.strip_suffix(" UTC");
+let (day, time) = split_time(without_zone.unwrap_or(text));
+let day = date(day, self.date_order).ok_or_else(|| wrong(text, &bound))?.map_err(|fault| format!("due_at {fault}"))?;
+// Exports add midnight to a date that has no time.
+if time != jiff::civil::Time::midnight() && without_zone.is_none() && !self.times_are_utc {
+return Err(format!("due_at {} has no time zone: add an offset (2026-12-01T09:00:00+01:00), or (UTC) to the heading", quoted(text)));
+}
+due_at(&format!("{day}T{time}Z")).map_err(|bound| wrong(text, &bound))
+})
     }
 }
 
+/// Whether a heading is like `Due Date (UTC)` or `DueDateUtc`. `Due (UTC+2)` is not.
+fn names_utc(heading: &str) -> bool {
+    let heading = heading.to_lowercase();
+    let mut words = heading.split(|c: char| !c.is_alphabetic());
+    words.any(|word| word.ends_with("utc") || word == "gmt")
+        && !heading.contains(|c| matches!(c, '1'..='9'))
+}
+
 /// Whether a heading is like `amount_minor`, `AmountInCents` or `Betrag (Cent)`.
-fn names_minor_units(heading: &str) -> bool {
+pub fn names_minor_units(heading: &str) -> bool {
     let other_words = ["percent", "recent", "center", "centre", "incentive"];
     let heading = other_words
         .iter()

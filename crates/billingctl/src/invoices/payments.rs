@@ -1,13 +1,13 @@
 //! Reads files of payments that customers made outside billingd, by bank transfer for example.
 
-use std::{collections::HashSet, io::Read};
+use std::{collections::HashMap, io::Read};
 
 use billing_core::{InvoiceId, Reference};
 use billing_sheets::{
     Broken, Column, Entry, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
 };
 
-use super::{FirstLines, reader::STATUS};
+use super::reader::STATUS;
 
 const REFERENCE: Column = Column::required("reference")
     .id()
@@ -37,7 +37,7 @@ pub struct Payments {
 /// one of the two must be wrong.
 pub fn read_payments(input: impl Read, options: &Options) -> Result<Payments, Unreadable> {
     let mut read = Payments::default();
-    let (mut first_lines, mut accepted) = (FirstLines::default(), HashSet::new());
+    let mut first_lines = HashMap::new();
     let table = Table::open_with_proposal(input, COLUMNS, options)?;
     // A failed or partial payment must not pay the invoice.
     if let Some(heading) = (2..COLUMNS.len()).find_map(|nth| table.header().heading(nth)) {
@@ -55,9 +55,14 @@ pub fn read_payments(input: impl Read, options: &Options) -> Result<Payments, Un
         let payment = cells.and_then(|cells| {
             let payment = payment(line, &cells)?;
             // Recording the same payment again changes nothing.
-            if !accepted.contains(&cells) {
-                first_lines.note(&payment.invoice_id, line)?;
-                accepted.insert(cells);
+            let id = &payment.invoice_id;
+            let (first, reference) = first_lines
+                .entry(id.clone())
+                .or_insert((line, payment.reference.clone()));
+            if *reference != payment.reference {
+                return Err(format!(
+                    "duplicate invoice_id {id}, first used in line {first}"
+                ));
             }
             Ok(payment)
         });

@@ -1,20 +1,26 @@
-//! Reads files of invoices. The ledger's own types check the values, so the cluster has the same
-//! bounds.
+//! Reads the lines of a file of invoices, each by itself. The ledger's own types check the values,
+//! so the cluster has the same bounds.
 
 use std::{
     io::{self, Read},
-    vec,
+    iter, slice, vec,
 };
 
 use billing_core::{CustomerId, InvoiceId, Priority};
-use billing_proto::v1;
 use billing_sheets::{
     Broken, CUSTOMER_ID, Column, Entry, INVOICE_ID, Row, Skipped, Table, Unreadable, customer_id,
-    is_one_of, is_total, quoted, wrong,
+    is_formula_error, is_one_of, is_total, quoted, wrong,
 };
+use serde::{Deserialize, Serialize};
 
-use super::notation::{Notation, Proposal};
-use crate::args::InvoiceSheet;
+use super::{
+    headings::Kind,
+    items::{Rule, Terms},
+    notation::{Notation, Proposal},
+    settlement::{NotOwed, Settlement},
+    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED},
+};
+use crate::args::{InvoiceSheet, ItemAmounts};
 
 /// The rows at the top that decide the decimal mark and the order of day and month.
 const SAMPLE_ROWS: usize = 1_000;
@@ -30,12 +36,17 @@ const COLUMNS: [Column; 8] = [
         .amount()
         .aliases(
             "amount* total totalamount invoiceamount* balance* openbalance outstanding* betrag* \
-         brutto* rechnungsbetrag* gesamtbetrag* summe offen offenerbetrag* restbetrag*",
+         brutto* rechnungsbetrag* gesamtbetrag* summe offen offenerbetrag* restbetrag* linetotal",
+        )
+        .preferred(
+            "amountremaining openbalance openamount balancedue invoicebalance invoiceamountdue \
+             amountdue balance outstanding offenerbetrag restbetrag",
         ),
     Column::optional("currency")
         .aliases("currency* curr ccy wahrung* waehrung* whg wkz devise moneda"),
     Column::optional("due_at").aliases(
-        "due* datedue paymentdue* fallig* faellig* zahlbarbis zahlungsziel echeance vencimiento",
+        "due* datedue paymentdue* fallig* faellig* zahlbarbis zahlungsziel echeance vencimiento \
+         invoiceduedate",
     ),
     Column::optional("priority").aliases("prio*"),
     STATUS,
@@ -50,33 +61,77 @@ pub const AMOUNT: usize = 2;
 pub const CURRENCY: usize = 3;
 pub const DUE_AT: usize = 4;
 
-/// Statuses and transaction types of rows to charge, without their digits: `Overdue 5 days`.
-const OWED: &str = "open unpaid notpaid outstanding due notdue notdueyet duetoday duetomorrow \
-    dueindays overdue overdueday overduedays pastdue sent unsent notsent viewed issued approved \
-    awaitingpayment pending failed invoice salesinvoice \
-    offen unbezahlt fallig faellig uberfallig ueberfaellig gemahnt versendet rechnung";
-/// Statuses and transaction types of rows that the customer does not owe.
-const NOT_OWED: &str = "paid deposited closed void voided cancelled canceled refunded draft \
-    paidinfull fullypaid settled uncollectible deleted writtenoff \
-    payment salesreceipt estimate creditmemo creditnote refund \
-    bezahlt ausgeglichen storniert entwurf zahlung angebot gutschrift storno";
-const PARTLY_PAID: &str =
-    "partial partiallypaid overduepartiallypaid partlypaid teilbezahlt teilweisebezahlt";
-/// Headings of an amount from which payments are already deducted.
-const OPEN_AMOUNTS: &str = "balance balancedue openbalance amountdue invoiceamountdue outstanding \
-    offen offenerbetrag restbetrag";
-
-#[derive(Debug, PartialEq)]
-pub struct Line {
+#[derive(Serialize, Deserialize)]
+pub struct ParsedLine {
     pub number: u64,
-    pub invoice: v1::Invoice,
+    pub content: Content,
 }
 
-/// An iterator over the invoices of a file. Holds at most `SAMPLE_ROWS` rows in memory.
+#[derive(Serialize, Deserialize)]
+pub enum Content {
+    /// An invoice, or one of its items. `amount` is in minor units.
+    Item {
+        id: String,
+        terms: Terms,
+        amount: i64,
+    },
+    /// An invoice that is not owed. `cause` shows the cell that says so.
+    Settled {
+        id: String,
+        cause: String,
+    },
+    /// An estimate, a payment or a credit note.
+    OtherDocument {
+        id: String,
+        cause: String,
+        may_reduce_invoice: bool,
+    },
+    /// A title or a total.
+    Skipped {
+        reason: String,
+    },
+    Broken {
+        ids: Vec<String>,
+        reason: String,
+    },
+}
+
+impl Content {
+    /// The invoices that the line may belong to.
+    pub fn ids(&self) -> &[String] {
+        match self {
+            Content::Item { id, .. }
+            | Content::Settled { id, .. }
+            | Content::OtherDocument {
+                id,
+                may_reduce_invoice: true,
+                ..
+            } => slice::from_ref(id),
+            Content::Broken { ids, .. } => ids,
+            Content::OtherDocument { .. } | Content::Skipped { .. } => &[],
+        }
+    }
+}
+
+type InvoiceTable<R> = Table<R, { COLUMNS.len() }>;
+/// With the ids that a broken row may have.
+type TableEntry = (Entry<Row<{ COLUMNS.len() }>>, Vec<String>);
+
+fn next_entry(table: &mut InvoiceTable<impl Read>) -> Option<io::Result<TableEntry>> {
+    Some(table.next()?.map(|entry| match entry {
+        Entry::Broken(_) => (entry, table.broken_ids().to_vec()),
+        Entry::Row(_) | Entry::Skipped(_) => (entry, Vec::new()),
+    }))
+}
+
+/// The lines of a file. Holds at most `SAMPLE_ROWS` rows in memory.
 pub struct InvoiceLines<R> {
-    sample: vec::IntoIter<Entry<Row<{ COLUMNS.len() }>>>,
-    table: Table<R, { COLUMNS.len() }>,
+    sample: vec::IntoIter<TableEntry>,
+    table: InvoiceTable<R>,
     notation: Notation,
+    settlement: Settlement,
+    items: Option<ItemAmounts>,
+    previous_id: String,
 }
 
 impl<R: Read> InvoiceLines<R> {
@@ -84,30 +139,34 @@ impl<R: Read> InvoiceLines<R> {
     pub fn open(input: R, sheet: &InvoiceSheet) -> Result<(Self, Option<Proposal>), Unreadable> {
         let mut table = Table::open_with_proposal(input, COLUMNS, &sheet.sheet.options())?;
         table.numbers_after_amount = sheet.numbers_after_amount;
-        let sample: Vec<_> = table
-            .by_ref()
+        let sample: Vec<_> = iter::from_fn(|| next_entry(&mut table))
             .take(SAMPLE_ROWS)
             .collect::<io::Result<_>>()?;
-        let rows = sample.iter().filter_map(|entry| match entry {
+        let rows = sample.iter().filter_map(|(entry, _)| match entry {
             Entry::Row(row) => Some(&row.cells),
             Entry::Skipped(_) | Entry::Broken(_) => None,
         });
-        let (notation, proposal) = Notation::of(table.header(), &rows.collect::<Vec<_>>(), sheet)
+        let (header, rows) = (table.header(), rows.collect::<Vec<_>>());
+        let (notation, proposal) =
+            Notation::of(header, &rows, sheet, table.is_workbook()).map_err(Unreadable::Refused)?;
+        let sums_items = sheet.items == Some(ItemAmounts::Sum);
+        let settlement = Settlement::of(header, &sheet.ignore_column, sums_items)
             .map_err(Unreadable::Refused)?;
-        let sample = sample.into_iter();
-        Ok((
-            InvoiceLines {
-                sample,
-                table,
-                notation,
-            },
-            proposal,
-        ))
-    }
-
-    /// About how many bytes were read.
-    pub fn bytes(&self) -> u64 {
-        self.table.bytes()
+        if settlement.per_item && sheet.items == Some(ItemAmounts::Once) {
+            return Err(Unreadable::Refused(format!(
+                "{} is the amount of one item: pass --items sum, or name the invoice's amount in --columns",
+                quoted(header.heading(AMOUNT).unwrap_or_default())
+            )));
+        }
+        let lines = InvoiceLines {
+            sample: sample.into_iter(),
+            table,
+            notation,
+            settlement,
+            items: sheet.items,
+            previous_id: String::new(),
+        };
+        Ok((lines, proposal))
     }
 
     /// Names the columns that are not read, so that the operator notices a missed due date.
@@ -117,12 +176,84 @@ impl<R: Read> InvoiceLines<R> {
             Some(_) => "",
             None => "; no column is due_at, so all invoices are due now",
         };
-        Some(format!("ignored columns: {}{warning}", header.ignored()?))
+        let ignored = header.ignored(|place| self.settlement.reads(place))?;
+        Some(format!("ignored columns: {ignored}{warning}"))
     }
 
-    fn invoice(&self, line: u64, cells: Cells) -> Result<Entry<Line>, String> {
+    /// `amounts_differ`: some invoice of the file has lines with different amounts.
+    pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
+        let kind = self.settlement.amount_kind;
+        let names_invoice = matches!(kind, Some(Kind::Total | Kind::Open | Kind::Due));
+        match self.items {
+            Some(ItemAmounts::Sum) => Rule::Sum {
+                even_if_equal: kind == Some(Kind::Item) || (amounts_differ && !names_invoice),
+            },
+            Some(ItemAmounts::Once) => Rule::Once,
+            None if self.settlement.repeats_invoice_amount() && !amounts_differ => Rule::Once,
+            None if self.table.is_verbatim() => Rule::Copies,
+            None => Rule::Ask,
+        }
+    }
+
+    /// None: the file has ended.
+    pub(super) fn read(&mut self) -> Result<Option<ParsedLine>, Unreadable> {
+        let Some(entry) = self
+            .sample
+            .next()
+            .map(Ok)
+            .or_else(|| next_entry(&mut self.table))
+        else {
+            return Ok(None);
+        };
+        let (number, content) = match entry? {
+            (
+                Entry::Row(Row {
+                    line, cells, all, ..
+                }),
+                _,
+            ) => {
+                let id = cells[0].clone();
+                self.previous_id.clone_from(&id);
+                let content = match self.content(cells, &all) {
+                    Ok(content) => content,
+                    Err(NotOwed::Settled(cause)) => Content::Settled { id, cause },
+                    Err(NotOwed::Unclear(reason)) => self.broken(line, vec![id], reason)?,
+                };
+                (line, content)
+            }
+            (Entry::Skipped(Skipped { line, reason }), _) => (line, Content::Skipped { reason }),
+            (Entry::Broken(Broken { line, reason }), ids) => {
+                (line, self.broken(line, ids, reason)?)
+            }
+        };
+        Ok(Some(ParsedLine { number, content }))
+    }
+
+    /// Fails if the line may be an item of any invoice.
+    fn broken(
+        &self,
+        line: u64,
+        mut ids: Vec<String>,
+        reason: String,
+    ) -> Result<Content, Unreadable> {
+        // An error of a formula, such as #REF!, would pass for an id.
+        ids.retain(|id| InvoiceId::new(id).is_ok() && !is_formula_error(id));
+        if ids.is_empty() && self.settlement.per_item {
+            return Err(Unreadable::Refused(format!(
+                "line {line} may be an item of any invoice: {reason}"
+            )));
+        }
+        // Reports and merged cells name an invoice only in its first line.
+        if ids.is_empty() && !self.table.is_verbatim() {
+            ids.push(self.previous_id.clone());
+        }
+        Ok(Content::Broken { ids, reason })
+    }
+
+    /// `all` are the cells of the whole row, `cells` those of the columns.
+    fn content(&self, cells: Cells, all: &[String]) -> Result<Content, NotOwed> {
         let [
-            invoice_id,
+            id,
             customer,
             amount,
             currency,
@@ -131,88 +262,69 @@ impl<R: Read> InvoiceLines<R> {
             status,
             transaction_type,
         ] = cells;
-        let heading = |nth| self.table.header().heading(nth).unwrap_or_default();
-        let skipped = |cell: &str| {
-            let reason = format!(
-                "{}, which has nothing to charge ({})",
-                quoted(&invoice_id),
-                quoted(cell)
-            );
-            Ok(Entry::Skipped(Skipped { line, reason }))
-        };
-        for cell in [&status, &transaction_type] {
-            if is_one_of(NOT_OWED, cell) {
-                return skipped(cell);
+        for cell in [&transaction_type, &status] {
+            if is_one_of(CREDITS, cell) || is_one_of(OTHER_DOCUMENTS, cell) {
+                let may_reduce_invoice =
+                    is_one_of(CREDITS, cell) && !self.settlement.amount_is_open();
+                return Ok(Content::OtherDocument {
+                    id,
+                    cause: quoted(cell),
+                    may_reduce_invoice,
+                });
+            } else if is_one_of(SETTLED, cell) {
+                return Err(NotOwed::Settled(quoted(cell)));
             }
         }
-        if is_one_of(PARTLY_PAID, &status) && !is_one_of(OPEN_AMOUNTS, heading(AMOUNT)) {
-            return Err(format!(
-                "status is {}: enter the open amount and clear the status",
-                quoted(&status)
-            ));
-        }
-        if is_total(&invoice_id) {
+        if is_total(&id) {
             if self.table.is_verbatim() {
-                return Err(format!(
+                return Err(NotOwed::Unclear(format!(
                     "{} may be a total: delete the row, or give a new invoice another id",
-                    quoted(&invoice_id)
-                ));
+                    quoted(&id)
+                )));
             }
-            let reason = format!("a total ({})", quoted(&invoice_id));
-            return Ok(Entry::Skipped(Skipped { line, reason }));
+            let reason = format!("a total ({})", quoted(&id));
+            return Ok(Content::Skipped { reason });
         }
-        InvoiceId::new(&invoice_id).map_err(|bound| wrong(&invoice_id, &bound))?;
-        let customer = match heading(CUSTOMER) {
+        InvoiceId::new(&id).map_err(|bound| wrong(&id, &bound))?;
+        let customer = match self.table.header().heading(CUSTOMER) {
             // Under this heading, a space is a typing error and not part of a name.
-            "customer_id" => {
+            Some("customer_id") => {
                 CustomerId::new(&customer).map_err(|bound| wrong(&customer, &bound))?
             }
             _ => customer_id(&customer)?,
         };
         let currency = self.notation.currency(&currency)?;
-        let Some(amount_minor) = self.notation.amount(&amount, currency)? else {
-            return skipped(&amount);
+        let amount = if self.settlement.per_item {
+            self.notation.signed_amount(&amount, currency)?
+        } else {
+            let minor = self.notation.amount(&amount, currency)?;
+            let minor = minor.ok_or_else(|| NotOwed::Settled(quoted(&amount)))?;
+            minor.get().cast_signed()
         };
+        let parse = |text: &str| self.notation.signed_amount(text, currency).ok();
+        let owed = self.settlement.owed(amount, &status, all, parse)?;
         for (name, cell) in [("status", &status), ("transaction_type", &transaction_type)] {
             let words = cell.replace(|c: char| c.is_ascii_digit(), "");
             if !(cell.is_empty() || is_one_of(OWED, &words) || is_one_of(PARTLY_PAID, cell)) {
-                return Err(format!(
+                return Err(NotOwed::Unclear(format!(
                     "{name} {} is unknown: clear it if the invoice is open, or pass --columns {name}= to ignore the column",
                     quoted(cell)
-                ));
+                )));
             }
         }
-        let invoice = v1::Invoice {
-            invoice_id,
+        let due = (!due.is_empty()).then(|| self.notation.due_at(&due));
+        let terms = Terms {
             customer_id: customer.to_string(),
-            amount_minor: amount_minor.get().cast_signed(),
-            currency: currency.into(),
-            due_at: (!due.is_empty())
-                .then(|| self.notation.due_at(&due))
-                .transpose()?,
+            currency,
+            due_at: due.transpose()?.map(|due| (due.seconds, due.nanos)),
             priority: self::priority(&priority)?,
+            invoice_amount: owed.invoice_amount,
         };
-        Ok(Entry::Row(Line {
-            number: line,
-            invoice,
-        }))
-    }
-}
-
-impl<R: Read> Iterator for InvoiceLines<R> {
-    type Item = io::Result<Entry<Line>>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let entry = self.sample.next().map(Ok).or_else(|| self.table.next())?;
-        Some(entry.map(|entry| {
-            match entry {
-                Entry::Row(Row { line, cells, .. }) => self
-                    .invoice(line, cells)
-                    .unwrap_or_else(|reason| Entry::Broken(Broken { line, reason })),
-                Entry::Skipped(skipped) => Entry::Skipped(skipped),
-                Entry::Broken(broken) => Entry::Broken(broken),
-            }
-        }))
+        Ok(Content::Item {
+            id,
+            terms,
+            amount: owed.amount,
+        })
     }
 }
 

@@ -1,10 +1,12 @@
 //! Reads files of invoices in the forms in which people, Windows and spreadsheets save them.
 
+mod exports;
+mod workbooks;
+
 use billing_proto::v1;
-use billing_sheets::Entry;
 use clap::Parser;
 
-use super::{InvoiceLines, Line};
+use super::{InvoiceLines, Invoices, Line, Outcome};
 use crate::{args::InvoiceSheet, output::json::time, text::date};
 
 const HEADER: &str = "invoice_id,customer_id,amount_minor,currency,due_at,priority\n";
@@ -21,10 +23,11 @@ struct Flags {
 pub fn invoices(file: &[u8]) -> Vec<v1::Invoice> {
     let (lines, proposal) = InvoiceLines::open(file, &InvoiceSheet::default()).expect("a header");
     assert!(proposal.is_none());
+    let lines = Invoices::read(lines, |_| {}).expect("a file within the limits");
     let invoices = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-        Entry::Row(line) => Some(line.invoice),
-        Entry::Skipped(_) => None,
-        Entry::Broken(broken) => panic!("{broken:?} in {}", String::from_utf8_lossy(file)),
+        Outcome::Invoice(line) => Some(line.invoice),
+        Outcome::Skipped(_) | Outcome::Settled(..) => None,
+        Outcome::Broken(broken) => panic!("{broken:?} in {}", String::from_utf8_lossy(file)),
     });
     invoices.collect()
 }
@@ -36,8 +39,12 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
         Ok(opened) => opened,
         Err(error) => return vec![error.to_string()],
     };
+    let lines = match Invoices::read(lines, |_| {}) {
+        Ok(lines) => lines,
+        Err(error) => return vec![error.to_string()],
+    };
     let texts = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-        Entry::Row(Line { number, invoice }) => {
+        Outcome::Invoice(Line { number, invoice }) => {
             let v1::Invoice {
                 invoice_id,
                 customer_id,
@@ -51,8 +58,8 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
                 "{number}: {invoice_id} {customer_id} {amount_minor} {currency} {due} {priority}"
             ))
         }
-        Entry::Skipped(_) => None,
-        Entry::Broken(broken) => Some(format!("{}! {}", broken.line, broken.reason)),
+        Outcome::Skipped(_) | Outcome::Settled(..) => None,
+        Outcome::Broken(broken) => Some(format!("{}! {}", broken.line, broken.reason)),
     });
     proposal
         .map(|proposal| proposal.flags)
@@ -181,7 +188,7 @@ TOTAL,,,,,,"$2,104.00","$1,255.00"
 
 "Thursday, December 24, 2026 10:00 AM",,,,,,,
 "#;
-    check(file, "", r#"amount can be any of "Amount", "Open balance""#);
+    check(file, "", "amount=Open balance");
     let flags = "--columns invoice_id=Num,customer_id=Name,due_at=DueDate,amount=OpenBalance";
     check(file, flags, "pass --currency CODE");
     let flags = format!("{flags} --amounts decimal --currency USD");
@@ -337,7 +344,7 @@ fn a_name_has_the_same_id_in_every_encoding() {
 #[test]
 fn a_doubt_about_the_file_names_its_cause() {
     check("\n\n", "", "the file is empty");
-    check(b"PK\x03\x04\x14\0\0\0", "", "a workbook (.xlsx, .ods");
+    check(b"PK\x03\x04\x14\0\0\0", "", "no readable .xlsx workbook");
     check(b"\xd0\xcf\x11\xe0\xa1\xb1", "", "an Excel workbook");
     check(ROWS, "", "add a header");
     check(format!("{ROWS}{HEADER}"), "", "1! is above the header");

@@ -1,0 +1,364 @@
+//! Works out what a row still owes, from the columns that `--columns` does not name: payments,
+//! open amounts, and marks such as a date of payment. Columns that disagree raise a question.
+
+use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
+
+use super::{
+    headings::{Kind, Meaning, meaning},
+    notation::names_minor_units,
+    reader::AMOUNT,
+    statuses::{CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES},
+};
+
+/// Why a row is not charged.
+pub enum NotOwed {
+    /// The cell that says so.
+    Settled(String),
+    /// What the operator must decide or correct.
+    Unclear(String),
+}
+
+impl From<String> for NotOwed {
+    fn from(reason: String) -> NotOwed {
+        NotOwed::Unclear(reason)
+    }
+}
+
+/// In minor units.
+pub struct Owed {
+    pub amount: i64,
+    /// If `amount` is that of one item: what another column says that the whole invoice owes.
+    pub invoice_amount: Option<i64>,
+}
+
+struct Column {
+    place: usize,
+    heading: String,
+    meaning: Meaning,
+}
+
+#[derive(Clone, Copy)]
+struct Cell<'a> {
+    column: &'a Column,
+    text: &'a str,
+}
+
+impl Cell<'_> {
+    fn shown(self) -> String {
+        format!("{} is {}", quoted(&self.column.heading), quoted(self.text))
+    }
+
+    fn question(self, doubt: &str) -> NotOwed {
+        NotOwed::Unclear(format!(
+            "{}, {doubt}: correct the row, or pass --ignore-column {}",
+            self.shown(),
+            crate::text::quoted(&self.column.heading)
+        ))
+    }
+
+    fn settles(self) -> NotOwed {
+        match self.column.meaning.is_certain {
+            true => NotOwed::Settled(self.shown()),
+            false => self.question("so the invoice may be settled"),
+        }
+    }
+
+    /// Empty, `no`, `$0.00` or `0000-00-00`.
+    fn is_unset(self) -> bool {
+        let is_zero = self.text.contains('0') && !self.text.contains(|c| matches!(c, '1'..='9'));
+        matches!(self.text, "" | "-" | "–" | "—")
+            || is_zero
+            || (!self.text.starts_with('#')
+                && [NO, NOTHING, OWED]
+                    .iter()
+                    .any(|words| is_one_of(words, self.text)))
+    }
+
+    fn is_yes(self) -> bool {
+        self.text == "1" || is_one_of(YES, self.text) || is_one_of(SETTLED, self.text)
+    }
+
+    fn is_date(self) -> bool {
+        let day = split_time(self.text).0;
+        self.text.parse::<jiff::civil::Date>().is_ok()
+            || (day.parse::<u64>().is_err() && date(day, None).is_some())
+    }
+}
+
+/// What the cells of one row say. Amounts are in minor units.
+#[derive(Default)]
+struct Evidence<'a> {
+    total: Option<i64>,
+    open: Vec<(Cell<'a>, i64)>,
+    /// Payments and credits.
+    deductions: Vec<(Cell<'a>, i64)>,
+    /// A cell that shows a payment, but not its amount.
+    payment: Option<Cell<'a>>,
+}
+
+/// The columns of one file that can change what is owed.
+pub struct Settlement {
+    columns: Vec<Column>,
+    /// What the heading of the amount says.
+    pub amount_kind: Option<Kind>,
+    /// The amount is that of one item.
+    pub per_item: bool,
+}
+
+impl Settlement {
+    /// `ignored` are the values of `--ignore-column`.
+    pub fn of(header: &Header, ignored: &[String], sums_items: bool) -> Result<Settlement, String> {
+        let is_unused = |name: &str| {
+            header
+                .unused()
+                .any(|(_, heading)| folded(heading) == folded(name))
+        };
+        if let Some(name) = ignored.iter().find(|name| !is_unused(name)) {
+            return Err(format!(
+                "--ignore-column names {}, which is missing or one of --columns",
+                quoted(name)
+            ));
+        }
+        let amount_heading = header.heading(AMOUNT).unwrap_or_default();
+        let columns = header.unused().filter_map(|(place, heading)| {
+            if header.is_declined(heading)
+                || ignored.iter().any(|name| folded(name) == folded(heading))
+            {
+                return None;
+            }
+            let mut meaning = meaning(heading)?;
+            if matches!(
+                meaning.kind,
+                Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
+            ) {
+                meaning.is_certain &=
+                    names_minor_units(heading) == names_minor_units(amount_heading);
+            }
+            Some(Column {
+                place,
+                heading: heading.clone(),
+                meaning,
+            })
+        });
+        let amount_kind = meaning(amount_heading)
+            .filter(|meaning| meaning.is_certain || meaning.kind == Kind::Item)
+            .map(|meaning| meaning.kind);
+        Ok(Settlement {
+            columns: columns.collect(),
+            amount_kind,
+            per_item: sums_items || amount_kind == Some(Kind::Item),
+        })
+    }
+
+    /// Whether the heading at this place says that its column can change what is owed.
+    pub fn reads(&self, place: usize) -> bool {
+        let found = self
+            .columns
+            .binary_search_by_key(&place, |column| column.place);
+        found.is_ok_and(|nth| {
+            let Meaning { kind, is_certain } = self.columns[nth].meaning;
+            !matches!(
+                (kind, is_certain),
+                (Kind::Amount | Kind::Item | Kind::Total, _) | (Kind::Status, false)
+            )
+        })
+    }
+
+    fn has(&self, kind: Kind) -> bool {
+        self.columns.iter().any(|column| {
+            column.meaning
+                == Meaning {
+                    kind,
+                    is_certain: true,
+                }
+        })
+    }
+
+    pub fn amount_is_open(&self) -> bool {
+        matches!(self.amount_kind, Some(Kind::Open | Kind::Due))
+    }
+
+    /// Whether the items have a column of their own beside the invoice's open amount.
+    pub fn repeats_invoice_amount(&self) -> bool {
+        let is_total = self.amount_kind == Some(Kind::Total);
+        self.has(Kind::Item)
+            && (self.amount_is_open()
+                || (is_total && (self.has(Kind::Open) || self.has(Kind::Due))))
+    }
+
+    /// `row` has all cells of the line. `parse` reads an amount as the file writes it.
+    pub fn owed(
+        &self,
+        amount: i64,
+        status: &str,
+        row: &[String],
+        parse: impl Fn(&str) -> Option<i64>,
+    ) -> Result<Owed, NotOwed> {
+        let (mut evidence, mut question) = (Evidence::default(), Ok(()));
+        for column in &self.columns {
+            let text = row.get(column.place).map_or("", String::as_str);
+            match evidence.add(Cell { column, text }, status, &parse) {
+                Err(settled @ NotOwed::Settled(_)) => return Err(settled),
+                added => question = question.and(added),
+            }
+        }
+        question?;
+        if self.amount_kind == Some(Kind::Total) && !self.per_item {
+            evidence.total = Some(amount);
+        }
+        let open = match self.open_amount(amount, &evidence)? {
+            Some((kind, open)) => Some(evidence.check_open_amount(kind, open)?),
+            None => self.after_deductions(amount, &evidence)?,
+        };
+        // A partial payment is harmless only if the open amount has it deducted.
+        let is_deducted = open.is_some_and(|open| evidence.total.is_none_or(|total| open < total));
+        if is_one_of(PARTLY_PAID, status) && !is_deducted {
+            let status = quoted(status);
+            return Err(
+                format!("status is {status}: enter the open amount and clear the status").into(),
+            );
+        }
+        if let Some(cell) = evidence.payment {
+            let says_partial = is_one_of(PARTLY_PAID, status) || is_one_of(PARTLY_PAID, cell.text);
+            let is_reduced = evidence.total.is_some() || open < Some(amount);
+            if open.is_none() && cell.is_date() && !is_one_of(UNPAID, status) {
+                return Err(cell.settles());
+            } else if !(is_deducted && (is_reduced || says_partial)) {
+                return Err(cell.question("but the row deducts no payment"));
+            }
+        }
+        Ok(match self.per_item {
+            true => Owed {
+                amount,
+                invoice_amount: open.or(evidence.total).filter(|_| !self.amount_is_open()),
+            },
+            false => Owed {
+                amount: open.unwrap_or(amount),
+                invoice_amount: None,
+            },
+        })
+    }
+
+    /// The open amount that the row states, and the kind of its column.
+    fn open_amount(
+        &self,
+        amount: i64,
+        evidence: &Evidence,
+    ) -> Result<Option<(Kind, i64)>, NotOwed> {
+        let stated = [Kind::Open, Kind::Due].into_iter().find_map(|kind| {
+            let certain = Meaning {
+                kind,
+                is_certain: true,
+            };
+            let cell = evidence
+                .open
+                .iter()
+                .find(|(cell, _)| cell.column.meaning == certain);
+            let own = (self.amount_kind == Some(kind)).then_some(amount);
+            Some((kind, own.or(cell.map(|(_, open)| *open))?))
+        });
+        let open = stated.map_or(amount, |(_, open)| open);
+        // Under another heading, the amount may be an instalment, or in another currency.
+        let may_reduce = matches!(
+            self.amount_kind,
+            Some(Kind::Amount | Kind::Total | Kind::Due)
+        );
+        let fits = self.per_item || open == amount || (may_reduce && (0..amount).contains(&open));
+        for (cell, value) in &evidence.open {
+            let is_before_payments = cell.column.meaning.kind == Kind::Due && *value > open;
+            if *value == 0 && open == 0 {
+                return Err(cell.settles());
+            } else if !fits || !(*value == open || is_before_payments) {
+                return Err(cell.question("which differs from the amount"));
+            }
+        }
+        Ok(stated)
+    }
+
+    /// The open amount of a row that states none. None: the row has no payments or credits.
+    fn after_deductions(&self, amount: i64, evidence: &Evidence) -> Result<Option<i64>, NotOwed> {
+        let payments = Meaning {
+            kind: Kind::PaidAmount,
+            is_certain: true,
+        };
+        let is_total = self.amount_kind == Some(Kind::Total) && !self.per_item;
+        let whole = evidence.total.or((!self.per_item).then_some(amount));
+        match evidence.deductions[..] {
+            [] => Ok(None),
+            [(cell, paid), ..] if whole == Some(paid) => Err(cell.settles()),
+            [(cell, paid)] if is_total && paid < amount && cell.column.meaning == payments => {
+                Ok(Some(amount - paid))
+            }
+            [(cell, _), ..] => Err(cell.question("and no column has the open amount")),
+        }
+    }
+}
+
+impl<'a> Evidence<'a> {
+    fn add(
+        &mut self,
+        cell: Cell<'a>,
+        status: &str,
+        parse: impl Fn(&str) -> Option<i64>,
+    ) -> Result<(), NotOwed> {
+        let (Meaning { kind, is_certain }, text) = (cell.column.meaning, cell.text);
+        let is = |words| is_one_of(words, text);
+        match kind {
+            Kind::Total if is_certain => self.total = self.total.or(parse(text)),
+            // In a note, this word can be about anything.
+            Kind::Status if is("closed") && !folded(&cell.column.heading).contains("stat") => {}
+            Kind::Status if is(SETTLED) || (is_certain && (is(CREDITS) || is(OTHER_DOCUMENTS))) => {
+                return Err(cell.settles());
+            }
+            Kind::Status if is(PARTLY_PAID) => self.payment = Some(cell),
+            Kind::Amount | Kind::Item | Kind::Total | Kind::Status => {}
+            Kind::Open | Kind::Due => match parse(text) {
+                // A flag must not become a charge of 1.00.
+                Some(_) if text == "1" => return Err(cell.question("which is a flag or an amount")),
+                Some(open) => self.open.push((cell, open)),
+                None if is(NO) => return Err(cell.settles()),
+                None if is(YES) || (!is_certain && text.is_empty()) => {}
+                None => return Err(cell.question("which is no amount")),
+            },
+            Kind::PaidAmount | Kind::Credit | Kind::PaidDate | Kind::Paid | Kind::Void
+                if cell.is_unset() => {}
+            Kind::Void if cell.is_yes() || cell.is_date() => return Err(cell.settles()),
+            Kind::Void => return Err(cell.question("so the invoice may be void")),
+            Kind::Paid | Kind::PaidDate if cell.is_yes() => {
+                return Err(
+                    match is_one_of(UNPAID, status) || is_one_of(PARTLY_PAID, status) {
+                        true => cell.question(&format!("but the status is {}", quoted(status))),
+                        false => cell.settles(),
+                    },
+                );
+            }
+            Kind::PaidDate => self.payment = Some(cell),
+            Kind::PaidAmount | Kind::Credit | Kind::Paid => match parse(text) {
+                // Some programs write payments as negative amounts.
+                Some(paid) => self.deductions.push((cell, paid.abs())),
+                None => self.payment = Some(cell),
+            },
+        }
+        Ok(())
+    }
+
+    /// Returns `open` if the row shows that its payments and credits are deducted from it.
+    fn check_open_amount(&self, kind: Kind, open: i64) -> Result<i64, NotOwed> {
+        let Some((cell, largest)) = self.deductions.iter().max_by_key(|(_, amount)| *amount) else {
+            return Ok(open);
+        };
+        let sum = self
+            .deductions
+            .iter()
+            .fold(0_i64, |sum, (_, amount)| sum.saturating_add(*amount));
+        let deducted = self.total.map(|total| total.saturating_sub(open));
+        let adds_up = match kind == Kind::Due {
+            true => deducted == Some(sum),
+            false => deducted.is_none_or(|deducted| deducted >= *largest),
+        };
+        match adds_up {
+            true => Ok(open),
+            false => Err(cell.question("and the open amount may still include it")),
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Reads a file to its end before it returns an invoice, because the last line may belong to the
+//! first invoice. The lines of a large file wait in a temporary file.
+
+use std::{
+    collections::{HashMap, HashSet},
+    io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write},
+};
+
+use billing_proto::v1;
+use billing_sheets::{Broken, Skipped, Unreadable, quoted};
+use tempfile::SpooledTempFile;
+
+use super::{
+    items::{Items, Rule},
+    reader::{Content, InvoiceLines, ParsedLine},
+};
+
+/// More bytes of parsed lines go to a temporary file.
+const SPOOL_MEMORY_BYTES_MAX: usize = 16 << 20;
+/// A file with more broken lines is refused.
+const BROKEN_LINES_MAX: u64 = 100_000;
+const LINES_PER_PROGRESS: u64 = 1_000;
+
+#[derive(Debug, PartialEq)]
+pub struct Line {
+    pub number: u64,
+    pub invoice: v1::Invoice,
+}
+
+/// What becomes of a line. The further items of a good invoice have no outcome of their own.
+pub enum Outcome {
+    Invoice(Line),
+    /// With the id of an invoice that is no longer owed.
+    Settled(Skipped, String),
+    Skipped(Skipped),
+    Broken(Broken),
+}
+
+/// Stands for an id, so that millions of ids fit into memory.
+type IdHash = [u8; 16];
+
+fn id_hash(invoice_id: &str) -> IdHash {
+    let hash = blake3::hash(invoice_id.as_bytes());
+    std::array::from_fn(|nth| hash.as_bytes()[nth])
+}
+
+/// The lines of an id that occurs more than once.
+#[derive(Default)]
+struct Group {
+    items: Option<Box<Items>>,
+    /// The first line that is not an item, and what it is.
+    obstacle: Option<(u64, &'static str)>,
+}
+
+/// An iterator over the outcomes of a file, in the order of its lines.
+pub struct Invoices {
+    spool: BufReader<SpooledTempFile>,
+    groups: HashMap<IdHash, Group>,
+    rule: Rule,
+    pub last_line: u64,
+}
+
+impl Invoices {
+    /// `progress` receives the number of a line now and then.
+    pub fn read(
+        mut lines: InvoiceLines<impl Read>,
+        mut progress: impl FnMut(u64),
+    ) -> Result<Invoices, Unreadable> {
+        let mut spool = BufWriter::new(SpooledTempFile::new(SPOOL_MEMORY_BYTES_MAX));
+        let (mut seen, mut groups) = (HashSet::new(), HashMap::new());
+        let (mut last_line, mut broken) = (0, 0);
+        while let Some(line) = lines.read()? {
+            for hash in line.content.ids().iter().map(|id| id_hash(id)) {
+                if !seen.insert(hash) {
+                    groups.insert(hash, Group::default());
+                }
+            }
+            last_line = line.number;
+            if let Content::Broken { reason, .. } = &line.content {
+                broken += 1;
+                if broken > BROKEN_LINES_MAX {
+                    return Err(Unreadable::Refused(format!(
+                        "has more than {BROKEN_LINES_MAX} broken lines, such as line {last_line}: {reason}"
+                    )));
+                }
+            }
+            let frame = postcard::to_stdvec_cobs(&line).map_err(io::Error::other)?;
+            spool.write_all(&frame).map_err(spool_error)?;
+            if last_line.is_multiple_of(LINES_PER_PROGRESS) {
+                progress(last_line);
+            }
+        }
+        drop(seen);
+        let spool = spool
+            .into_inner()
+            .map_err(|error| spool_error(error.into()))?;
+        let mut spool = BufReader::new(spool);
+        if !groups.is_empty() {
+            spool.rewind()?;
+            while let Some(line) = next_line(&mut spool)? {
+                add_to_groups(&mut groups, &line);
+            }
+        }
+        spool.rewind()?;
+        let mut items = groups.values().filter_map(|group| group.items.as_ref());
+        let rule = lines.rule(items.any(|items| items.amounts_differ));
+        Ok(Invoices {
+            spool,
+            groups,
+            rule,
+            last_line,
+        })
+    }
+
+    fn outcome(
+        &self,
+        ParsedLine {
+            number: line,
+            content,
+        }: ParsedLine,
+    ) -> Option<Outcome> {
+        let broken = |reason| Some(Outcome::Broken(Broken { line, reason }));
+        let nothing = |id: &str, cause: &str| Skipped {
+            line,
+            reason: format!("{}, which has nothing to charge ({cause})", quoted(id)),
+        };
+        let (id, alone) = match content {
+            Content::Item { id, terms, amount } => (id, Items::new(line, terms, amount)),
+            Content::Settled { id, cause } => {
+                return Some(Outcome::Settled(nothing(&id, &cause), id));
+            }
+            Content::OtherDocument { id, cause, .. } => {
+                return Some(Outcome::Skipped(nothing(&id, &cause)));
+            }
+            Content::Skipped { reason } => return Some(Outcome::Skipped(Skipped { line, reason })),
+            Content::Broken { reason, .. } => return broken(reason),
+        };
+        let group = self.groups.get(&id_hash(&id));
+        if let Some((other, what)) = group.and_then(|group| group.obstacle) {
+            return broken(format!(
+                "invoice {id} is left out, because line {other} may belong to it and {what}"
+            ));
+        }
+        let items = group
+            .and_then(|group| group.items.as_deref())
+            .unwrap_or(&alone);
+        let first = items.first_line;
+        match items.invoice(&id, self.rule) {
+            Err(fault) => broken(format!("invoice {id} {fault}")),
+            Ok(Some(invoice)) if line == first => Some(Outcome::Invoice(Line {
+                number: line,
+                invoice,
+            })),
+            Ok(None) if line == first => {
+                Some(Outcome::Settled(nothing(&id, "its items add up to 0"), id))
+            }
+            Ok(_) if self.rule == Rule::Copies => broken(format!(
+                "duplicate invoice_id {id}, first used in line {first}"
+            )),
+            Ok(_) => None,
+        }
+    }
+}
+
+impl Iterator for Invoices {
+    type Item = io::Result<Outcome>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let line = next_line(&mut self.spool).transpose()?;
+            if let Some(outcome) = line.map(|line| self.outcome(line)).transpose() {
+                return Some(outcome);
+            }
+        }
+    }
+}
+
+fn add_to_groups(groups: &mut HashMap<IdHash, Group>, line: &ParsedLine) {
+    for id in line.content.ids() {
+        let Some(group) = groups.get_mut(&id_hash(id)) else {
+            continue;
+        };
+        match (&line.content, &mut group.items) {
+            (Content::Item { terms, amount, .. }, Some(items)) => {
+                items.add(line.number, terms, *amount)
+            }
+            (Content::Item { terms, amount, .. }, None) => {
+                group.items = Some(Box::new(Items::new(line.number, terms.clone(), *amount)));
+            }
+            (Content::Broken { .. }, _) => {
+                group.obstacle.get_or_insert((line.number, "is broken"));
+            }
+            (
+                Content::Settled { .. } | Content::OtherDocument { .. } | Content::Skipped { .. },
+                _,
+            ) => {
+                group
+                    .obstacle
+                    .get_or_insert((line.number, "has nothing to charge"));
+            }
+        }
+    }
+}
+
+fn next_line(spool: &mut impl BufRead) -> io::Result<Option<ParsedLine>> {
+    let mut frame = Vec::new();
+    match spool.read_until(0, &mut frame)? {
+        0 => Ok(None),
+        _ => postcard::from_bytes_cobs(&mut frame)
+            .map(Some)
+            .map_err(io::Error::other),
+    }
+}
+
+fn spool_error(error: io::Error) -> io::Error {
+    io::Error::other(format!(
+        "a file of this size needs a temporary file in TMPDIR: {error}"
+    ))
+}
