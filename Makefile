@@ -24,7 +24,7 @@ SABOTAGE_BUILD := $(SIM_BUILD) billing-sim-sabotaged --features sabotage
 # Each switch must break the rule that it names.
 SABOTAGE_TESTS := $(CARGO) test --quiet --locked --profile sim -p billing-core -p billing-gate -p billing-store --features billing-core/sabotage,billing-gate/sabotage,billing-store/sabotage --test sabotage
 
-.PHONY: help build debug profiled deb check fix test test-install test-release test-stripe-types test-upgrade demo cluster bench bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
+.PHONY: help build debug profiled deb check fix test test-install test-release test-stripe-types test-upgrade demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -96,6 +96,9 @@ cluster: debug ## three nodes in the foreground on ports 7101 to 7103, data in D
 
 bench: build bench-binary ## pairs, hand-offs, charges and held leases beside the disk's fdatasync rate (BENCH='pairs --rounds 1')
 	@target/release/billing-bench $(BENCH) --json target/bench.json
+
+bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
+	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json
 
 bench-peers: build bench-binary peers ## the same load on etcd and NATS, turn by turn (PEERS='--callers 64')
 	@PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH" target/release/billing-bench peers $(PEERS) --json target/bench-peers.json

@@ -58,6 +58,13 @@ impl Direct {
         Ok(Connection(sender))
     }
 
+    pub async fn get(&self, path: &str) -> Result<serde_json::Value> {
+        self.connect()
+            .await?
+            .send(Method::GET, path, "", None)
+            .await
+    }
+
     /// Charges each customer once, with `in_flight` charges at a time.
     pub async fn charge_all(&self, customers: &[String], in_flight: usize) -> Result<()> {
         let shares = (0..in_flight).map(|share| async move {

@@ -18,6 +18,7 @@ mod join;
 mod large;
 mod load;
 mod machine;
+mod pace;
 mod pairs;
 mod peers;
 mod plain;
@@ -91,6 +92,8 @@ enum Bench {
     Handoffs(handoffs::Args),
     /// Invoices claimed, begun and settled, by the ledger alone
     Charges(charges::Args),
+    /// Live workers with default settings at a sandbox with Stripe's rate limits; one round
+    Pace(pace::Args),
     /// Charges over TLS through worker, gate and ledger, beside the same requests sent directly
     Provider(provider::Args),
     /// Invoices from PostgreSQL through the sandbox and back, beside the same requests sent directly
@@ -149,6 +152,7 @@ async fn run(args: &Args) -> Result<()> {
             parts.charges = Some(charges::Charges::new(args));
             all::run_parts(common, parts).await
         }
+        Bench::Pace(args) => pace::run(common, args).await,
         Bench::Provider(args) => provider::run(common, args).await,
         Bench::Source(args) => source::run(common, args).await,
         Bench::Held(args) => held::run(common, args).await,

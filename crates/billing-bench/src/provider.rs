@@ -109,6 +109,11 @@ pub struct Shop {
 
 impl Shop {
     pub async fn open(folder: &Path) -> Result<Shop> {
+        Shop::with_flags(folder, &[]).await
+    }
+
+    /// `flags`: further flags of the sandbox.
+    pub async fn with_flags(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
         let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?;
         let certificate = certificate.self_signed(&key)?;
@@ -124,7 +129,7 @@ impl Shop {
             "--log",
             "warn",
         ];
-        let provider = Provider::start(folder, &tls).await?;
+        let provider = Provider::start(folder, &[&tls, flags].concat()).await?;
         let mut payers = File::create(folder.join("payers.csv"))?;
         writeln!(payers, "customer_id,provider_customer,payment_method")?;
         Ok(Shop {
@@ -152,8 +157,15 @@ impl Shop {
         cluster.nodes.submit(invoices).await
     }
 
-    /// The command for a worker that charges at this sandbox.
+    /// The command for a worker that charges at this sandbox without a rate limit.
     pub fn worker(&self, cluster: &BenchCluster, in_flight: u16) -> Result<Command> {
+        let mut command = self.default_worker(cluster)?;
+        command.args(["--concurrency", &in_flight.to_string(), "--rate", "1000000"]);
+        Ok(command)
+    }
+
+    /// The command for a worker with default settings that charges at this sandbox.
+    pub fn default_worker(&self, cluster: &BenchCluster) -> Result<Command> {
         let (_, port) = self
             .provider
             .address()
@@ -163,9 +175,6 @@ impl Shop {
         command
             .args(["--endpoints", &cluster.nodes.endpoints().join(",")])
             .args(["--provider-url", &format!("https://localhost:{port}")])
-            .args(["--concurrency", &in_flight.to_string()])
-            // The sandbox limits nothing.
-            .args(["--rate", "1000000"])
             .arg("--provider-ca")
             .arg(self.folder.join("cert.pem"))
             .env("BILLING_PROVIDER_KEY", KEY);
@@ -204,7 +213,7 @@ impl Shop {
 
 /// Reads the end and the duration of a charge from a line of the worker's log. `None` for any other
 /// line.
-fn charged(line: &str) -> Option<(Duration, Duration)> {
+pub fn charged(line: &str) -> Option<(Duration, Duration)> {
     let (_, took) = line.split_once(" took_us=")?;
     let took = took.split_whitespace().next()?.parse().ok()?;
     // 2026-12-18T18:23:25.123456Z. The day counts, too: a round may end after midnight.

@@ -27,7 +27,8 @@ pub struct GateConfig {
     pub key: SecretKey,
     /// Real money moves. Needs TLS, and a key that is not a test key.
     pub live: bool,
-    /// Requests per second. None: the profile's rates over TLS, and no limit over plain HTTP.
+    /// Requests per second. The profile's limit for each operation changes in proportion. None:
+    /// the profile's rates over TLS, and no limit over plain HTTP.
     pub rate: Option<f64>,
     /// Check before each attempt whether the invoice was charged outside this ledger.
     pub look_for_earlier_payments: bool,
@@ -87,9 +88,14 @@ impl GateConfig {
             all: rate,
             each_operation: rate,
         };
+        let limits = self.profile.rates(self.live);
         match self.rate {
+            Some(all) if limits.all.is_finite() && limits.each_operation < limits.all => Rates {
+                all,
+                each_operation: all * limits.each_operation / limits.all,
+            },
             Some(rate) => same(rate),
-            None if self.endpoint.tls => self.profile.rates(self.live),
+            None if self.endpoint.tls => limits,
             None => same(f64::INFINITY),
         }
     }

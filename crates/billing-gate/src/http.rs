@@ -26,8 +26,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest idle time before a connection is closed instead of reused. Servers close idle
 /// connections, and one that closes as a charge is sent leaves its outcome unknown.
 const IDLE_MAX: Duration = Duration::from_secs(4);
+const USER_AGENT: &str = concat!("billingd/", env!("CARGO_PKG_VERSION"));
 
-/// A request to the provider. `Connections` adds the `Host` header, the gate the credential.
+/// A request to the provider. `Connections` adds `Host` and `User-Agent`, the gate the credential.
 #[derive(Clone, Debug)]
 pub struct HttpRequest {
     pub method: Method,
@@ -97,6 +98,12 @@ impl HttpResponse {
     /// The provider's name for the rate limit that refused the request.
     pub fn rate_limit_reason(&self) -> Option<&str> {
         self.header("stripe-rate-limited-reason")
+    }
+
+    /// Stripe's 429 for an object that another request is changing. It says nothing about the rate.
+    pub fn is_lock_timeout(&self) -> bool {
+        serde_json::from_slice::<serde_json::Value>(&self.body)
+            .is_ok_and(|body| body["error"]["code"] == "lock_timeout")
     }
 
     /// Names the likely cause of a response that is not in the provider's format. Never repeats the
@@ -175,6 +182,11 @@ impl Connections {
             slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             idle: Mutex::new(Vec::new()),
         })
+    }
+
+    /// Requests that are connecting or wait for their response.
+    pub fn in_use(&self) -> usize {
+        CONNECTIONS_MAX - self.slots.available_permits()
     }
 
     /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
@@ -286,6 +298,10 @@ impl ReadyConnection<'_> {
         *message.headers_mut() = request.headers;
         let host = self.pool.host.clone();
         message.headers_mut().insert(http::header::HOST, host);
+        message
+            .headers_mut()
+            .entry(http::header::USER_AGENT)
+            .or_insert(HeaderValue::from_static(USER_AGENT));
         let env = self.pool.env.clone();
         let exchange = async {
             let sent = self.sender.send_request(message).await;

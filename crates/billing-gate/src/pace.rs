@@ -1,10 +1,17 @@
 //! Delays requests to the provider, so that they stay below its rate limits and stop while it asks
 //! for a pause. All charges of one gate share the limits. A request waits; it is never refused.
 
+mod share;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use billing_env::{Env, MonoTime};
+
+use share::Share;
 
 /// The longest pause after a 429 without `Retry-After`. The pauses begin with `PAUSE_MIN` and
 /// double.
@@ -15,6 +22,10 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// A wait that is long enough to report in `slowed`. Concurrent requests always wait a little.
 const WAIT_NOTICED: Duration = Duration::from_millis(100);
+/// The period over which the provider counts requests.
+pub const WINDOW: Duration = Duration::from_secs(1);
+/// A request that leaves this late does not delay the next one. Timers always fire a little late.
+const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
 
 /// The provider's limits as requests per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,17 +45,26 @@ pub enum Slowed {
     ByRate,
 }
 
+/// Number of operations with rate limits of their own.
+pub const OPERATIONS: usize = 8;
+
 /// Decides when the next request may be sent.
 pub struct RequestPace {
     env: Env,
-    every: Duration,
-    every_of_operation: Duration,
+    /// `each_operation` is at most `all`.
+    rates: Rates,
+    /// Tokio's mutex is fair, so requests leave each of these queues in the order of their arrival.
+    operation_queues: [tokio::sync::Mutex<()>; OPERATIONS],
+    common_queue: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
 struct State {
+    share: Share,
     next: MonoTime,
     next_of_operation: [MonoTime; OPERATIONS],
+    /// When the requests of the last `WINDOW` were sent, except those that the provider refused.
+    sent: [VecDeque<MonoTime>; OPERATIONS],
     paused_until: MonoTime,
     why: String,
     /// Consecutive pauses. An ordinary response resets the count.
@@ -53,22 +73,35 @@ struct State {
     waited: Option<MonoTime>,
 }
 
-/// Number of operations with rate limits of their own.
-pub const OPERATIONS: usize = 8;
+/// A request that may be sent now, and the gate's traffic at that moment.
+pub struct PacedRequest {
+    operation: usize,
+    at: MonoTime,
+    /// The share of the limits that the gate allowed itself.
+    allowed: f64,
+    /// The share that it used in the last `WINDOW`, with this request.
+    used: f64,
+}
 
-fn spacing(rate: f64) -> Duration {
-    Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::ZERO)
+/// When the next request is due, after one that was `due` has left `now`.
+fn next_turn(due: MonoTime, now: MonoTime, rate: f64) -> MonoTime {
+    let spacing = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::ZERO);
+    due + now.since(due).saturating_sub(LATENESS_MADE_UP) + spacing
 }
 
 impl RequestPace {
-    pub fn new(env: Env, rates: Rates) -> RequestPace {
+    pub fn new(env: Env, mut rates: Rates) -> RequestPace {
         let now = env.clock.monotonic();
+        rates.each_operation = rates.each_operation.min(rates.all);
         RequestPace {
-            every: spacing(rates.all),
-            every_of_operation: spacing(rates.each_operation),
+            rates,
+            operation_queues: Default::default(),
+            common_queue: Default::default(),
             state: Mutex::new(State {
+                share: Share::whole(now, rates.each_operation),
                 next: now,
                 next_of_operation: [now; OPERATIONS],
+                sent: Default::default(),
                 paused_until: now,
                 why: String::new(),
                 pauses: 0,
@@ -82,38 +115,79 @@ impl RequestPace {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns when a request to this operation may be sent.
-    pub async fn wait(&self, operation: usize) {
-        loop {
-            let now = self.env.clock.monotonic();
-            let wait = {
-                let mut state = self.state();
-                let pause = state.paused_until.since(now);
-                if pause.is_zero() {
-                    let at = state.next.max(state.next_of_operation[operation]).max(now);
-                    state.next = at + self.every;
-                    state.next_of_operation[operation] = at + self.every_of_operation;
-                    let wait = at.since(now);
-                    if wait > WAIT_NOTICED {
-                        state.waited = Some(at);
-                    }
-                    Ok(wait)
-                } else {
-                    Err(pause)
-                }
-            };
-            match wait {
-                Ok(wait) if wait.is_zero() => return,
-                // A pause may have begun while this request waited.
-                Ok(wait) => {
-                    self.env.clock.sleep(wait).await;
-                    if self.state().paused_until <= self.env.clock.monotonic() {
-                        return;
-                    }
-                }
-                Err(pause) => self.env.clock.sleep(pause).await,
-            }
+    /// Returns when a request to this operation may be sent. The request joins the common queue
+    /// only when its operation allows it, so that it delays no other operation.
+    pub async fn wait(&self, operation: usize) -> PacedRequest {
+        self.sleep_until(|state| state.paused_until).await;
+        let queued_at = self.env.clock.monotonic();
+        let _first_of_operation = self.operation_queues[operation].lock().await;
+        self.sleep_until(|state| state.next_of_operation[operation])
+            .await;
+        let _first_of_all = self.common_queue.lock().await;
+        self.sleep_until(|state| state.next.max(state.paused_until))
+            .await;
+
+        let now = self.env.clock.monotonic();
+        let Rates {
+            all,
+            each_operation,
+        } = self.rates;
+        let mut state = self.state();
+        if now.since(queued_at) > WAIT_NOTICED {
+            state.waited = Some(now);
         }
+        let allowed = state.share.at(now);
+        state.next = next_turn(state.next, now, all * allowed);
+        let next = &mut state.next_of_operation[operation];
+        *next = next_turn(*next, now, each_operation * allowed);
+        state.sent[operation].push_back(now);
+        let sent = state.count_sent(now) as f64;
+        let used = (sent / all).max(state.sent[operation].len() as f64 / each_operation);
+        PacedRequest {
+            operation,
+            at: now,
+            allowed,
+            used,
+        }
+    }
+
+    /// Reads the time again after each sleep, because a 429 may have moved it.
+    async fn sleep_until(&self, time: impl Fn(&State) -> MonoTime) {
+        loop {
+            let left = time(&self.state()).since(self.env.clock.monotonic());
+            if left.is_zero() {
+                return;
+            }
+            self.env.clock.sleep(left).await;
+        }
+    }
+
+    /// Lowers the rates, because the provider refused this request with 429. False: the gate has to
+    /// pause, because it knows no limit to lower or the provider has accepted no recent request.
+    pub fn slow_down(&self, refused: &PacedRequest) -> bool {
+        if self.rates.each_operation.is_infinite() {
+            return false;
+        }
+        let now = self.env.clock.monotonic();
+        let mut state = self.state();
+        state.share.lower(now, refused.allowed, refused.used);
+        let sent = &mut state.sent[refused.operation];
+        if let Ok(position) = sent.binary_search(&refused.at) {
+            sent.remove(position);
+        }
+        // There is room again when the oldest of our requests leaves the provider's window.
+        if let Some(&oldest) = sent.front() {
+            let next = &mut state.next_of_operation[refused.operation];
+            *next = (oldest + WINDOW).max(*next);
+        }
+        state.count_sent(now) > 0
+    }
+
+    /// How many waiting requests keep the provider busy: those that one operation may send in a
+    /// second. `usize::MAX` without a limit.
+    pub fn backlog_wanted(&self) -> usize {
+        let share = self.state().share.at(self.env.clock.monotonic());
+        ((self.rates.each_operation * share).ceil() as usize).max(1)
     }
 
     /// Holds back all requests and returns for how long: for `retry_after` if the provider named a
@@ -152,5 +226,15 @@ impl RequestPace {
         }
         let waited = state.waited?;
         (now.since(waited) < Duration::from_secs(1)).then_some(Slowed::ByRate)
+    }
+}
+
+impl State {
+    /// Forgets the requests before the last `WINDOW`, and counts the others.
+    fn count_sent(&mut self, now: MonoTime) -> usize {
+        for sent in &mut self.sent {
+            sent.drain(..sent.partition_point(|at| now.since(*at) >= WINDOW));
+        }
+        self.sent.iter().map(VecDeque::len).sum()
     }
 }

@@ -115,6 +115,11 @@ impl ApiError {
         Self::limited("Request rate limit exceeded.", "global-rate")
     }
 
+    /// The account sent too many requests to one endpoint in one second.
+    pub fn endpoint_rate_exceeded() -> Self {
+        Self::limited("Request rate limit exceeded.", "endpoint-rate")
+    }
+
     /// Too many requests are executed at the same time.
     pub fn concurrency_exceeded() -> Self {
         Self::limited("Too many requests are at work.", "global-concurrency")

@@ -16,6 +16,9 @@ pub struct Faults {
     /// Delay before a request is executed: 50, or a range such as 20..200.
     #[arg(long, default_value = "0", value_name = "MS", value_parser = parse_range)]
     pub delay_ms: RangeInclusive<u64>,
+    /// Further delay before a PaymentIntent is confirmed, which stands for the customer's bank.
+    #[arg(long, default_value = "0", value_name = "MS", value_parser = parse_range)]
+    pub confirm_delay_ms: RangeInclusive<u64>,
     /// Delay between the execution and the response.
     #[arg(long, default_value = "0", value_name = "MS", value_parser = parse_range)]
     pub reply_delay_ms: RangeInclusive<u64>,
@@ -51,9 +54,12 @@ pub struct Faults {
     #[arg(long)]
     pub forget_declines: bool,
     /// Requests per second that each account may send before it gets a 429; 0 for no limit.
-    /// (Stripe: 100 live, 25 in a sandbox.)
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rate: u64,
+    /// Enforce Stripe's rate limits instead: 100 requests per second with a live key, 25 with a test
+    /// key, and 25 to each endpoint.
+    #[arg(long, conflicts_with = "rate")]
+    pub stripe_limits: bool,
     /// Refuse all requests: 401 (expired key), 403 (missing permission) or 429 (rate limit); 0 for
     /// none.
     #[arg(long, default_value = "0", value_name = "STATUS")]
@@ -107,6 +113,7 @@ impl Default for Faults {
     fn default() -> Self {
         Faults {
             delay_ms: 0..=0,
+            confirm_delay_ms: 0..=0,
             reply_delay_ms: 0..=0,
             lose_reply_every: 0,
             lose_reply_share: 0.0,
@@ -119,6 +126,7 @@ impl Default for Faults {
             ignore_keys: false,
             forget_declines: false,
             rate: 0,
+            stripe_limits: false,
             refuse_all: RefuseAll::No,
             retry_after_s: 1,
         }

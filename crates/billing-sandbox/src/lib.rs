@@ -25,6 +25,7 @@ mod routes;
 mod service;
 mod settings;
 mod tls;
+mod unknown_payers;
 
 pub use faults::{Faults, RefuseAll};
 pub use service::{Sandbox, StartError, Witness, serve_connection};
@@ -33,3 +34,4 @@ pub use settings::{
     Settings,
 };
 pub use tls::{Tls, TlsError};
+pub use unknown_payers::CreatePayers;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use billing_env::{Env, loopback_or_insecure};
-use billing_sandbox::{Faults, Sandbox, Settings, Tls};
+use billing_sandbox::{CreatePayers, Faults, Sandbox, Settings, Tls};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -29,6 +29,7 @@ Examples:
   billing-sandbox                                   # listens on 127.0.0.1:7301, without faults
   billing-sandbox --lose-reply-every 7              # executes every 7th POST and loses its response
   billing-sandbox --delay-ms 20..200 --seed 3053    # slow, with the same delays in each run
+  billing-sandbox --stripe-limits                   # 429 above Stripe's rate limits
   billing-sandbox --ignore-keys                     # a repeated request charges again
   billing-sandbox --tls-cert cert.pem --tls-key key.pem --live   # HTTPS, and live keys
   billing-sandbox verdict -- python3 charge.py      # does this job charge twice?
@@ -85,6 +86,10 @@ struct Args {
     /// 30 for gbp, ...).
     #[arg(long, default_value = "1", value_name = "AMOUNT", value_parser = amount_min)]
     amount_min: AmountMin,
+    /// Which unknown customers and payment methods to create when a request names them, so that a
+    /// copy of real data can be charged.
+    #[arg(long, default_value = "stripe-ids", value_name = "WHICH")]
+    create_payers: CreatePayers,
     /// Log filter for stderr, in the syntax of RUST_LOG.
     #[arg(
         long,
@@ -98,7 +103,7 @@ struct Args {
     faults: Faults,
     /// Forget idempotency keys after this time.
     // In the help, it stands after `--decline-share`, which has the same order.
-    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = humantime::parse_duration, help_heading = "Faults", display_order = 20)]
+    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = humantime::parse_duration, help_heading = "Faults", display_order = 22)]
     key_retention: Duration,
     /// Seed of ids and random faults.
     #[arg(long, value_name = "N", help_heading = "Faults")]
@@ -157,6 +162,7 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
         journal: args.books.clone(),
         tls: tls(args)?,
         live: args.live,
+        create_payers: args.create_payers,
     })
 }
 

@@ -497,6 +497,7 @@ pub fn change_faults(faults: &mut Faults, mut params: Params) -> Result<(), ApiE
     let mut changed = faults.clone();
     for (name, range) in [
         ("delay_ms", &mut changed.delay_ms),
+        ("confirm_delay_ms", &mut changed.confirm_delay_ms),
         ("reply_delay_ms", &mut changed.reply_delay_ms),
     ] {
         take_fault(&mut params, name, range, parse_range)?;
@@ -526,6 +527,7 @@ pub fn change_faults(faults: &mut Faults, mut params: Params) -> Result<(), ApiE
         str::parse,
     )?;
     for (name, switch) in [
+        ("stripe_limits", &mut changed.stripe_limits),
         ("ignore_keys", &mut changed.ignore_keys),
         ("forget_declines", &mut changed.forget_declines),
     ] {
@@ -561,6 +563,7 @@ pub fn faults_json(faults: &Faults) -> Value {
         "complete_late_share": faults.complete_late_share, "complete_late_ms": faults.complete_late_ms,
         "garble_share": faults.garble_share, "decline_share": faults.decline_share,
         "ignore_keys": faults.ignore_keys, "forget_declines": faults.forget_declines,
+        "confirm_delay_ms": range(&faults.confirm_delay_ms), "stripe_limits": faults.stripe_limits,
         "rate": faults.rate, "refuse_all": faults.refuse_all.as_str(), "retry_after_s": faults.retry_after_s,
     })
 }

@@ -45,6 +45,7 @@ const API_SUMMARY: &[&str] = &[
     "POST /json/payments                        the same charges as JSON: amount, currency, source, invoice",
     "GET  /json/payments                        key=main.1.inv-1: what was charged under that Idempotency-Key",
     "GET  /_config/books                        the books, per invoice and in total",
+    "GET  /_config/requests                     how many requests the rate limits have admitted and refused",
     "POST /_config/customers                    id=cus_7 and what POST /v1/customers takes: an id of your choice",
     "POST /_config/payment_methods              id=pm_7: a card with an id of your choice",
     "GET  /_config/faults, POST /_config/faults what goes wrong, while running: lose_reply_every=3&delay_ms=20..200",
@@ -103,6 +104,7 @@ pub fn router(service: Arc<Service>) -> Router {
         .route("/", get(summary))
         .route("/json/payments", get(find_payments).post(create_payment))
         .route("/_config/faults", get(show_faults).post(change_faults))
+        .route("/_config/requests", get(count_requests))
         .route("/_config/forget_keys", post(forget_keys))
         .fallback(execute)
         .method_not_allowed_fallback(execute)
@@ -179,6 +181,10 @@ async fn change_faults(State(service): Shared, request: ReceivedRequest) -> Resp
     plain_response(&changed.map(|()| op::faults_json(faults)))
 }
 
+async fn count_requests(State(service): Shared) -> Response {
+    plain_response(&Ok(service.state().rate.counts()))
+}
+
 async fn forget_keys(State(service): Shared) -> Response {
     let forgotten = service.state().keys.forget_all();
     plain_response(&Ok(json!({ "forgotten": forgotten })))
@@ -205,6 +211,15 @@ pub struct ReceivedRequest {
     pub query: String,
     pub headers: HeaderMap,
     pub body: Bytes,
+}
+
+impl ReceivedRequest {
+    /// The method and the path without its id. Each endpoint has a rate limit of its own.
+    pub fn endpoint(&self) -> String {
+        let segments = self.path.trim_end_matches('/').split('/');
+        let segments = segments.map(|segment| if segment == self.call.id { "" } else { segment });
+        format!("{} {}", self.method, segments.collect::<Vec<_>>().join("/"))
+    }
 }
 
 impl<S: Sync> FromRequest<S> for ReceivedRequest {

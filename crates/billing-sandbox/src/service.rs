@@ -31,7 +31,7 @@ use crate::keys::{KeyCheck, Keys, StoredResponse};
 use crate::late::{LateQueue, LateWork};
 use crate::operations::{Answer, Call, Context};
 use crate::provider::{Moment, Provider};
-use crate::rate::RateLimiter;
+use crate::rate::{RateLimiter, RateLimits};
 use crate::routes::{self, ReceivedRequest};
 use crate::settings::{CONNECTIONS_MAX, IN_FLIGHT_MAX, KEY_LENGTH_MAX, Settings};
 
@@ -127,7 +127,7 @@ pub struct State {
     pub keys: Keys,
     generator: FaultGenerator,
     pub faults: Faults,
-    rate: RateLimiter,
+    pub rate: RateLimiter,
     late: LateQueue,
     journal: Option<Journal>,
 }
@@ -339,8 +339,12 @@ impl Service {
             Ok(admitted) => admitted,
             Err(error) => return Ok(self.refuse(error, &response_headers)),
         };
+        for (call, params) in self.settings.create_payers.imports(&request) {
+            // If the payer is still missing, the request itself reports that.
+            let _ = self.execute_at(&mut self.state(), &call, params, self.now());
+        }
         if request.method != Method::POST {
-            let pause = self.delay_before_execution();
+            let pause = self.delay_before_execution(&request);
             self.env.clock.sleep(pause).await;
             let result = self.execute(&mut self.state(), &request, params, key.live);
             return Ok(reply(&answer_to(&result), &response_headers));
@@ -397,7 +401,7 @@ impl Service {
                 return Ok(self.refuse(error, &response_headers));
             }
         }
-        let pause = self.delay_before_execution();
+        let pause = self.delay_before_execution(&request);
         self.env.clock.sleep(pause).await;
         let answer = {
             let mut state = self.state();
@@ -558,15 +562,20 @@ impl Service {
         response
     }
 
-    fn delay_before_execution(&self) -> Duration {
-        let mut state = self.state();
-        let range = state.faults.delay_ms.clone();
-        state.generator.pause(&range)
+    fn delay_before_execution(&self, request: &ReceivedRequest) -> Duration {
+        let State {
+            generator, faults, ..
+        } = &mut *self.state();
+        let mut delay = generator.pause(&faults.delay_ms);
+        if request.path.ends_with("/confirm") {
+            delay += generator.pause(&faults.confirm_delay_ms);
+        }
+        delay
     }
 
     /// Applies the injected refusals and the rate limit. Stripe checks its limits before
     /// idempotency keys, so a key does not store this response.
-    fn check_limits(&self, key: &ApiKey) -> Result<(), ApiError> {
+    fn check_limits(&self, key: &ApiKey, request: &ReceivedRequest) -> Result<(), ApiError> {
         let now = self.now().mono;
         let mut state = self.state();
         match state.faults.refuse_all {
@@ -575,18 +584,23 @@ impl Service {
             RefuseAll::NotPermitted => return Err(ApiError::not_permitted(&key.masked())),
             RefuseAll::RateLimited => return Err(ApiError::rate_exceeded()),
         }
-        let rate = state.faults.rate;
-        match state.rate.admits(&key.account, rate, now) {
-            true => Ok(()),
-            false => Err(ApiError::rate_exceeded()),
-        }
+        let limits = match state.faults.stripe_limits {
+            true => RateLimits::stripe(key.live),
+            false => RateLimits {
+                all: state.faults.rate,
+                each_endpoint: 0,
+            },
+        };
+        state
+            .rate
+            .admit(&key.account, request.endpoint(), limits, now)
     }
 
     /// Returns the API key and the parameters. A request that fails here stores nothing under its
     /// idempotency key.
     fn authenticate(&self, request: &ReceivedRequest) -> Result<(ApiKey, Params), ApiError> {
         let key = auth::api_key(&request.headers, self.settings.live)?;
-        self.check_limits(&key)?;
+        self.check_limits(&key, request)?;
         if request.method != Method::POST {
             return Ok((key, Params::parse(request.query.as_bytes())?));
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::faults::Faults;
 use crate::tls::Tls;
+use crate::unknown_payers::CreatePayers;
 
 /// The most open connections. Further ones wait in the kernel's backlog.
 pub const CONNECTIONS_MAX: usize = 4_096;
@@ -49,6 +50,7 @@ pub struct Settings {
     pub tls: Option<Tls>,
     /// Accept `sk_live_` and `rk_live_` keys, too. Needs `tls`. No real money moves.
     pub live: bool,
+    pub create_payers: CreatePayers,
 }
 
 impl Default for Settings {
@@ -64,6 +66,7 @@ impl Default for Settings {
             journal: None,
             tls: None,
             live: false,
+            create_payers: CreatePayers::None,
         }
     }
 }

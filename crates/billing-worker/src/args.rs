@@ -28,9 +28,9 @@ charge is unknown, this worker or another one continues it with the same idempot
 const AFTER_HELP: &str = "\
 Examples:
   BILLING_PROVIDER_KEY=sk_test_sandbox billing-worker --until-empty     # charge the due invoices, then end
-  billing-worker --provider-key-file /run/secrets/stripe --concurrency 64
+  billing-worker --provider-key-file /run/secrets/stripe
   billing-worker --payers payers.csv --until-empty                      # each customer's own payment method
-  billing-worker --live --provider-url https://api.stripe.com --provider-key-file KEY --payers stripe --limit 1
+  billing-worker --live --provider-url https://api.stripe.com --provider-key-file KEY --payers stripe --limit 1 --until-empty
                                                                         # one real charge
 
 Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
@@ -59,11 +59,11 @@ pub struct Args {
     /// How long the worker's leases stand after its last keep-alive: 1s to 5m.
     #[arg(long, env = "BILLING_WORKER_SESSION_TTL", default_value = "10s", value_name = "TIME", value_parser = humantime::parse_duration)]
     session_ttl: Duration,
-    /// Number of concurrent charges.
+    /// The most concurrent charges. The worker begins fewer if they use up the provider's rate limit.
     #[arg(
         long,
         env = "BILLING_WORKER_CONCURRENCY",
-        default_value_t = 16,
+        default_value_t = 64,
         value_name = "N"
     )]
     concurrency: u16,
@@ -123,10 +123,13 @@ pub struct Args {
     /// Charge real money. A live key needs it, a test key refuses it, and the URL must be https.
     #[arg(long, help_heading = "Provider")]
     live: bool,
-    /// End after charging N invoices.
+    /// End after charging N invoices. If fewer are due, the worker waits for more, unless you pass
+    /// --until-empty.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Provider")]
     limit: Option<u64>,
-    /// Requests per second to the provider [default: from its profile; no limit over plain HTTP].
+    /// The most requests per second to the provider. The limit for each operation changes in
+    /// proportion. Workers on one account share its limit by themselves [default: from the
+    /// provider's profile; no limit over plain HTTP].
     #[arg(
         long,
         env = "BILLING_WORKER_RATE",

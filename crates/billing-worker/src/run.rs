@@ -42,7 +42,7 @@ pub struct RunOptions {
     /// The worker's name, for operators and other workers.
     pub holder: String,
     pub session_ttl: Duration,
-    /// Number of concurrent charges. The run may hold as many leases again for the next charges.
+    /// The most concurrent charges. The run may hold as many leases again for the next charges.
     pub concurrency: usize,
     /// End when no invoice is left that becomes due within `patience`.
     pub until_empty: bool,
@@ -94,6 +94,8 @@ struct Work {
     attempted: u64,
     /// When the last of them ended, or when the run began.
     attempted_at: MonoTime,
+    /// The value of `attempted` when the log last said that the run only waits.
+    wait_logged_after: Option<u64>,
     charges: JoinSet<FinishedCharge>,
     /// Invoices whose charge has not begun.
     claimed: VecDeque<ClaimedInvoice>,
@@ -164,6 +166,7 @@ impl Run {
         let mut work = Work {
             attempted: 0,
             attempted_at: self.client.env().clock.monotonic(),
+            wait_logged_after: None,
             charges: JoinSet::new(),
             claimed: VecDeque::new(),
             set_aside: VecDeque::new(),
@@ -277,7 +280,7 @@ impl Run {
             let room = self.room_for_claims(work);
             // Few large claims are cheaper than many small ones.
             let worth_it =
-                room * 2 > self.options.concurrency || (room > 0 && self.options.limit.is_some());
+                room * 2 > self.concurrency() || (room > 0 && self.options.limit.is_some());
             if claim.is_none() && pause.is_none() && worth_it {
                 let now = clock.monotonic();
                 work.set_aside
@@ -287,6 +290,10 @@ impl Run {
                     .min(billing_core::limits::CLAIM_MAX.into());
                 claim = Some(Box::pin(session.claim(max)));
             }
+            // The gate wants more charges as it sends requests, and does not announce that.
+            let held_back =
+                !work.claimed.is_empty() && work.charges.len() < self.options.concurrency;
+            let mut ask_gate = held_back.then(|| clock.sleep(IDLE_MIN));
             let next = tokio::select! {
                 biased;
                 () = stop.received() => return SessionEnd::RunEnded(Ending::Stopped),
@@ -302,6 +309,7 @@ impl Run {
                     claim = None;
                     self.after_claim(claimed, room, work).await
                 }
+                () = wait_if_some(&mut ask_gate) => NextStep::Continue,
                 () = wait_if_some(&mut pause) => {
                     pause = None;
                     NextStep::Continue
@@ -315,6 +323,11 @@ impl Run {
         }
     }
 
+    /// How many charges may run at the moment.
+    fn concurrency(&self) -> usize {
+        self.options.concurrency.min(self.gate.concurrency_wanted())
+    }
+
     /// How many more charges may begin under the limit.
     fn charges_left(&self, work: &Work) -> usize {
         let begun = work.attempted + work.charges.len() as u64;
@@ -324,14 +337,13 @@ impl Run {
 
     /// How many more invoices the run may hold for its next charges.
     fn room_for_claims(&self, work: &Work) -> usize {
-        self.options
-            .concurrency
+        self.concurrency()
             .min(self.charges_left(work))
             .saturating_sub(work.claimed.len())
     }
 
     fn start_charges(&self, work: &mut Work) {
-        while work.charges.len() < self.options.concurrency && self.charges_left(work) > 0 {
+        while work.charges.len() < self.concurrency() && self.charges_left(work) > 0 {
             let Some(claimed) = work.claimed.pop_front() else {
                 return;
             };
@@ -390,7 +402,10 @@ impl Run {
                 Err(failure) => tracing::warn!(%failure, "cannot list the remaining invoices"),
             }
         }
-        if count >= room {
+        if idle {
+            self.log_wait(work);
+        }
+        if count > 0 && count >= room {
             return NextStep::Continue;
         }
         let pause = match count {
@@ -398,6 +413,24 @@ impl Run {
             _ => IDLE_MIN,
         };
         NextStep::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
+    }
+
+    /// Tells an operator who expects the run to end why it does not.
+    fn log_wait(&self, work: &mut Work) {
+        let attempted = work.attempted;
+        if work.wait_logged_after.replace(attempted) == Some(attempted) {
+            return;
+        }
+        if self.options.until_empty {
+            let patience = self.options.patience;
+            tracing::info!(
+                "no invoice is due; waiting for those that other workers hold, or that become due within --patience {patience:?}"
+            );
+        } else if let Some(limit) = self.options.limit {
+            tracing::info!(
+                "no invoice is due after {attempted} of --limit {limit}; waiting for more. Ctrl-C ends the worker; with --until-empty it ends by itself"
+            );
+        }
     }
 
     fn after_charge(

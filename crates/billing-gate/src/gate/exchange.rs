@@ -8,12 +8,15 @@ use billing_core::rule;
 use http::StatusCode;
 
 use super::{ChargeJob, Gate, Obstacle};
-use crate::http::{HttpRequest, HttpResponse};
+use crate::http::{HttpRequest, HttpResponse, NoResponse};
+use crate::pace::{PacedRequest, WINDOW};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
 
 /// The longest pause before the next try to connect.
 const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// How often a request is repeated after a 429. After that the invoice goes back to the ledger.
+const REPEATS_MAX: u32 = 3;
 
 /// The outcome of a request that the provider may have carried out.
 #[derive(Debug)]
@@ -56,6 +59,14 @@ fn request_span(request: &HttpRequest) -> tracing::Span {
 }
 
 impl Gate {
+    /// How many concurrent charges use up the rate limit at the moment. Further ones would only
+    /// wait, while their checks grow old. `usize::MAX`: there is no limit.
+    pub fn concurrency_wanted(&self) -> usize {
+        self.pace
+            .backlog_wanted()
+            .saturating_add(self.connections.in_use())
+    }
+
     /// For every request that can lead to a charge. Needs a valid lease and an open send window.
     pub(super) async fn send_under_lease<L: LedgerPort, H: HeldLease>(
         &self,
@@ -87,15 +98,67 @@ impl Gate {
         &self,
         call: ProviderCall<'_>,
         context: CallContext<'_>,
-        check: impl FnOnce() -> Result<(), E>,
+        check: impl Fn() -> Result<(), E>,
     ) -> Result<ProviderReply, E> {
-        let Some(mut request) = self.provider.request(call, context) else {
+        let Some(request) = self.provider.request(call, context) else {
             return Ok(unclear("this provider has no such call".to_owned()));
         };
+        let clock = &self.env.clock;
+        let mut repeats = 0;
+        let response = loop {
+            let queued_at = clock.monotonic();
+            let paced = self.pace.wait(call.operation()).await;
+            self.metrics.count_wait(clock.monotonic().since(queued_at));
+            let response = match self
+                .connect_check_send(call, request.clone(), &check)
+                .await?
+            {
+                Ok(response) => response,
+                Err(no_response) => {
+                    self.metrics.answers.count("no_response");
+                    return Ok(unclear(no_response.to_string()));
+                }
+            };
+            let repeat = response.status == StatusCode::TOO_MANY_REQUESTS
+                && self.adapt_to_429(&paced, &response);
+            if !repeat || repeats == REPEATS_MAX {
+                break response;
+            }
+            repeats += 1;
+            self.metrics.answers.count("rate_limited");
+            clock.sleep(WINDOW).await;
+        };
+        if let Some(obstacle) = self.turned_away(&response) {
+            self.metrics.answers.count(obstacle.code);
+            return Err(E::from(obstacle));
+        }
+        match response
+            .retry_after()
+            .filter(|_| response.status.is_server_error())
+        {
+            Some(retry_after) => {
+                let why = "the provider has an internal error and asks for a pause";
+                self.pace.pause(Some(retry_after), Duration::MAX, why);
+            }
+            None => self.pace.reset_pauses(),
+        }
+        let answer = self.provider.interpret(call, context, &response);
+        self.metrics.count_answer(&answer);
+        Ok(ProviderReply {
+            answer,
+            replayed: response.replayed(),
+            should_not_retry: response.should_not_retry(),
+        })
+    }
+
+    /// The outer error says why nothing was sent.
+    async fn connect_check_send<E: From<Obstacle>>(
+        &self,
+        call: ProviderCall<'_>,
+        mut request: HttpRequest,
+        check: impl FnOnce() -> Result<(), E>,
+    ) -> Result<Result<HttpResponse, NoResponse>, E> {
         let (clock, metrics) = (&self.env.clock, &self.metrics);
-        let queued_at = clock.monotonic();
-        self.pace.wait(call.operation()).await;
-        metrics.count_wait(clock.monotonic().since(queued_at));
         let connection = match self.connections.connect().await {
             Ok(connection) => connection,
             Err(error) => {
@@ -136,45 +199,30 @@ impl Gate {
         if call.moves_money() {
             self.env.pauses.reach("after_send").await;
         }
-        let response = match response {
-            // Some servers repeat the credential in their errors. Parts of the body go into logs
-            // and into the ledger.
-            Ok(response) => HttpResponse {
-                body: self.config.key.hidden_in(response.body),
-                ..response
-            },
-            Err(no_response) => {
-                metrics.answers.count("no_response");
-                return Ok(unclear(no_response.to_string()));
-            }
-        };
-        if let Some(obstacle) = self.turned_away(&response) {
-            metrics.answers.count(obstacle.code);
-            return Err(E::from(obstacle));
-        }
-        match response
-            .retry_after()
-            .filter(|_| response.status.is_server_error())
-        {
-            Some(retry_after) => {
-                let why = "the provider has an internal error and asks for a pause";
-                self.pace.pause(Some(retry_after), Duration::MAX, why);
-            }
-            None => self.pace.reset_pauses(),
-        }
-        let answer = self.provider.interpret(call, context, &response);
-        metrics.count_answer(&answer);
-        Ok(ProviderReply {
-            answer,
-            replayed: response.replayed(),
-            should_not_retry: response.should_not_retry(),
-        })
+        // Some servers repeat the credential in their errors. Parts of the body go into logs and
+        // into the ledger.
+        Ok(response.map(|response| HttpResponse {
+            body: self.config.key.hidden_in(response.body),
+            ..response
+        }))
+    }
+
+    /// Lowers the rate if it caused the 429. True: the request may be repeated after `WINDOW`, and
+    /// other requests need no pause.
+    fn adapt_to_429(&self, request: &PacedRequest, response: &HttpResponse) -> bool {
+        let short = response.retry_after().is_none_or(|wait| wait <= WINDOW);
+        response.is_lock_timeout() || (self.pace.slow_down(request) && short)
     }
 
     /// A provider that refuses the credential or limits the rate has not carried the request out.
     fn turned_away(&self, response: &HttpResponse) -> Option<Obstacle> {
         let error = self.provider.error_text(response);
         match response.status {
+            StatusCode::TOO_MANY_REQUESTS if response.is_lock_timeout() => Some(Obstacle {
+                code: "rate_limited",
+                why: format!("another request holds a lock at the provider: {error}"),
+                retry_in: WINDOW,
+            }),
             StatusCode::TOO_MANY_REQUESTS => {
                 let limit = response
                     .rate_limit_reason()

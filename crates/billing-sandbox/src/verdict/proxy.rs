@@ -67,31 +67,9 @@ pub async fn forward(
     provider: &Witness,
     request: &Request<Bytes>,
 ) -> anyhow::Result<(Response, Value)> {
-    import_payers(provider, request);
     let response = provider.answer(request.clone().map(Body::from)).await;
     let (parts, body) = response.context("the sandbox failed")?.into_parts();
     let body = to_bytes(body, usize::MAX).await?;
     let json = serde_json::from_slice(&body).unwrap_or_default();
     Ok((Response::from_parts(parts, body.into()), json))
-}
-
-/// Creates the customers and cards that a request names, because the job's database has the ids of
-/// a real account.
-fn import_payers(provider: &Witness, request: &Request<Bytes>) {
-    const DEFAULT_CARD: &str =
-        "&payment_method=pm_card_visa&invoice_settings[default_payment_method]=pm_card_visa";
-    let mut segments = request.uri().path().split('/').skip(2).map(Into::into);
-    let in_path = segments.next().zip(segments.next());
-    let in_query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
-    let in_body = form_urlencoded::parse(request.body());
-    for (name, id) in in_body.chain(in_query).chain(in_path) {
-        let (path, rest) = match &*name {
-            "customer" | "customers" => ("/_config/customers", DEFAULT_CARD),
-            "payment_method" | "payment_methods" | "source" => ("/_config/payment_methods", ""),
-            _ => continue,
-        };
-        let id: String = form_urlencoded::byte_serialize(id.as_bytes()).collect();
-        // The provider refuses an id that it has already, and the name of a test card.
-        let _ = provider.configure(path, &format!("id={id}{rest}"));
-    }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use axum::response::Response;
 use billing_env::Env;
-use billing_sandbox::{Settings, Witness};
+use billing_sandbox::{CreatePayers, Settings, Witness};
 use http::StatusCode;
 use humantime::format_duration;
 use serde_json::Value;
@@ -84,6 +84,7 @@ impl<'a> Trial<'a> {
         let stopped = stop_signals.iter_mut().map(|stop| Box::pin(stop.recv()));
         let env = Env::real();
         let settings = Settings {
+            create_payers: CreatePayers::All,
             search_lag: args.search_lag,
             // The job's database may still hold the payment ids of an earlier test.
             seed: env.random.next_u64(),

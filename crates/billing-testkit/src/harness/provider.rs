@@ -134,6 +134,8 @@ impl Provider {
             .args(["--provider-url", &format!("http://{address}")])
             .args(["--holder", name])
             .args(flags)
+            // Fewer than the default, so that a short run is still under way when a fault hits it.
+            .env("BILLING_WORKER_CONCURRENCY", "16")
             .env("BILLING_PROVIDER_KEY", TEST_KEY);
         let output = Output::File(self.folder.join(format!("{name}.log")));
         Process::start(name, command, &output)
