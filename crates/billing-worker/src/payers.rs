@@ -251,6 +251,7 @@ mod tests {
             let sheet = PayersSheet {
                 payers_columns: columns.parse().ok(),
                 payers_encoding: encoding.parse().ok(),
+                payers_sheet: None,
             };
             parse(&file[..], "export", &sheet.options()).map_err(|error| error.to_string())
         };
