@@ -9,6 +9,7 @@ mod proposal;
 mod row;
 mod schema;
 mod setup;
+mod signs;
 mod sqlite;
 mod statements;
 mod summary;

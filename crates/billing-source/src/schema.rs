@@ -4,14 +4,15 @@ use crate::database::{Database, Dialect, quoted};
 use crate::error::{Error, setup_error};
 
 /// Each query returns: schema, table, column, type, "1" if unique, "1" if the table needs no schema
-/// before its name. `$1` is a table's name, or empty for all.
+/// before its name, "1" if the role may read the column. `$1` is a table's name, or empty for all.
 const POSTGRES_COLUMNS: &str = "
     SELECT n.nspname::text, c.relname::text, a.attname::text,
         CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) WHEN 'e' THEN 'enum'
             ELSE format_type(a.atttypid, a.atttypmod) END,
         EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid
             AND i.indnkeyatts = 1 AND i.indkey[0] = a.attnum AND i.indpred IS NULL)::int::text,
-        pg_table_is_visible(c.oid)::int::text
+        pg_table_is_visible(c.oid)::int::text,
+        has_column_privilege(c.oid, a.attnum, 'SELECT')::int::text
     FROM pg_class c
     JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -24,7 +25,7 @@ const SQLITE_COLUMNS: &str = "
         (c.pk = 1 AND (SELECT max(pk) FROM pragma_table_info(t.name)) = 1)
             OR EXISTS (SELECT 1 FROM pragma_index_list(t.name) i WHERE i.\"unique\" AND NOT i.partial
                 AND (SELECT group_concat(cid) FROM pragma_index_info(i.name)) = c.cid || ''),
-        1
+        1, 1
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE t.type = 'table' AND t.rootpage > 0 AND $1 IN ('', t.name)
     ORDER BY 2, c.cid";
@@ -44,6 +45,8 @@ pub struct Column {
     pub sql_type: String,
     /// A unique index covers this column alone.
     pub unique: bool,
+    /// The role has the SELECT privilege on it.
+    pub readable: bool,
 }
 
 impl TableSchema {
@@ -61,6 +64,7 @@ impl TableSchema {
                 name: text(&row[2]),
                 sql_type: text(&row[3]),
                 unique: text(&row[4]) == "1",
+                readable: text(&row[6]) == "1",
             });
             TableSchema {
                 dialect,
@@ -107,10 +111,28 @@ impl TableSchema {
 
 impl Column {
     pub fn is_integer(&self) -> bool {
-        self.sql_type.contains("int")
+        self.type_has("int") && !self.type_has("interval point")
+    }
+
+    /// True also for an SQLite column without a type.
+    pub fn is_number(&self) -> bool {
+        let is_number = self.is_integer() || self.type_has("num dec real double float money");
+        (is_number && !self.is_boolean()) || self.sql_type.is_empty()
+    }
+
+    pub fn is_boolean(&self) -> bool {
+        self.type_has("bool tinyint(1) bit(1)")
+    }
+
+    pub fn is_time(&self) -> bool {
+        self.type_has("date time")
     }
 
     pub fn is_text(&self) -> bool {
-        self.sql_type.contains("char") || self.sql_type.contains("text")
+        self.type_has("char text")
+    }
+
+    fn type_has(&self, words: &str) -> bool {
+        words.split(' ').any(|word| self.sql_type.contains(word))
     }
 }

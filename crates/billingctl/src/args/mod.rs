@@ -11,6 +11,7 @@ mod selection;
 mod shared;
 mod sheet;
 mod source;
+mod source_init;
 mod token;
 
 use std::time::Duration;
@@ -31,7 +32,8 @@ pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection, TimeBound};
 pub use shared::Limit;
 pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
-pub use source::{Source, SourceInit, SourceUnit};
+pub use source::Source;
+pub use source_init::{SourceInit, SourceUnit};
 pub use token::Token;
 
 /// The three nodes that `make cluster` starts.

@@ -1,0 +1,169 @@
+//! Recognises, by name and type, the columns that may change what a row owes. Reads no values.
+
+use crate::schema::Column;
+
+/// Words around the stem of a name, as in `is_deleted` and `total_paid_amount_cents`.
+const EVENT_WORDS: &str =
+    "is was has soft marked invoice datetime date timestamp time flag utc at on";
+const AMOUNT_WORDS: &str = "invoice total amount amt sum value incents cents minor todate already";
+const KEY_WORDS: &str = "fk uuid id code";
+
+const REMOVED: &str = "deleted deletion voided void cancelled canceled cancellation discarded \
+    removed trashed writtenoff";
+const PAID: &str = "paid payed received collected settled payments";
+const OPEN: &str = "balance balancedue duebalance openbalance outstanding outstandingbalance \
+    residual remaining remainingbalance owed owing";
+/// Alone, these name a flag or a date.
+const OPEN_WITH_AMOUNT: &str = "due open unpaid";
+const CREDIT: &str = "credit credits credited creditnote creditnotes creditapplied appliedcredit \
+    creditsapplied prepaid prepaidcredit advance deposit refund refunded writeoff writtenoff \
+    adjustment applied";
+const SETTLED: &str = "paid payed paidoff fullypaid settled payment";
+const HOLD: &str = "draft hold onhold disputed dispute disputelost paymentdisputelost blocked \
+    paused archived closed forgiven uncollectible baddebt refunded reversed test testmode sandbox \
+    livemode active approved autocharge autopay autobill autobillenabled donotcharge";
+const DOCUMENT_TYPE: &str = "type kind documenttype doctype documentkind invoicetype invoicekind \
+    movetype typeid invoicetypeid transactiontype recordtype direction";
+const DOCUMENT_FLAG: &str = "selfbilled return creditnote credit debitnote proforma quote estimate \
+    template recurring";
+const TENANT: &str = "tenant company organization organisation org workspace team entity business \
+    merchant store shop site seller tenantrecord";
+
+/// What a column says about the debt of its row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    /// A time or flag: the row is deleted, voided or cancelled.
+    Removed,
+    /// The part of the amount that is paid.
+    PaidAmount,
+    /// The part of the amount that is not paid.
+    OpenAmount,
+    /// An amount that the total may or may not include, such as a credit note.
+    Credit,
+    /// A time or flag: the row is paid.
+    Settled,
+    /// A time or flag that may forbid a charge, such as `disputed` or `livemode`.
+    Hold,
+    /// Tells invoices from credit notes, quotes and vendor bills.
+    DocumentType,
+    /// The company that issued the invoice.
+    Tenant,
+    Status,
+}
+
+impl Sign {
+    pub fn of(column: &Column) -> Option<Sign> {
+        let name = folded(&column.name);
+        let is_event = |stems| has_stem(&name, stems, EVENT_WORDS);
+        let is_amount = |stems| column.is_number() && has_stem(&name, stems, AMOUNT_WORDS);
+        // `paid integer` is a flag, but `paid numeric` and `paid_cents integer` are amounts.
+        let is_bare = |stems| is_among(&name, stems);
+        let has_fraction =
+            column.is_number() && !column.is_integer() && !column.sql_type.is_empty();
+        let is_sum = |stems| is_amount(stems) && (has_fraction || !is_bare(stems));
+        let signs = [
+            (Sign::PaidAmount, is_sum(PAID)),
+            (
+                Sign::OpenAmount,
+                is_amount(OPEN) || (is_amount(OPEN_WITH_AMOUNT) && !is_bare(OPEN_WITH_AMOUNT)),
+            ),
+            (Sign::Credit, is_sum(CREDIT)),
+            (Sign::Removed, is_event(REMOVED) && !has_fraction),
+            (Sign::Settled, is_event(SETTLED) && !is_bare("payment")),
+            (Sign::Hold, is_event(HOLD)),
+            (
+                Sign::DocumentType,
+                is_bare(DOCUMENT_TYPE) || is_event(DOCUMENT_FLAG),
+            ),
+            (Sign::Tenant, has_stem(&name, TENANT, KEY_WORDS)),
+            (Sign::Status, is_status(&name)),
+        ];
+        signs
+            .into_iter()
+            .find_map(|(sign, fits)| fits.then_some(sign))
+    }
+}
+
+/// `billing_state` and its like are parts of an address.
+fn is_status(name: &str) -> bool {
+    let name = name.strip_suffix("id").unwrap_or(name);
+    name.ends_with("status") || has_stem(name, "state", "invoice payment paid workflow aasm")
+}
+
+/// Makes `DueDate`, `due date` and `due_date` equal.
+pub fn folded(name: &str) -> String {
+    name.to_lowercase().replace(['_', ' ', '-'], "")
+}
+
+/// Whether `name` is one of the space-separated `words`, in any spelling.
+pub fn is_among(name: &str, words: &str) -> bool {
+    let name = folded(name);
+    words.split_whitespace().any(|word| folded(word) == name)
+}
+
+/// Whether the folded `name` is one of `stems`, with any of `affixes` before and after it.
+fn has_stem(name: &str, stems: &str, affixes: &str) -> bool {
+    let only_affixes = |mut rest: &str| {
+        while let Some(shorter) = affixes.split(' ').find_map(|word| rest.strip_prefix(word)) {
+            rest = shorter;
+        }
+        rest.is_empty()
+    };
+    stems
+        .split_whitespace()
+        .filter_map(|stem| name.split_once(stem))
+        .any(|(before, after)| only_affixes(before) && only_affixes(after))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_recognised_by_name_and_type() {
+        for (sign, columns) in [
+            (
+                Some(Sign::Removed),
+                "deletedAt:timestamp is_deleted:tinyint(1) voided_at:text date_cancelled:date",
+            ),
+            (
+                Some(Sign::PaidAmount),
+                "amountPaid:numeric total_paid_amount_cents:bigint paid_to_date:decimal paid:real",
+            ),
+            (
+                Some(Sign::OpenAmount),
+                "due_amount:int amount_residual:numeric outstanding_amount:decimal balance:int",
+            ),
+            (Some(Sign::Credit), "credit_notes_amount_cents:bigint"),
+            (
+                Some(Sign::Settled),
+                "paid:integer is_paid:boolean paid_at:integer paid_date:int",
+            ),
+            (
+                Some(Sign::DocumentType),
+                "move_type:text self_billed:boolean is_return:int",
+            ),
+            (Some(Sign::Tenant), "company_id:int organizationId:uuid"),
+            (
+                Some(Sign::Status),
+                "docstatus:int payment_state:text status_id:int",
+            ),
+            (
+                None,
+                "deleted_by:int cancel_at:date cancellation_reason:text due:int due_date:int \
+                 starting_balance:int base_due_amount:int amount_paid:text billing_state:text \
+                 company_name:text total:numeric",
+            ),
+        ] {
+            for (name, sql_type) in columns.split(' ').filter_map(|text| text.split_once(':')) {
+                let column = Column {
+                    name: name.to_owned(),
+                    sql_type: sql_type.to_owned(),
+                    unique: false,
+                    readable: true,
+                };
+                assert_eq!(Sign::of(&column), sign, "{name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The arguments of `billingctl source init`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+use super::source::FILE_DEFAULT;
+
+const INIT_EXAMPLES: &str = "\
+Examples:
+  billingctl source init               the URL is in DATABASE_URL
+  billingctl source init shop.db --add-columns
+  billingctl source init --table sales.bills --columns amount=gross --amounts minor --currency EUR";
+
+/// Find the table of invoices, and write a proposed mapping to billing.toml.
+///
+/// Prints the SQL that adds the missing result columns, and the GRANTs for the worker. On a
+/// terminal it offers to add the columns. The file never contains a password.
+#[derive(Debug, Args)]
+#[command(after_help = INIT_EXAMPLES)]
+pub struct SourceInit {
+    /// `postgres://USER@HOST/NAME`, or an SQLite file. Other users of the machine can see
+    /// arguments, so leave out a URL with a password: --url-env supplies it.
+    pub url: Option<String>,
+    /// The environment variable with the URL.
+    #[arg(long, value_name = "NAME", default_value = "DATABASE_URL")]
+    pub url_env: String,
+    /// The table, as `NAME` or `SCHEMA.NAME`.
+    #[arg(long, value_name = "NAME")]
+    pub table: Option<String>,
+    /// Columns for these fields: id, customer, amount, currency, status, due, provider_customer,
+    /// payment_method, reference, paid_at, fence, reason, next_attempt. `FIELD=` leaves an optional
+    /// one out.
+    #[arg(long, value_name = "FIELD=NAME,...", value_delimiter = ',', value_parser = field_and_column)]
+    pub columns: Vec<(String, String)>,
+    /// The unit of the amount column.
+    #[arg(long, value_enum, value_name = "UNIT")]
+    pub amounts: Option<SourceUnit>,
+    /// The currency of all rows, for a table without such a column.
+    #[arg(long, value_name = "CODE")]
+    pub currency: Option<String>,
+    /// The status values of rows to charge.
+    #[arg(long, value_name = "VALUE,...", value_delimiter = ',')]
+    pub open: Vec<String>,
+    /// The status value of a paid row.
+    #[arg(long, value_name = "VALUE")]
+    pub paid: Option<String>,
+    /// How customers pay whose rows do not say it, as for `billing-worker --payers`.
+    #[arg(long, value_name = "FILE|stripe")]
+    pub payers: Option<PathBuf>,
+    /// The worker's role in the printed GRANTs.
+    #[arg(long, value_name = "NAME", default_value = "billing_worker")]
+    pub role: String,
+    /// Add the missing result columns without asking.
+    #[arg(long)]
+    pub add_columns: bool,
+    /// The file to write.
+    #[arg(long, value_name = "FILE", default_value = FILE_DEFAULT)]
+    pub file: PathBuf,
+    /// Replace the file if it exists.
+    #[arg(long)]
+    pub force: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum SourceUnit {
+    /// 1250 is 12.50 EUR.
+    Minor,
+    /// 12.50 is 12.50 EUR.
+    Decimal,
+}
+
+fn field_and_column(text: &str) -> Result<(String, String), &'static str> {
+    let (field, column) = text
+        .split_once('=')
+        .ok_or("write FIELD=NAME, such as amount=total")?;
+    Ok((field.to_owned(), column.to_owned()))
+}

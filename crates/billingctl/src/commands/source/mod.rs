@@ -1,0 +1,57 @@
+//! `billingctl source`: writes and checks the file that describes the user's table. Calls no node.
+
+mod check;
+mod init;
+
+use billing_source::Config;
+
+use super::context::Context;
+use crate::{
+    args::{Format, Source},
+    failure::{Exit, Problem},
+    output::{Card, Json},
+    text::clean,
+};
+
+impl From<billing_source::Error> for Problem {
+    fn from(error: billing_source::Error) -> Problem {
+        Problem::failed(error.to_string(), "")
+    }
+}
+
+pub async fn run(mut context: Context<'_, '_>, verb: Source) -> Result<Exit, Problem> {
+    match verb {
+        Source::Init(args) => init::run(&mut context, &args).await,
+        Source::Check { file } => check::run(&mut context, &file).await,
+    }
+}
+
+fn warn_of_gaps(context: &mut Context<'_, '_>, config: &Config) {
+    if config.columns.due.is_none() {
+        context.say("the file names no column for the due date: every open row is due at once");
+    }
+    if !config.has_payer_columns() && config.payers.is_none() {
+        context.say(
+            "the file names no payment methods: without --payers, the worker charges a test card",
+        );
+    }
+}
+
+/// Prints `lines` without wrapping them, so that SQL can be copied.
+fn print(
+    context: &mut Context<'_, '_>,
+    lines: &[String],
+    name: String,
+    json: Json,
+) -> std::io::Result<()> {
+    if context.options.output != Format::Table {
+        return context.printer().card(Card {
+            lines: vec![("report", lines.join(" "))],
+            name,
+            json,
+        });
+    }
+    lines
+        .iter()
+        .try_for_each(|line| writeln!(context.streams.stdout, "{}", clean(line)))
+}
