@@ -1,0 +1,123 @@
+//! Runs a throw-away MariaDB server on a Unix socket and a free port of 127.0.0.1.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::Result;
+use tempfile::TempDir;
+
+use super::{Output, Process, free_ports, run};
+
+/// Small files and no syncs, because the data ends with the test. The character set is Debian's,
+/// and its default collation ignores case and trailing spaces.
+const SETTINGS: [&str; 8] = [
+    "--innodb-buffer-pool-size=16M",
+    "--innodb-log-file-size=4M",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--innodb-flush-method=nosync",
+    "--innodb-use-native-aio=0",
+    "--debug-no-sync",
+    "--character-set-server=utf8mb4",
+    "--skip-name-resolve",
+];
+
+/// The running server, with the empty database `shop`. The user `root` needs no password, and can
+/// connect only through the socket.
+#[derive(Debug)]
+pub struct MariaDb {
+    pub port: u16,
+    _process: Process,
+    folder: TempDir,
+}
+
+impl MariaDb {
+    /// `tls`: a certificate and its key, in PEM format. `None`: MariaDB is not installed.
+    pub async fn start(tls: Option<[&str; 2]>) -> Result<Option<MariaDb>> {
+        let Some(program) = find_server() else {
+            return Ok(None);
+        };
+        let folder = tempfile::tempdir()?;
+        let mut install = command(Path::new("mariadb-install-db"), folder.path());
+        install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
+        run(&mut install)?.expect(0, &[])?;
+
+        let port = free_ports(1)?[0];
+        let mut server = command(&program, folder.path());
+        server
+            .args(["--bind-address=127.0.0.1", &format!("--port={port}")])
+            .arg(path_option("socket", &folder.path().join("socket")));
+        // Without this option, the server refuses to run as root.
+        server.args(
+            rustix::process::geteuid()
+                .is_root()
+                .then_some("--user=root"),
+        );
+        for (option, pem) in ["ssl-cert", "ssl-key"].iter().zip(tls.iter().flatten()) {
+            let file = folder.path().join(option);
+            fs::write(&file, pem)?;
+            server.arg(path_option(option, &file));
+        }
+        let mut process =
+            Process::start("mariadb", server, &Output::File(folder.path().join("log")))?;
+        process.wait_for_words("ready for connections").await?;
+        let mariadb = MariaDb {
+            port,
+            _process: process,
+            folder,
+        };
+        let setup = "CREATE DATABASE shop;
+            DELETE FROM global_priv WHERE host <> 'localhost';
+            FLUSH PRIVILEGES";
+        mariadb.client("mysql", setup)?;
+        Ok(Some(mariadb))
+    }
+
+    /// The URL of the Unix socket. `login` is `USER` or `USER:PASSWORD`.
+    pub fn url(&self, login: &str) -> String {
+        let socket = self.folder.path().join("socket");
+        format!("mysql://{login}@localhost/shop?socket={}", socket.display())
+    }
+
+    /// Runs statements in `shop` as `root`, and returns the rows that the client prints.
+    pub fn sql(&self, sql: &str) -> Result<String> {
+        self.client("shop", sql)
+    }
+
+    fn client(&self, database: &str, sql: &str) -> Result<String> {
+        let mut client = Command::new("mariadb");
+        client
+            .args(["--no-defaults", "--protocol=socket", "--user=root"])
+            .arg(path_option("socket", &self.folder.path().join("socket")))
+            .args(["--default-character-set=utf8mb4", "--batch", "--raw"])
+            .args(["--skip-column-names", "--execute", sql, database]);
+        run(&mut client)?.expect(0, &[])
+    }
+}
+
+fn command(program: &Path, folder: &Path) -> Command {
+    let mut command = Command::new(program);
+    command
+        .current_dir(folder)
+        .arg("--no-defaults")
+        .arg(path_option("datadir", &folder.join("data")))
+        // A starting server deletes all temporary tables in this folder, also another server's.
+        .arg(path_option("tmpdir", folder))
+        .args(SETTINGS);
+    command
+}
+
+fn path_option(name: &str, path: &Path) -> String {
+    format!("--{name}={}", path.display())
+}
+
+/// Debian keeps the server in /usr/sbin, which only root has in the PATH.
+fn find_server() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    folders
+        .map(|folder| folder.join("mariadbd"))
+        .find(|program| program.is_file())
+}
