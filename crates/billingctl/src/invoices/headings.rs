@@ -26,13 +26,17 @@ pub enum Kind {
     Void,
     /// A further status or type.
     Status,
+    /// A payment if the cell has an amount or a yes. `Payment` may also be a method.
+    PaidIfAmount,
+    /// The open amount if the cell has an amount. `Due` may also be a date.
+    OpenIfAmount,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meaning {
     pub kind: Kind,
-    /// False: the heading only contains a known word. Its column can raise a question, but never
-    /// changes an amount or skips a row.
+    /// False: the heading is ambiguous, or only contains a known word. Its column can raise a
+    /// question, but never changes an amount or skips a row.
     pub is_certain: bool,
 }
 
@@ -53,7 +57,8 @@ const HEADINGS: [(Kind, &str); 11] = [
         Kind::Open,
         "balance balancedue openbalance open openamount outstanding outstandingamount \
          amountoutstanding outstandingbalance remaining amountremaining remainingamount \
-         remainingbalance unpaid unpaidamount amounttocollect offen offenerbetrag restbetrag",
+         remainingbalance unpaid unpaidamount amounttocollect owed amountowed owing amountowing \
+         offen offenerbetrag restbetrag",
     ),
     (Kind::Due, "amountdue dueamount totaldue"),
     (
@@ -83,6 +88,23 @@ const HEADINGS: [(Kind, &str); 11] = [
         Kind::Status,
         "status state paymentstatus paymentstate paidstatus financialstatus documenttype \
          zahlstatus zahlungsstatus",
+    ),
+];
+/// Whole headings that have other meanings too.
+const AMBIGUOUS_HEADINGS: [(Kind, &str); 3] = [
+    (
+        Kind::PaidIfAmount,
+        "payment received collected amountcollected collectedamount receivedamount deposit \
+         deposits depositamount prepayment downpayment credit credits creditamount creditnotes \
+         zahlung zahlungen gutschrift erhalten",
+    ),
+    (
+        Kind::OpenIfAmount,
+        "due topay lefttopay stilldue rest zuzahlen",
+    ),
+    (
+        Kind::Paid,
+        "lastpayment closeddate dateclosed closedat closedon letztezahlung",
     ),
 ];
 const PREFIXES: [&str; 4] = ["", "invoice", "is", "invoiceis"];
@@ -118,21 +140,20 @@ pub fn meaning(heading: &str) -> Option<Meaning> {
     let stems = PREFIXES
         .iter()
         .filter_map(|prefix| heading.strip_prefix(prefix));
-    let mut stems = stems.flat_map(|rest| {
+    let stems = stems.flat_map(|rest| {
         SUFFIXES
             .iter()
             .filter_map(move |suffix| rest.strip_suffix(suffix))
     });
-    let known = |stem| {
-        HEADINGS
-            .iter()
-            .find(|(_, words)| words.split(' ').any(|word| word == stem))
-    };
-    if let Some(&(kind, _)) = stems.find_map(known) {
-        return Some(Meaning {
-            kind,
-            is_certain: true,
-        });
+    for (table, is_certain) in [(&HEADINGS[..], true), (&AMBIGUOUS_HEADINGS[..], false)] {
+        let known = |stem| {
+            table
+                .iter()
+                .find(|(_, words)| words.split(' ').any(|word| word == stem))
+        };
+        if let Some(&(kind, _)) = stems.clone().find_map(known) {
+            return Some(Meaning { kind, is_certain });
+        }
     }
     // "Pending balance" is not Stripe's "Ending balance".
     let heading = heading.replace("pending", "");

@@ -7,7 +7,9 @@ use super::{
     headings::{Kind, Meaning, meaning},
     notation::names_minor_units,
     reader::AMOUNT,
-    statuses::{CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES},
+    statuses::{
+        AFTER_PAID, CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES,
+    },
 };
 
 /// Why a row is not charged.
@@ -78,6 +80,29 @@ impl Cell<'_> {
         self.text == "1" || is_one_of(YES, self.text) || is_one_of(SETTLED, self.text)
     }
 
+    /// Such as `Paid by cheque` or `paid 1/2/24`.
+    fn notes_payment(self) -> bool {
+        let mut words = self.text.split_whitespace();
+        words
+            .next()
+            .is_some_and(|word| is_one_of("paid bezahlt", word))
+            && words.next().is_some_and(|word| {
+                is_one_of(AFTER_PAID, word) || word.starts_with(|c: char| c.is_ascii_digit())
+            })
+    }
+
+    /// Under a heading such as `Payment Status`, any word that does not say that the invoice is
+    /// owed.
+    fn is_unknown_payment_status(self) -> bool {
+        let heading = folded(&self.column.heading);
+        let words = self.text.replace(|c: char| c.is_ascii_digit(), "");
+        self.column.meaning.is_certain
+            && ["pay", "paid", "financial", "zahl"]
+                .iter()
+                .any(|part| heading.contains(part))
+            && !(self.is_unset() || is_one_of(OWED, &words))
+    }
+
     fn is_date(self) -> bool {
         let day = split_time(self.text).0;
         self.text.parse::<jiff::civil::Date>().is_ok()
@@ -127,6 +152,12 @@ impl Settlement {
                 return None;
             }
             let mut meaning = meaning(heading)?;
+            // A program that writes billingd's own format has worked out what is owed.
+            if amount_heading == "amount_minor"
+                && matches!(meaning.kind, Kind::PaidIfAmount | Kind::OpenIfAmount)
+            {
+                meaning.kind = Kind::Status;
+            }
             if matches!(
                 meaning.kind,
                 Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
@@ -159,7 +190,11 @@ impl Settlement {
             let Meaning { kind, is_certain } = self.columns[nth].meaning;
             !matches!(
                 (kind, is_certain),
-                (Kind::Amount | Kind::Item | Kind::Total, _) | (Kind::Status, false)
+                (Kind::Amount | Kind::Item | Kind::Total, _)
+                    | (
+                        Kind::Status | Kind::PaidIfAmount | Kind::OpenIfAmount,
+                        false
+                    )
             )
         })
     }
@@ -310,7 +345,21 @@ impl<'a> Evidence<'a> {
             Kind::Status if is(SETTLED) || (is_certain && (is(CREDITS) || is(OTHER_DOCUMENTS))) => {
                 return Err(cell.settles());
             }
-            Kind::Status if is(PARTLY_PAID) => self.payment = Some(cell),
+            Kind::Status | Kind::PaidIfAmount | Kind::OpenIfAmount
+                if is(PARTLY_PAID) || cell.notes_payment() =>
+            {
+                self.payment = Some(cell);
+            }
+            Kind::Status if cell.is_unknown_payment_status() => {
+                return Err(cell.question("which is an unknown status"));
+            }
+            Kind::OpenIfAmount if is(SETTLED) => return Err(cell.settles()),
+            Kind::OpenIfAmount => self.open.extend(parse(text).map(|open| (cell, open))),
+            Kind::PaidIfAmount if cell.is_yes() => return Err(cell.settles()),
+            Kind::PaidIfAmount => {
+                let paid = parse(text).filter(|paid| *paid != 0);
+                self.deductions.extend(paid.map(|paid| (cell, paid.abs())));
+            }
             Kind::Amount | Kind::Item | Kind::Total | Kind::Status => {}
             Kind::Open | Kind::Due => match parse(text) {
                 // A flag must not become a charge of 1.00.

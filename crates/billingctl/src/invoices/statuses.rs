@@ -10,7 +10,7 @@ pub const OWED: &str = "open unpaid notpaid outstanding due notdue notdueyet due
 pub const UNPAID: &str = "open unpaid notpaid offen unbezahlt";
 /// Statuses of invoices that the customer does not owe.
 pub const SETTLED: &str = "paid deposited closed void voided cancelled canceled refunded draft \
-    paidinfull fullypaid autopaid settled uncollectible deleted writtenoff reversed \
+    paidinfull fullypaid autopaid settled uncollectible deleted writtenoff reversed cancel inpayment \
     bezahlt ausgeglichen storniert entwurf";
 pub const PARTLY_PAID: &str =
     "partial partiallypaid overduepartiallypaid partlypaid teilbezahlt teilweisebezahlt";
@@ -19,6 +19,8 @@ pub const CREDITS: &str =
     "payment creditmemo creditnote salescreditnote refund zahlung gutschrift storno";
 /// Types of rows that have nothing to do with an invoice with the same number.
 pub const OTHER_DOCUMENTS: &str = "salesreceipt estimate quote accpay angebot";
+/// Words after "paid" in a note about a payment. "Paid search" is none.
+pub const AFTER_PAID: &str = "by on in via with late early cash am per mit durch bar";
 pub const YES: &str = "yes y true t x ja j wahr";
 pub const NO: &str = "no n false f nein falsch";
 /// What databases and scripts write for an empty cell.

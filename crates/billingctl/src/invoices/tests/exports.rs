@@ -122,6 +122,24 @@ fn a_column_that_shows_a_settled_invoice_is_never_ignored() {
 }
 
 #[test]
+fn an_ambiguous_column_raises_a_question_only_if_its_cell_shows_a_payment() {
+    check_cases(
+        "Total;Payment       | a;c;10;10.00 & b;c;20;card & d;c;5;0 | | b=2000 d=500 ? may be settled
+         Total;Deposit       | a;c;10;4 & b;c;20;                   | | b=2000 ? no column has the open amount
+         Total;Deposit;Owing | a;c;10;4;6 & b;c;20;;0               | | a=600
+         Total;Collected     | a;c;10;yes & b;c;20;no               | | b=2000 ? may be settled
+         Total;Received      | a;c;10;2024-02-01                    | | a=1000
+         Total;Closed Date   | a;c;10;2024-02-01 & b;c;20;          | | b=2000 ? may be settled
+         Total;due_at;Due    | a;c;10;;0 & b;c;20;;20               | | b=2000 ? differs from the amount
+         Total;State         | a;c;10;cancel & b;c;20;in_payment    | |
+         Total;Notes         | a;c;10;Paid by cheque & b;c;20;Paid search | | b=2000 ? deducts no payment
+         Total;Status;Payment Status | a;c;10;sent;Completed & b;c;20;sent;Not Paid | | b=2000 ? unknown status",
+    );
+    let own_format = "invoice_id,customer_id,amount_minor,currency,credits\na,c,1000,USD,500";
+    check_owed(own_format, "--amounts minor", "a=1000");
+}
+
+#[test]
 fn the_open_amount_is_preferred_to_the_total() {
     check_cases(
         "Total;Balance           | a;c;10;4 & b;c;10;0 & d;c;10;10 | | a=400 d=1000
