@@ -1,6 +1,8 @@
-//! Charge runs over TLS with real processes: one through a provider written by others, and one
-//! against providers and keys that cannot be used, where the worker must name the cause.
+//! Charge runs with real processes: through a provider written by others, through an HTTP proxy,
+//! as a rehearsal, and against providers and keys that cannot be used.
 
 mod front;
+mod https_proxy;
 mod other_provider;
+mod rehearsal;
 mod unusable;

@@ -8,7 +8,7 @@ use billing_core::{AccountId, InFlightMs, OutOfBounds, ProviderId, Terms, ValidF
 use crate::endpoint::Endpoint;
 use crate::pace::Rates;
 use crate::payers::Payers;
-use crate::profile::{Profile, ProfileError};
+use crate::profile::{KeyedHttpApi, Profile, ProfileError};
 use crate::provider;
 use crate::secret::{KeyMode, SecretKey};
 use crate::tls::{TlsError, TlsHandshake};
@@ -64,13 +64,46 @@ pub enum GateError {
 impl GateConfig {
     /// A live key needs TLS and the operator's `--live`.
     pub(crate) fn check_mode(&self) -> Result<(), GateError> {
-        match self.key.mode() {
+        let mode = self.key.named_mode();
+        match mode {
             Some(KeyMode::Live) if !self.live => return Err(GateError::LiveKeyWithoutLive),
             Some(KeyMode::Test) if self.live => return Err(GateError::TestKeyWithLive),
             Some(_) | None => {}
         }
         if self.live && !self.endpoint.tls {
             return Err(GateError::LiveKeyInPlain(self.endpoint.clone()));
+        }
+        match &self.profile.http {
+            Some(api) => Ok(self.check_test_url(api, mode)?),
+            None => Ok(()),
+        }
+    }
+
+    /// Many providers' keys do not show their mode. Then only the URL can prove a test.
+    fn check_test_url(
+        &self,
+        api: &KeyedHttpApi,
+        mode: Option<KeyMode>,
+    ) -> Result<(), ProfileError> {
+        let wrong = |what| ProfileError::Contradiction {
+            name: self.provider.clone(),
+            what,
+        };
+        let url = &self.endpoint;
+        let test_url = api.test_url.as_deref().map(str::parse::<Endpoint>);
+        let test_url = test_url
+            .transpose()
+            .map_err(|error| wrong(format!("http.test_url: {error}")))?;
+        let is_test_url = test_url.as_ref() == Some(url);
+        if self.live && is_test_url {
+            return Err(wrong(format!(
+                "--live charges real money, and {url} is http.test_url: use the provider's live URL"
+            )));
+        }
+        if !self.live && mode.is_none() && !is_test_url && !url.is_loopback() {
+            return Err(wrong(format!(
+                "{url} may move real money with this key: pass --live, or set http.test_url if it is the provider's test system"
+            )));
         }
         Ok(())
     }

@@ -42,6 +42,11 @@ impl Endpoint {
         format!("{}:{}", self.host, self.port)
     }
 
+    /// Whether the provider runs on this machine.
+    pub(crate) fn is_loopback(&self) -> bool {
+        billing_env::loopback_or_insecure(&self.address(), false).is_ok()
+    }
+
     /// The value of the `Host` header, without the scheme's default port.
     #[must_use]
     pub fn host_header(&self) -> String {

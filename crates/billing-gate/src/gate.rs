@@ -27,6 +27,7 @@ use http::header::HeaderMap;
 use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, terms};
 use crate::http::Connections;
+use crate::https_proxy::HttpsProxy;
 use crate::metrics::GateMetrics;
 use crate::outcome::Outcome;
 use crate::pace::{RequestPace, Slowed};
@@ -163,7 +164,7 @@ impl<'a, L, H> ChargeJob<'a, L, H> {
 /// Whether a bill can be charged now.
 enum Chargeable {
     Now(Payer, ChargeParams),
-    /// The customer has no payment method yet. Holds the reason and the wait.
+    /// The payment method or a setting is missing. Holds the reason and the wait.
     NotYet(String, Duration),
     /// The provider could not be asked for the customer's payment method.
     Hindered(Obstacle),
@@ -179,7 +180,7 @@ enum NoSend<'a> {
 }
 
 impl Gate {
-    /// Connects to nothing yet.
+    /// Connects to nothing yet. Reads the environment variables `HTTPS_PROXY` and `NO_PROXY`.
     pub fn new(env: Env, config: GateConfig) -> Result<Gate, GateError> {
         if config.profile.api == Api::None {
             return Err(GateError::NoProvider(config.provider));
@@ -191,8 +192,9 @@ impl Gate {
             source,
         })?;
         let provider = provider::for_profile(&config.provider, &config.profile)?;
+        let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
-            connections: Connections::new(env.clone(), &config.endpoint, config.tls()?)?,
+            connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,
             headers: provider.headers(&config.key)?,
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
@@ -410,6 +412,9 @@ impl Gate {
     }
 
     async fn chargeable(&self, bill: &Bill, payer: Result<Payer, String>) -> Chargeable {
+        if let Some(why) = self.provider.missing_setting(bill) {
+            return Chargeable::NotYet(why, WAIT_MIN);
+        }
         let mut payer = match payer {
             Ok(payer) => payer,
             Err(why) => return Chargeable::NotYet(why, WAIT_MIN),

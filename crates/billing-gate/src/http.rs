@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::endpoint::Endpoint;
+use crate::https_proxy::HttpsProxy;
 use crate::tls::TlsHandshake;
 
 /// Connections to the provider at once. The next charge waits up to `CONNECT_TIMEOUT` for a free
@@ -155,6 +156,7 @@ pub struct Connections {
     host: HeaderValue,
     base_path: String,
     tls: Option<TlsHandshake>,
+    proxy: Option<HttpsProxy>,
     slots: Arc<Semaphore>,
     idle: Mutex<Vec<(SendRequest<Full<Bytes>>, MonoTime)>>,
 }
@@ -167,11 +169,12 @@ pub struct ReadyConnection<'a> {
 }
 
 impl Connections {
-    /// Connects to nothing yet. `tls`: None speaks plain HTTP.
+    /// Connects to nothing yet. `tls`: None speaks plain HTTP. `proxy`: None connects directly.
     pub fn new(
         env: Env,
         endpoint: &Endpoint,
         tls: Option<TlsHandshake>,
+        proxy: Option<HttpsProxy>,
     ) -> Result<Connections, http::Error> {
         Ok(Connections {
             env,
@@ -179,6 +182,7 @@ impl Connections {
             host: HeaderValue::from_str(&endpoint.host_header())?,
             base_path: endpoint.base_path.clone(),
             tls,
+            proxy,
             slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             idle: Mutex::new(Vec::new()),
         })
@@ -223,12 +227,15 @@ impl Connections {
     }
 
     async fn open(&self) -> Result<SendRequest<Full<Bytes>>, NotConnected> {
-        let io = self
-            .env
-            .net
-            .connect(&self.address)
-            .await
-            .map_err(|error| self.not_connected(error.to_string()))?;
+        let net = &*self.env.net;
+        let io = match &self.proxy {
+            Some(proxy) => proxy.connect(net).await,
+            None => net
+                .connect(&self.address)
+                .await
+                .map_err(|error| error.to_string()),
+        };
+        let io = io.map_err(|cause| self.not_connected(cause))?;
         let io = match &self.tls {
             None => io,
             Some(tls) => tls
@@ -275,10 +282,11 @@ impl Connections {
     }
 
     fn not_connected(&self, cause: String) -> NotConnected {
-        NotConnected {
-            address: self.address.clone(),
-            cause,
-        }
+        let address = match &self.proxy {
+            Some(proxy) => format!("{} through the proxy {}", self.address, proxy.address),
+            None => self.address.clone(),
+        };
+        NotConnected { address, cause }
     }
 }
 

@@ -12,6 +12,7 @@ mod endpoint;
 pub mod fuzz;
 mod gate;
 mod http;
+mod https_proxy;
 mod metrics;
 mod outcome;
 mod pace;

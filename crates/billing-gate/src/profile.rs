@@ -77,9 +77,9 @@ pub struct Profile {
     pub http: Option<KeyedHttpApi>,
 }
 
-/// Describes a JSON API: the table `[NAME.http]` of a profile. `reference`, `state`,
-/// `decline_code`, `decline_message` and `look_up_list` are JSON pointers into responses, such as
-/// `/data/id`.
+/// Describes a JSON API: the table `[NAME.http]` of a profile. `reference`, `state`, `amount`,
+/// `currency`, `invoice`, `key`, `decline_code`, `decline_message` and `look_up_list` are JSON
+/// pointers into responses, such as `/data/id`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyedHttpApi {
@@ -94,8 +94,27 @@ pub struct KeyedHttpApi {
     /// `{payment_method}`, `{currency}` and `{idempotency_key}` are replaced inside strings. The
     /// string `"{amount}"` becomes the number.
     pub body: serde_json::Value,
+    /// The provider's decimals, for currencies in which they may differ from ISO 4217.
+    #[serde(default)]
+    pub decimals: BTreeMap<String, u32>,
+    /// The URL of the provider's test system, at which no key moves real money.
+    #[serde(default)]
+    pub test_url: Option<String>,
     /// The payment's id.
     pub reference: String,
+    /// The payment's amount, as a whole number in the provider's unit. Without this or one of the
+    /// next three fields, the gate compares the field that `body` uses, if the response has it.
+    /// Empty: it compares nothing.
+    #[serde(default)]
+    pub amount: Option<String>,
+    #[serde(default)]
+    pub currency: Option<String>,
+    /// Where the payment repeats `{invoice}`.
+    #[serde(default)]
+    pub invoice: Option<String>,
+    /// Where the payment repeats `{idempotency_key}`.
+    #[serde(default)]
+    pub key: Option<String>,
     /// The payment's state. The next three fields list the provider's words for it.
     pub state: String,
     pub succeeded: Vec<String>,
@@ -113,8 +132,7 @@ pub struct KeyedHttpApi {
     /// Decline codes after which the charge is not tried again.
     #[serde(default)]
     pub final_codes: Vec<String>,
-    /// The path of a GET that returns the payments made with `{idempotency_key}` and no others. The
-    /// gate does not check the key in its response.
+    /// The path of a GET that returns the payments made with `{idempotency_key}` and no others.
     #[serde(default)]
     pub look_up: Option<String>,
     /// The list of payments in that response. Empty: the response is the payment itself, or 404.

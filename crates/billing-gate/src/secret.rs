@@ -80,6 +80,17 @@ impl SecretKey {
         }
     }
 
+    /// The mode that any provider's key names in its prefix, as in `live_...` or `sk_sbox_...`.
+    pub(crate) fn named_mode(&self) -> Option<KeyMode> {
+        let (prefix, _) = self.0.rsplit_once(['_', '-'])?;
+        let mut words = prefix.split(['_', '-']).take(2);
+        words.find_map(|word| match word.to_ascii_lowercase().as_str() {
+            "live" | "prod" | "production" => Some(KeyMode::Live),
+            "test" | "sandbox" | "sbox" => Some(KeyMode::Test),
+            _ => None,
+        })
+    }
+
     /// The `Authorization` header, marked as sensitive. Replaces `{key}` in the template.
     pub(crate) fn authorization(&self, template: &str) -> Result<HeaderValue, http::Error> {
         let mut value = HeaderValue::from_str(&template.replace("{key}", &self.0))?;

@@ -22,6 +22,12 @@ pub trait Provider: Send + Sync {
     /// this bill.
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal>;
 
+    /// What an operator must add to the profile before the gate may charge this bill. The gate
+    /// still looks up its open attempt.
+    fn missing_setting(&self, _bill: &Bill) -> Option<String> {
+        None
+    }
+
     /// None: this provider has no such call.
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest>;
 
@@ -215,6 +221,14 @@ impl Refusal {
         Refusal {
             message: bounded_detail(&what),
             ..Refusal::by_gate("amount_too_large", RetryAdvice::Stop)
+        }
+    }
+
+    /// The provider's unit cannot express the amount.
+    pub fn not_chargeable(why: &str) -> Refusal {
+        Refusal {
+            message: bounded_detail(why),
+            ..Refusal::by_gate("amount_not_chargeable", RetryAdvice::Stop)
         }
     }
 

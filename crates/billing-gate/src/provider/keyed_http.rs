@@ -1,8 +1,8 @@
 //! Any JSON API that charges with one POST and an idempotency header. The profile's table `http`
 //! describes the API. A payment state or HTTP status that the table does not list proves nothing.
-//! Amounts are in minor units, as in the ledger.
+//! Neither does a payment that names another invoice or key.
 
-use billing_core::{Bill, Charged, Currency, ObjectId, Reference};
+use billing_core::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -12,6 +12,8 @@ use super::interface::{
     CallContext, Provider, ProviderAnswer, ProviderCall, Refusal, RetryAdvice, bounded_detail,
     decline_code,
 };
+use super::keyed_fields::EchoedField;
+use super::keyed_units::ProviderUnits;
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
@@ -26,6 +28,11 @@ const KEY_PLACEHOLDER: &str = "\u{1}";
 pub struct KeyedHttp {
     api: KeyedHttpApi,
     idempotency_header: HeaderName,
+    units: ProviderUnits,
+    amount: EchoedField,
+    currency: EchoedField,
+    invoice: EchoedField,
+    key: EchoedField,
 }
 
 impl KeyedHttp {
@@ -42,14 +49,25 @@ impl KeyedHttp {
         let header = HeaderName::try_from(api.idempotency_header.as_str());
         let idempotency_header =
             header.map_err(|_| wrong("http.idempotency_header is not a valid header name"))?;
+        let field = |name: &str, named: &Option<String>, placeholder| match named.as_deref() {
+            Some(pointer) if !pointer.is_empty() && !pointer.starts_with('/') => Err(wrong(
+                &format!("http.{name} must be a JSON pointer, such as /{name}"),
+            )),
+            named => Ok(EchoedField::new(&api, named, placeholder)),
+        };
         Ok(KeyedHttp {
+            units: ProviderUnits::new(&api.decimals).map_err(|what| wrong(&what))?,
+            amount: field("amount", &api.amount, "{amount}")?,
+            currency: field("currency", &api.currency, "{currency}")?,
+            invoice: field("invoice", &api.invoice, "{invoice}")?,
+            key: field("key", &api.key, "{idempotency_key}")?,
             api,
             idempotency_header,
         })
     }
 
     /// Interprets one payment in a response.
-    fn payment(&self, payment: &Value, charge: &ChargeParams) -> ProviderAnswer {
+    fn payment(&self, payment: &Value, context: CallContext<'_>) -> ProviderAnswer {
         let text = |pointer: &str| payment.pointer(pointer).map(plain_text);
         let Some(id) = text(&self.api.reference) else {
             return ProviderAnswer::Unclear(format!(
@@ -57,12 +75,15 @@ impl KeyedHttp {
                 self.api.reference
             ));
         };
+        if let Some(other) = self.other_reference(payment, context) {
+            return ProviderAnswer::Unclear(format!("payment {id} belongs to {other}"));
+        }
         let state = text(&self.api.state).unwrap_or_default();
         let among = |known: &[String]| known.contains(&state);
         if among(&self.api.succeeded) {
-            return match charged(&id, charge) {
+            return match self.charged(&id, payment, context.charge) {
                 Ok(charged) => ProviderAnswer::Charged(charged),
-                Err(why) => ProviderAnswer::Unclear(why),
+                Err(why) => ProviderAnswer::Unclear(format!("{id} succeeded, but {why}")),
             };
         }
         match ObjectId::new(&id) {
@@ -73,6 +94,43 @@ impl KeyedHttp {
                 ProviderAnswer::Unclear(format!("the provider's id is unusable: {error}"))
             }
         }
+    }
+
+    /// The invoice or the key that the payment names, if it is not that of this attempt.
+    fn other_reference(&self, payment: &Value, context: CallContext<'_>) -> Option<String> {
+        let key = context.key?;
+        let other = |field: &EchoedField, ours: &str| {
+            field
+                .find(payment, text_or_number)
+                .filter(|named| named != ours)
+        };
+        other(&self.invoice, key.invoice.as_str()).or_else(|| other(&self.key, &key.to_string()))
+    }
+
+    /// Reports what the provider says that it took, which the ledger compares with the invoice. If
+    /// the response does not say, reports what was requested.
+    fn charged(&self, id: &str, payment: &Value, charge: &ChargeParams) -> Result<Charged, String> {
+        self.invoice.require(payment, text_or_number)?;
+        self.key.require(payment, text_or_number)?;
+        let code = |value: &Value| Currency::new(value.as_str()?).ok();
+        let currency = match self.currency.require(payment, code)? {
+            Some(currency) => currency,
+            None => Currency::new(&charge.currency).map_err(|error| error.to_string())?,
+        };
+        let whole_number = |value: &Value| text_or_number(value)?.parse::<u64>().ok();
+        let taken = self
+            .amount
+            .require(payment, whole_number)?
+            .unwrap_or(charge.amount);
+        let amount = self.units.to_minor(taken, currency);
+        let amount = amount
+            .and_then(|minor| AmountMinor::new(minor).ok())
+            .ok_or_else(|| format!("{taken} is not a valid amount in {currency}"))?;
+        Ok(Charged {
+            reference: Reference::new(id).map_err(|error| error.to_string())?,
+            amount: Some(amount),
+            currency: Some(currency),
+        })
     }
 
     fn refusal(&self, answer: &Value) -> Refusal {
@@ -98,7 +156,11 @@ impl KeyedHttp {
         }
     }
 
-    fn interpret_look_up(&self, response: &HttpResponse, charge: &ChargeParams) -> ProviderAnswer {
+    fn interpret_look_up(
+        &self,
+        response: &HttpResponse,
+        context: CallContext<'_>,
+    ) -> ProviderAnswer {
         if response.status == StatusCode::NOT_FOUND && self.api.look_up_list.is_empty() {
             return ProviderAnswer::NothingFound;
         }
@@ -107,7 +169,7 @@ impl KeyedHttp {
             Ok(_) | Err(_) => return ProviderAnswer::Unclear(response.describe_unreadable()),
         };
         if self.api.look_up_list.is_empty() {
-            return self.payment(&body, charge);
+            return self.payment(&body, context);
         }
         let Some(listed) = body
             .pointer(&self.api.look_up_list)
@@ -118,7 +180,7 @@ impl KeyedHttp {
                 self.api.look_up_list
             ));
         };
-        let payments = listed.iter().map(|payment| self.payment(payment, charge));
+        let payments = listed.iter().map(|payment| self.payment(payment, context));
         ProviderAnswer::of_all_charges(payments)
     }
 }
@@ -129,15 +191,8 @@ fn plain_text(value: &Value) -> String {
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Reports the requested amount, because the table `http` does not say where a response has its
-/// own.
-fn charged(id: &str, charge: &ChargeParams) -> Result<Charged, String> {
-    let unusable = |what: String| format!("{id} succeeded, but {what}");
-    Ok(Charged {
-        reference: Reference::new(id).map_err(|error| unusable(error.to_string()))?,
-        amount: billing_core::AmountMinor::new(charge.amount).ok(),
-        currency: Currency::new(&charge.currency).ok(),
-    })
+fn text_or_number(value: &Value) -> Option<String> {
+    (value.is_string() || value.is_number()).then(|| plain_text(value))
 }
 
 /// Replaces the placeholders in every string of the template. The values stay inside JSON strings,
@@ -184,7 +239,13 @@ impl Provider for KeyedHttp {
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let amount = bill.amount.get();
+        let (minor, currency) = (bill.amount.get(), bill.currency);
+        let amount = self.units.to_provider(minor, currency).ok_or_else(|| {
+            let decimals = self.units.decimals(currency);
+            Refusal::not_chargeable(&format!(
+                "{minor} minor units of {currency} cannot be written with the provider's {decimals} decimals"
+            ))
+        })?;
         let names = [
             ("{invoice}", bill.invoice.as_str()),
             ("{customer}", bill.customer.as_str()),
@@ -192,12 +253,21 @@ impl Provider for KeyedHttp {
                 "{provider_customer}",
                 payer.provider_customer.as_deref().unwrap_or_default(),
             ),
-            ("{payment_method}", &payer.payment_method),
+            ("{payment_method}", payer.method_and_mandate().0),
             ("{currency}", bill.currency.as_str()),
             ("{idempotency_key}", KEY_PLACEHOLDER),
         ];
         let body = fill(&self.api.body, &names, amount).to_string();
         Ok(ChargeParams::for_json(body, amount, bill.currency.as_str()))
+    }
+
+    fn missing_setting(&self, bill: &Bill) -> Option<String> {
+        let currency = bill.currency;
+        (!self.units.knows(currency)).then(|| {
+            format!(
+                "providers differ in the decimals of {currency}: add this provider's to http.decimals in its profile"
+            )
+        })
     }
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
@@ -248,14 +318,14 @@ impl Provider for KeyedHttp {
         response: &HttpResponse,
     ) -> ProviderAnswer {
         if matches!(call, ProviderCall::FindByKey) {
-            return self.interpret_look_up(response, context.charge);
+            return self.interpret_look_up(response, context);
         }
         let Ok(body) = serde_json::from_slice::<Value>(&response.body) else {
             return ProviderAnswer::Unclear(response.describe_unreadable());
         };
         let status = response.status.as_u16();
         if response.status.is_success() {
-            self.payment(&body, context.charge)
+            self.payment(&body, context)
         } else if self.api.declined_status.contains(&status) {
             ProviderAnswer::Refused(self.refusal(&body))
         } else {
@@ -294,8 +364,13 @@ pub(crate) mod tests {
 
         [acme.http]
         charge = "/payments"
-        body = { amount = "{amount}", currency = "{currency}", source = "{payment_method}", memo = "invoice {invoice}" }
+        body = { amount = "{amount}", currency = "{currency}", source = "{payment_method}", order = "{invoice}", memo = "invoice {invoice}" }
+        decimals = { IDR = 0, ISK = 2 }
+        test_url = "https://test.acme.example"
         reference = "/id"
+        amount = "/amount"
+        currency = "/currency"
+        invoice = "/order"
         state = "/status"
         succeeded = ["paid"]
         working = ["processing"]
@@ -307,6 +382,9 @@ pub(crate) mod tests {
         look_up = "/payments?key={idempotency_key}"
         look_up_list = "/data"
     "#;
+
+    const PAID: &str =
+        r#"{"id":"p-1","status":"paid","amount":1500,"currency":"eur","order":"inv-1"}"#;
 
     fn acme() -> KeyedHttp {
         let profile = Profile::named("acme", ACME).expect("a profile");
@@ -397,7 +475,7 @@ pub(crate) mod tests {
                 &HttpResponse::with(status, body),
             )
         };
-        let paid = read(201, r#"{"id":"p-1","status":"paid"}"#);
+        let paid = read(201, PAID);
         assert!(matches!(paid, ProviderAnswer::Charged(_)), "{paid:?}");
         let processing = read(201, r#"{"id":"p-1","status":"processing"}"#);
         assert!(
@@ -432,6 +510,80 @@ pub(crate) mod tests {
         }
     }
 
+    /// What a response to the charge of 15.00 EUR for `inv-1` proves. A look-up that lists the
+    /// payment must prove the same.
+    fn proven(table: &str, payment: &str) -> String {
+        let profile = Profile::named("acme", table).expect("a profile");
+        let provider = KeyedHttp::new("acme", &profile).expect("a provider");
+        let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
+        let context = CallContext {
+            charge: &charge_by(&provider, "inv-1"),
+            key: Some(&key),
+        };
+        let read =
+            |call, body: &str| provider.interpret(call, context, &HttpResponse::with(200, body));
+        let answer = read(ProviderCall::ChargeByKey, payment);
+        let list = format!(r#"{{"data":[{payment}]}}"#);
+        assert_eq!(read(ProviderCall::FindByKey, &list), answer);
+        match answer {
+            ProviderAnswer::Charged(Charged {
+                amount: Some(amount),
+                currency: Some(currency),
+                ..
+            }) => {
+                format!("{} {currency}", amount.get())
+            }
+            ProviderAnswer::Unclear(_) => "nothing".to_owned(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The example without the fields that the first release did not have.
+    fn released_profile() -> String {
+        let added = ["decimals", "test_url", "amount", "currency", "invoice"];
+        let is_added = |line: &str| added.iter().any(|name| line.trim().starts_with(name));
+        let lines: Vec<_> = ACME.lines().filter(|line| !is_added(line)).collect();
+        lines.join("\n")
+    }
+
+    #[test]
+    fn a_payment_counts_with_its_own_amount_and_only_for_its_own_invoice() {
+        for (from, to, with_pointers, without) in [
+            ("", "", "1500 EUR", "1500 EUR"),
+            ("1500", "700", "700 EUR", "700 EUR"),
+            ("1500", "\"700\"", "700 EUR", "700 EUR"),
+            ("1500", "0", "nothing", "nothing"),
+            ("eur", "USD", "1500 USD", "1500 USD"),
+            ("eur", "IDR", "150000 IDR", "1500 IDR"),
+            ("inv-1", "inv-2", "nothing", "nothing"),
+            ("1500", "\"15.00\"", "nothing", "1500 EUR"),
+            ("amount", "sum", "nothing", "1500 EUR"),
+            ("order", "note", "nothing", "1500 EUR"),
+        ] {
+            let payment = PAID.replace(from, to);
+            assert_eq!(proven(ACME, &payment), with_pointers, "{payment}");
+            assert_eq!(proven(&released_profile(), &payment), without, "{payment}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_the_provider_changes_can_be_left_out() {
+        let table = ACME.replace("\"/order\"", "\"\"");
+        assert_eq!(proven(&table, &PAID.replace("inv-1", "INV-1")), "1500 EUR");
+    }
+
+    #[test]
+    fn a_wrapped_payment_with_another_key_proves_nothing() {
+        let table = released_profile()
+            .replace("order = \"{invoice}\"", "order = \"{idempotency_key}\"")
+            .replace("\"/id\"", "\"/payment/id\"")
+            .replace("\"/status\"", "\"/payment/status\"");
+        for (key, expected) in [("main.1.inv-1", "1500 EUR"), ("main.2.inv-1", "nothing")] {
+            let payment = format!(r#"{{"payment":{}}}"#, PAID.replace("inv-1", key));
+            assert_eq!(proven(&table, &payment), expected, "{key}");
+        }
+    }
+
     #[test]
     fn only_a_readable_look_up_proves_that_nothing_was_charged() {
         let charge = charge("inv-1");
@@ -447,10 +599,9 @@ pub(crate) mod tests {
             )
         };
         assert_eq!(find(200, r#"{"data":[]}"#), ProviderAnswer::NothingFound);
-        let paid = r#"{"id":"p-1","status":"paid"}"#;
-        let one = find(200, &format!(r#"{{"data":[{paid}]}}"#));
+        let one = find(200, &format!(r#"{{"data":[{PAID}]}}"#));
         assert!(matches!(one, ProviderAnswer::Charged(_)), "{one:?}");
-        let two = find(200, &format!(r#"{{"data":[{paid},{paid}]}}"#));
+        let two = find(200, &format!(r#"{{"data":[{PAID},{PAID}]}}"#));
         assert!(
             matches!(two, ProviderAnswer::ChargedTwice { .. }),
             "{two:?}"

@@ -4,7 +4,9 @@
 mod amount;
 mod declines;
 mod interface;
+mod keyed_fields;
 mod keyed_http;
+mod keyed_units;
 mod params;
 mod stripe;
 mod stripe_books;

@@ -156,12 +156,8 @@ pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, h
 
 /// The amount in Stripe's unit, or why Stripe cannot charge it.
 pub(super) fn stripe_amount(bill: &Bill) -> Result<u64, Refusal> {
-    amount::to_stripe(bill.amount.get(), bill.currency.as_str()).map_err(|why| Refusal {
-        code: decline_code("amount_not_chargeable"),
-        message: bounded_detail(&why),
-        by_bank: false,
-        retry: RetryAdvice::Stop,
-    })
+    amount::to_stripe(bill.amount.get(), bill.currency.as_str())
+        .map_err(|why| Refusal::not_chargeable(&why))
 }
 
 /// None: the key cannot be a header's value. The ledger issues no such key.

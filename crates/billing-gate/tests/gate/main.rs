@@ -7,6 +7,7 @@ mod chaos;
 mod charges;
 mod doubt;
 mod earlier;
+mod keyed_http;
 mod keys;
 mod methods;
 mod proxy;

@@ -24,7 +24,7 @@ pub enum Script {
 }
 
 pub struct Proxy {
-    address: String,
+    pub address: String,
     sandbox: Witness,
     script: Script,
     requests: Mutex<Vec<Value>>,
@@ -74,7 +74,7 @@ impl Proxy {
             "method": head.method.as_str(),
             "url": head.uri.to_string(),
             "body": String::from_utf8_lossy(&body),
-            "version": head.headers["stripe-version"].to_str().ok(),
+            "version": head.headers.get("stripe-version").and_then(|it| it.to_str().ok()),
         }));
         if let Script::Reject(path, status, error) = &self.script
             && head.method == "POST"

@@ -221,3 +221,15 @@ async fn an_unknown_rejection_fails_no_invoice_and_the_tenth_in_a_row_stops_the_
     world.submit("inv-10");
     world.check(&gate, "inv-10", "key refused").await;
 }
+
+#[tokio::test]
+async fn a_locked_object_delays_no_other_charge() {
+    let world = World::new().await;
+    let error = json!({ "type": "invalid_request_error", "code": "lock_timeout" });
+    let proxy = Proxy::start(&world, Script::Reject("/confirm", 429, error)).await;
+    let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
+    world.submit("inv-1");
+    world.check(&gate, "inv-1", "not handled").await;
+    assert_eq!(gate.slowed(), None);
+    world.assert_charged("inv-1", InvoiceStatus::Pending, 0);
+}

@@ -405,11 +405,15 @@ impl World {
     }
 
     pub fn submit(&self, invoice: &str) {
+        self.submit_amount(invoice, 1500, "EUR");
+    }
+
+    pub fn submit_amount(&self, invoice: &str, amount_minor: u64, currency: &str) {
         let submit = SubmitInvoice {
             invoice: id(invoice),
             customer: CustomerId::new("ana").expect("an id"),
-            amount: AmountMinor::new(1500).expect("an amount"),
-            currency: Currency::new("EUR").expect("a currency"),
+            amount: AmountMinor::new(amount_minor).expect("an amount"),
+            currency: Currency::new(currency).expect("a currency"),
             due_at: None,
             priority: Priority::default(),
         };

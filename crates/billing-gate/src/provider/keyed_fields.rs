@@ -1,0 +1,75 @@
+//! Finds the fields in which a `keyed_http` provider repeats what it was asked to charge.
+
+use serde_json::Value;
+
+use crate::profile::KeyedHttpApi;
+
+/// Where a payment in a response has one value of the request.
+pub struct EchoedField {
+    /// JSON pointers. The first one that leads to a value counts.
+    pointers: Vec<String>,
+    /// The profile names the field, so a successful payment must have it.
+    is_named: bool,
+}
+
+impl EchoedField {
+    /// If the profile has not `named` the field, it is expected where the request has `placeholder`
+    /// as a whole value: from the top of the response, or from the object with the payment's id.
+    /// The empty name finds nothing.
+    pub fn new(api: &KeyedHttpApi, named: Option<&str>, placeholder: &str) -> EchoedField {
+        let mut pointers = Vec::new();
+        match named {
+            Some("") => {}
+            Some(pointer) => pointers.push(pointer.to_owned()),
+            None => {
+                let payment = api.reference.rsplit_once('/').unwrap_or_default().0;
+                for pointer in pointers_to(&api.body, placeholder) {
+                    pointers.extend([format!("{payment}{pointer}"), pointer]);
+                }
+                pointers.retain(|pointer| *pointer != api.reference);
+            }
+        }
+        EchoedField {
+            pointers,
+            is_named: named.is_some_and(|pointer| !pointer.is_empty()),
+        }
+    }
+
+    /// None: the payment has no value that `read` accepts.
+    pub fn find<T>(&self, payment: &Value, read: impl Fn(&Value) -> Option<T>) -> Option<T> {
+        let mut pointers = self.pointers.iter();
+        pointers.find_map(|pointer| payment.pointer(pointer).and_then(&read))
+    }
+
+    /// As `find`, but fails if the profile names the field and the payment lacks it.
+    pub fn require<T>(
+        &self,
+        payment: &Value,
+        read: impl Fn(&Value) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        match self.find(payment, read) {
+            None if self.is_named => Err(format!("it has no usable value at {}", self.pointers[0])),
+            found => Ok(found),
+        }
+    }
+}
+
+fn pointers_to(template: &Value, placeholder: &str) -> Vec<String> {
+    let below = |name: String, value| {
+        let rests = pointers_to(value, placeholder).into_iter();
+        rests.map(move |rest| format!("/{name}{rest}"))
+    };
+    match template {
+        Value::String(text) if text == placeholder => vec![String::new()],
+        Value::Object(fields) => fields
+            .iter()
+            .flat_map(|(name, value)| below(name.replace('~', "~0").replace('/', "~1"), value))
+            .collect(),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .flat_map(|(nth, item)| below(nth.to_string(), item))
+            .collect(),
+        Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
+}
