@@ -38,7 +38,10 @@ const DEPENDENCIES: [(&str, &[&str]); 23] = [
     ("billing-store", &["billing-core", "billing-env"]),
     ("billing-model", &[]),
     ("billing-sheets", &["billing-core"]),
-    ("billing-source", &["billing-core", "billing-sheets"]),
+    (
+        "billing-source",
+        &["billing-core", "billing-env", "billing-sheets"],
+    ),
     (
         "billing-rpc",
         &[

@@ -9,7 +9,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Outcome, Terms};
 use billing_testkit::harness::{
-    Output, Process, Provider, TIMEOUT, binary, free_ports, invoice, invoices, run, wait_until,
+    Cluster, Output, Process, Provider, TIMEOUT, binary, free_ports, invoice, invoices, run,
+    wait_until,
 };
 use serde_json::Value;
 
@@ -141,6 +142,25 @@ fn secure_job(address: &str) -> Result<String> {
     Ok(job)
 }
 
+/// A worker with a database, on a cluster of its own. Returns them, and the job that scrapes it.
+async fn source_worker(
+    folder: &tempfile::TempDir,
+    provider: &Provider,
+    address: &str,
+) -> Result<(Cluster, Process, String)> {
+    let file = folder.path().join("billing.toml");
+    fs::write(folder.path().join("shop.db"), "")?;
+    let config = "version = 2\namounts = 'minor'\ndatabase.sqlite = 'shop.db'\n\
+        owed = \"SELECT 1 AS id, 'ana' AS customer, 0 AS amount, 'EUR' AS currency\"";
+    fs::write(&file, config)?;
+    let (cluster, file) = (cluster(folder, 1).await?, file.display().to_string());
+    let flags = ["--http-listen", address, "--source", &file, "--yes"];
+    let worker = provider.worker("source", &cluster.endpoints(), &flags)?;
+    let job =
+        format!("\n  - job_name: source\n    static_configs: [{{ targets: ['{address}'] }}]\n");
+    Ok((cluster, worker, job))
+}
+
 #[test]
 fn each_alert_passes_its_unit_test() -> Result<()> {
     let tests = shipped("alerts.test.yml")?;
@@ -196,13 +216,16 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let secure = NodeSetup::new()?;
     let _secure_node = secure_node(&secure).await?;
     let provider = Provider::start(folder.path(), &["--delay-ms", "25"]).await?;
-    let ports = free_ports(2)?;
-    let [worker, webhooks] = [0, 1].map(|nth| format!("127.0.0.1:{}", ports[nth]));
+    let ports = free_ports(3)?;
+    let [worker, webhooks, source] = [0, 1, 2].map(|nth| format!("127.0.0.1:{}", ports[nth]));
     let mut config = shipped("prometheus.yml")?.replace("127.0.0.1:8401", &worker);
     for id in 1..=3 {
         config = config.replace(&format!("127.0.0.1:810{id}"), &cluster.http_address(id));
     }
     config += &secure_job(&secure.http)?;
+    let shop = tempfile::tempdir()?;
+    let (_shop_cluster, _source_worker, job) = source_worker(&shop, &provider, &source).await?;
+    config += &job;
     let mut prometheus = Prometheus::start(secure.folder(), &config).await?;
 
     cluster.submit([invoice("twice", "ana", 100)]).await?;

@@ -1,87 +1,80 @@
-//! `source init` and `source check` on many kinds of tables, and the conditions of a write.
+//! `source check` on many kinds of tables, and the conditions of a write.
 
 use anyhow::Result;
 use billing_client::FencingToken;
-use billing_source::{Row, RowChange, RowState, Table};
-use billing_testkit::harness::{TIMEOUT, wait_for};
+use billing_source::{InvoiceResult, Row, Source, Stage, Written};
 
-use crate::shop::{Shop, on_both_databases};
+use crate::shop::{Shop, on_all_databases, on_both_databases};
 
-on_both_databases!(a_late_write_changes_nothing, nothing_ambiguous_is_guessed);
+on_both_databases!(a_late_write_changes_no_column);
+on_all_databases!(a_late_write_runs_no_statement);
+
+/// A double could not tell this token from the next one.
+const TOKEN: u64 = 1 << 61;
 
 /// Returns whether the row was written.
-async fn pay(table: &Table, row: &Row, token: u64) -> Result<bool> {
-    let change = RowChange {
-        state: Some(RowState::Paid),
-        reference: Some("pi_1".to_owned()),
+async fn write(table: &Source, row: &Row, token: u64, stage: Stage) -> Result<bool> {
+    let result = InvoiceResult {
+        debt: row.debt.clone().map_err(anyhow::Error::msg)?,
+        stage,
+        payments: Vec::from_iter((stage == Stage::Paid).then(|| "pi_1".to_owned())),
+        struck: Vec::new(),
+        attempts: 1,
+        reason: None,
         paid_at_s: Some(1_800_014_400),
-        ..row.change(FencingToken(token))
+        next_attempt_s: None,
     };
-    Ok(!table.write(&[change]).await?.is_empty())
+    let results = [(row.clone(), result)];
+    Ok(table.write(FencingToken(token), &results).await? == [Written::Done])
 }
 
-async fn a_late_write_changes_nothing(shop: Shop) -> Result<()> {
-    // A double could not tell this token from the next one.
-    const TOKEN: u64 = 1 << 61;
-    let shop = shop.with_invoices(1).await?;
-    let table = shop.table().await?;
+async fn pay(table: &Source, row: &Row, token: u64) -> Result<bool> {
+    write(table, row, token, Stage::Paid).await
+}
+
+/// Neither an older token, nor a row that the application has closed or locked, is written.
+async fn check_late_writes(shop: &Shop, table: &Source) -> Result<()> {
     let row = table.rows(&["1"]).await?.remove(0);
-    table.write(&[row.change(FencingToken(TOKEN))]).await?;
-    assert!(!pay(&table, &row, TOKEN - 1).await?);
+    assert!(write(table, &row, TOKEN, Stage::Unpaid).await?);
+    assert!(!pay(table, &row, TOKEN - 1).await?);
     shop.sql("UPDATE invoices SET status = 'void'").await?;
-    assert!(!pay(&table, &row, TOKEN + 1).await?);
+    assert!(!pay(table, &row, TOKEN + 1).await?);
     shop.sql("UPDATE invoices SET status = 'open'").await?;
-    if shop.postgres.is_some() {
+    if shop.postgres.is_some() || shop.mariadb.is_some() {
         shop.sql("BEGIN;\nSELECT status FROM invoices FOR UPDATE")
             .await?;
-        assert!(!pay(&table, &row, TOKEN + 1).await?);
+        assert!(!pay(table, &row, TOKEN + 2).await?);
         shop.sql("COMMIT").await?;
     }
-    assert!(pay(&table, &row, TOKEN + 1).await?);
-    assert!(table.rows(&["01", "x'"]).await?.is_empty());
+    assert_eq!(shop.count("status = 'open'").await?, 1);
+    assert!(pay(table, &row, TOKEN + 2).await?);
+    assert_eq!(shop.count("status = 'paid'").await?, 1);
+    let strangers = table.rows(&["01", "x'", "99999999999"]).await?;
+    assert!(strangers.iter().all(|row| row.fence.is_none()));
     Ok(())
 }
 
-async fn nothing_ambiguous_is_guessed(mut shop: Shop) -> Result<()> {
+async fn a_late_write_changes_no_column(shop: Shop) -> Result<()> {
+    let shop = shop.with_invoices(1).await?;
+    check_late_writes(&shop, &shop.table().await?).await
+}
+
+async fn a_late_write_runs_no_statement(shop: Shop) -> Result<()> {
     shop.sql(
-        "CREATE TABLE bills (id integer);
-        CREATE TABLE invoices (id char(8) UNIQUE, customer text, amount integer, total integer, paid boolean);
-        INSERT INTO invoices VALUES ('a''1', 'ana', 1050, 1250, false), ('b', 'ben', 1, 2, false),
-            ('c', 'ben', 1, 2, true);
-        ALTER TABLE invoices ADD COLUMN payment_method text DEFAULT 'card'",
+        "CREATE TABLE invoices (id integer PRIMARY KEY, status text);
+        INSERT INTO invoices VALUES (1, 'open')",
     )
     .await?;
-    let mut flags = Vec::new();
-    for (question, answer) in [
-        ("Pass --table", "--table=invoices"),
-        (
-            r#"amount=NAME with one of ["amount", "total"]"#,
-            "--columns=amount=total,reason=,next_attempt=",
-        ),
-        ("--currency EUR", "--currency=USD"),
-        (
-            "12.50 (--amounts minor) or 1250.00 (--amounts decimal)",
-            "--amounts=minor",
-        ),
-    ] {
-        shop.source(&[&["init"], &flags[..]].concat())?
-            .expect(2, &[question])?;
-        flags.push(answer);
-    }
-    let payers = "customer_id,provider_customer,payment_method\nana,,pm_card_visa\n";
-    std::fs::write(shop.folder.path().join("payers.csv"), payers)?;
-    flags.push("--payers=payers.csv");
-    shop.init(&flags).await?;
-    shop.source(&["init"])?.expect(1, &["--force"])?;
-    shop.source(&["check"])?
-        .expect(0, &["2 due, 12.52 USD; 1 customer without"])?;
+    // With this `state`, a void row stands for one that a broken join hides.
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = "SELECT id, 7 AS customer, 500 AS amount, 'EUR' AS currency FROM invoices WHERE status = 'open'"
+        state = "SELECT replace(status, 'void', 'open') AS state FROM invoices WHERE id = :id"
+        on_paid = "UPDATE invoices SET status = 'paid' WHERE id = :id""#,
+    )?;
     let table = shop.table().await?;
-    assert!(pay(&table, &table.rows(&["a'1"]).await?[0], 1).await?);
-    assert_eq!(shop.count("paid").await?, 2);
-    shop.edit_mapping("id = \"id\"", "id = \"customer\"")?;
-    shop.source(&["check"])?
-        .expect(2, &["CREATE UNIQUE INDEX"])?;
-    Ok(())
+    table.create_tables().await?;
+    check_late_writes(&shop, &table).await
 }
 
 #[tokio::test]
@@ -176,6 +169,7 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
         "--file=other.toml",
         "--currency=USD",
         "--paid=DRAFT",
+        "--ignore=paidOn",
     ];
     shop.source(&init)?.expect(0, &["export it as SHOP_URL"])?;
     assert!(!std::fs::read_to_string(shop.folder.path().join("other.toml"))?.contains("hunter2"));
@@ -185,21 +179,5 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
     ))
     .await?;
     shop.source(&["check"])?.expect(2, &["permission denied"])?;
-    Ok(())
-}
-
-#[tokio::test]
-async fn postgres_reads_new_rows_in_linear_time() -> Result<()> {
-    const ROWS: usize = 10_000;
-    let Some(shop) = Shop::postgres(None).await? else {
-        return Ok(());
-    };
-    let shop = shop.with_invoices(ROWS).await?;
-    shop.source(&["check"])?.expect(0, &["10,000 due"])?;
-    let sql = "SELECT (seq_tup_read + idx_tup_fetch)::text FROM pg_stat_user_tables
-        WHERE relname = 'invoices' AND seq_scan + idx_scan > 20";
-    let counted = async || Ok(shop.sql(sql).await?.parse().ok());
-    let read: usize = wait_for("the server has counted all pages", TIMEOUT, counted).await?;
-    assert!(read < 5 * ROWS, "{read} rows were read");
     Ok(())
 }

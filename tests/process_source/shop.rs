@@ -1,15 +1,16 @@
 //! A user's database with a working folder, and the programs that run there.
 
+use std::io::Write;
 use std::process::Command;
 
-use anyhow::{Context, Result};
-use billing_source::{Config, Database, Location, Table};
+use anyhow::{Context, Result, ensure};
+use billing_source::{Config, Database, Location, Source};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Output, Postgres, Process, Provider, TEST_KEY, TIMEOUT,
-    binary, run, wait_until,
+    Cluster, ClusterOptions, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process,
+    Provider, TEST_KEY, TIMEOUT, binary, run, wait_until,
 };
 
-/// Runs each story on SQLite and on PostgreSQL.
+/// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
 macro_rules! on_both_databases {
     ($($story:ident),* $(,)?) => {$(
         mod $story {
@@ -32,10 +33,53 @@ macro_rules! on_both_databases {
 }
 pub(crate) use on_both_databases;
 
+/// Runs each story on SQLite, PostgreSQL and MariaDB.
+macro_rules! on_all_databases {
+    ($($story:ident),* $(,)?) => {$(
+        mod $story {
+            use crate::shop::Shop;
+
+            #[tokio::test]
+            async fn sqlite() -> anyhow::Result<()> {
+                super::$story(Shop::sqlite()?).await
+            }
+
+            #[tokio::test]
+            async fn postgres() -> anyhow::Result<()> {
+                match Shop::postgres(None).await? {
+                    Some(shop) => super::$story(shop).await,
+                    None => Ok(()),
+                }
+            }
+
+            #[tokio::test]
+            async fn mariadb() -> anyhow::Result<()> {
+                match Shop::mariadb().await? {
+                    Some(shop) => super::$story(shop).await,
+                    None => Ok(()),
+                }
+            }
+        }
+    )*};
+}
+pub(crate) use on_all_databases;
+
+/// Skips the tests of a server that is not installed. Fails in CI.
+fn skip_without(server: &str) -> Result<Option<Shop>> {
+    ensure!(
+        std::env::var_os("CI").is_none(),
+        "{server} is not installed, and the variable CI is set"
+    );
+    // The test runner hides what a passing test prints with `eprintln!`.
+    writeln!(std::io::stderr(), "SKIPPED: {server} is not installed")?;
+    Ok(None)
+}
+
 pub struct Shop {
     /// The programs' DATABASE_URL.
     pub url: String,
     pub postgres: Option<Postgres>,
+    pub mariadb: Option<MariaDb>,
     pub folder: tempfile::TempDir,
     /// The connection of the user's application.
     database: Database,
@@ -50,14 +94,14 @@ impl Shop {
             database: Database::open(&url)?,
             url,
             postgres: None,
+            mariadb: None,
             folder,
         })
     }
 
     pub async fn postgres(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
         let Some(postgres) = Postgres::start(tls).await? else {
-            eprintln!("SKIPPED: PostgreSQL is not installed");
-            return Ok(None);
+            return skip_without("PostgreSQL");
         };
         postgres.psql("CREATE ROLE billing_worker LOGIN PASSWORD 'hunter2'")?;
         let url = postgres.url("admin");
@@ -65,8 +109,55 @@ impl Shop {
             database: Database::open(&url)?,
             url,
             postgres: Some(postgres),
+            mariadb: None,
             folder: tempfile::tempdir()?,
         }))
+    }
+
+    pub async fn mariadb() -> Result<Option<Shop>> {
+        Shop::mariadb_with(None).await
+    }
+
+    /// `tls`: a certificate and its key, in PEM format.
+    pub async fn mariadb_with(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
+        let Some(mariadb) = MariaDb::start(tls).await? else {
+            return skip_without("MariaDB");
+        };
+        mariadb.sql("CREATE USER billing_worker IDENTIFIED BY 'hunter2'")?;
+        let url = mariadb.url("root");
+        Ok(Some(Shop {
+            database: Database::open(&url)?,
+            url,
+            postgres: None,
+            mariadb: Some(mariadb),
+            folder: tempfile::tempdir()?,
+        }))
+    }
+
+    /// Runs a script as the administrator, with the server's own client. For SQLite, each statement
+    /// must end with a semicolon and a line break.
+    pub async fn admin(&self, script: &str) -> Result<()> {
+        match (&self.postgres, &self.mariadb) {
+            (Some(postgres), _) => postgres.psql(script),
+            (_, Some(mariadb)) => mariadb.sql(script),
+            (None, None) => self.sql(script).await,
+        }
+        .map(drop)
+    }
+
+    /// Writes billing.toml of version 2 with these keys, for the database in DATABASE_URL.
+    pub fn write_queries(&self, keys: &str) -> Result<()> {
+        self.write_config(&format!(
+            "version = 2\n{keys}\n[database]\nurl_env = \"DATABASE_URL\"\n"
+        ))
+    }
+
+    /// Writes billing.toml.
+    pub fn write_config(&self, text: &str) -> Result<()> {
+        Ok(std::fs::write(
+            self.folder.path().join("billing.toml"),
+            text,
+        )?)
     }
 
     /// Runs statements that end with a semicolon and a line break. Returns all cells, with spaces
@@ -105,11 +196,11 @@ impl Shop {
         Ok(self)
     }
 
-    /// Runs `source init` and the SQL that it prints. From then on, the programs have only the
-    /// printed privileges.
+    /// Writes a version 1 file with `source init`, and runs the SQL that it prints. From then on,
+    /// the programs have only the printed privileges.
     pub async fn init(&mut self, flags: &[&str]) -> Result<()> {
         let sql = self
-            .source(&[&["init", &self.url], flags].concat())?
+            .source(&[&["init", &self.url, "--file-version=1"], flags].concat())?
             .expect(0, &[])?;
         self.source(&["check"])?.expect(2, &["ALTER TABLE"])?;
         self.sql(&sql).await?;
@@ -132,6 +223,12 @@ impl Shop {
         run(self.command("billingctl")?.arg("source").args(arguments))
     }
 
+    pub fn lose_state_file(&self) -> Result<()> {
+        Ok(std::fs::remove_file(
+            self.folder.path().join("billing.toml.state"),
+        )?)
+    }
+
     pub fn edit_mapping(&self, old: &str, new: &str) -> Result<()> {
         let file = self.folder.path().join("billing.toml");
         Ok(std::fs::write(
@@ -140,14 +237,17 @@ impl Shop {
         )?)
     }
 
-    pub async fn table(&self) -> Result<Table> {
+    pub async fn table(&self) -> Result<Source> {
         let mut config = Config::read(&self.folder.path().join("billing.toml"))?;
-        config.database = Location::Url(self.url.clone());
-        Ok(Table::open(config).await?)
+        *match &mut config {
+            Config::Columns(config) => &mut config.database,
+            Config::Queries(config) => &mut config.database,
+        } = Location::Url(self.url.clone());
+        Ok(Source::open(config).await?)
     }
 
     pub async fn count(&self, condition: &str) -> Result<usize> {
-        let sql = format!("SELECT CAST(count(*) AS text) FROM invoices WHERE {condition}");
+        let sql = format!("SELECT concat(count(*)) FROM invoices WHERE {condition}");
         Ok(self.sql(&sql).await?.parse()?)
     }
 
@@ -168,13 +268,17 @@ pub struct Billing<'a> {
 
 impl Billing<'_> {
     pub async fn start(shop: &Shop) -> Result<Billing<'_>> {
+        Billing::with_sandbox(shop, &[]).await
+    }
+
+    pub async fn with_sandbox<'a>(shop: &'a Shop, flags: &[&str]) -> Result<Billing<'a>> {
         let options = ClusterOptions {
             nodes: 1,
             ..ClusterOptions::new(shop.folder.path().join("cluster"))
         };
         Ok(Billing {
             cluster: Cluster::start(options).await?,
-            provider: Provider::start(shop.folder.path(), &[]).await?,
+            provider: Provider::start(shop.folder.path(), flags).await?,
             shop,
         })
     }
@@ -202,6 +306,33 @@ impl Billing<'_> {
     pub async fn charge_all(&self, code: i32, words: &[&str]) -> Result<()> {
         let mut worker = self.worker("--source billing.toml --yes --until-empty --patience 30s")?;
         worker.expect_exit(code, words).await
+    }
+
+    /// Starts a worker on billing.toml, and returns when the provider has made its first charge.
+    /// The worker gets the response only when the caller releases the proxy.
+    pub async fn worker_in_mid_charge(&self, flags: &str) -> Result<(Process, HoldingProxy)> {
+        let proxy = HoldingProxy::in_front_of(&[self.provider.address().to_owned()]).await?;
+        proxy.hold_at(Direction::Responses, b"succeeded");
+        let mut worker = self.worker(&format!(
+            "--source billing.toml --yes --concurrency 1 --provider-url http://{} {flags}",
+            proxy.addresses()[0]
+        ))?;
+        wait_until("the proxy holds a response", TIMEOUT, async || {
+            worker.check_running()?;
+            Ok(proxy.is_holding())
+        })
+        .await?;
+        Ok((worker, proxy))
+    }
+
+    /// Strikes the invoice's payment, as an operator does after a refund.
+    pub async fn strike(&self, id: &str) -> Result<()> {
+        let invoice = self.cluster.client.get_invoice(id, false).await?;
+        self.operator(&format!(
+            "charge strike {id} --reference {} --evidence refunded",
+            invoice.charge_reference
+        ))
+        .await
     }
 
     pub async fn operator(&self, arguments: &str) -> Result<()> {

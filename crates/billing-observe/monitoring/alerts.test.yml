@@ -241,6 +241,24 @@ tests:
         exp_samples:
           - { labels: '{alertname="BillingdClustersMixed", ledger="ill"}', value: 1 }
 
+  - name: a broken source and held rows alert, and a short outage does not
+    interval: 1m
+    input_series:
+      - series: billingd_worker_source_up{ledger="ill", instance="w"}
+        values: 0+0x90
+      - series: billingd_worker_source_problems{ledger="ill", instance="w"}
+        values: 2+0x90
+      - series: billingd_worker_source_up{ledger="ok", instance="w"}
+        values: 1+0x27 0+0x5 1+0x50
+      - series: billingd_worker_source_problems{ledger="ok", instance="w"}
+        values: 0+0x27 1+0x5 0+0x50
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 32m
+        exp_samples:
+          - { labels: '{alertname="BillingdSourceDown", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdSourceRowsHeld", ledger="ill"}', value: 1 }
+
   - name: a provider in trouble alerts, and declines by banks do not
     interval: 1m
     input_series:

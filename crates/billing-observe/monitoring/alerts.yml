@@ -225,8 +225,28 @@ groups:
         annotations:
           summary: The worker {{ $labels.instance }} charges nothing.
           description: >-
-            Its /readyz says whether it waits for the provider or for the cluster. Its log has the
-            error.
+            Its /readyz says whether it waits for the provider, the cluster or the database. Its log
+            has the error.
+
+      - alert: BillingdSourceDown
+        expr: billingd_worker_source_up == 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: The worker {{ $labels.instance }} cannot read or write its database.
+          description: >-
+            New invoices do not reach the ledger, and this worker charges nothing. Its log has the
+            error; `billingctl source check` tests billing.toml.
+
+      - alert: BillingdSourceRowsHeld
+        expr: billingd_worker_source_problems > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Rows of the database need an operator.
+          description: >-
+            The log of {{ $labels.instance }} names each row once, with the reason. `billing-worker
+            reconcile --source` lists the differences.
 
       - alert: BillingdProviderFailing
         expr: |

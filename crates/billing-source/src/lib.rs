@@ -1,24 +1,28 @@
-//! Reads invoices from a table in the user's PostgreSQL or SQLite database, and writes results
-//! back. Knows neither the cluster nor the payment provider. See docs/operate/database.md.
+//! Reads what is owed from the user's PostgreSQL, MySQL or SQLite database, and writes results
+//! back. Knows neither the cluster nor the payment provider. Start at [`Source`], and see
+//! docs/internals/source.md.
 
+mod columns;
 mod config;
 mod database;
+mod doubts;
 mod error;
-mod postgres;
+mod layout;
 mod proposal;
+mod queries;
 mod row;
 mod schema;
-mod setup;
 mod signs;
-mod sqlite;
-mod statements;
+mod source;
+mod spool;
 mod summary;
-mod table;
 
-pub use config::{Columns, Config, Location, Results, StatusValues, Unit};
+pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
 pub use error::Error;
-pub use proposal::{Choices, Proposal};
-pub use row::{Debt, Row, RowChange, RowState};
-pub use summary::Summary;
-pub use table::{BATCH_ROWS, Table};
+pub use layout::{InvoiceResult, Stage, Written};
+pub use proposal::{Choices, FileVersion, Proposal};
+pub use row::{Debt, Row, RowState};
+pub use source::{Batches, Source};
+pub use spool::BATCH_ROWS;
+pub use summary::{Charge, Named, Summary, Survey};

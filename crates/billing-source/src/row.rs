@@ -1,31 +1,62 @@
-//! One row of the table as an invoice, and a change to it. Amounts are exact or refused.
+//! One invoice as the user's database shows it. Amounts are exact or refused.
 
 use std::fmt;
 
 use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId};
 use billing_sheets::{Money, customer_id, decimals};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Unit};
-use crate::database::Cells;
+use crate::database::Dialect;
 
 /// Characters of a bad value that a message shows.
 const SHOWN_CHARS_MAX: usize = 40;
+
+/// The unit of an amount in the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Unit {
+    /// 1250 is 12.50 EUR.
+    Minor,
+    /// 12.50 is 12.50 EUR.
+    Decimal,
+}
 
 /// A row as it was read.
 #[derive(Clone, Debug)]
 pub struct Row {
     pub id: String,
     pub state: RowState,
+    /// The application asks for this money, now or on the due date.
+    pub owed: bool,
     pub due_later: bool,
+    /// The due date in unix seconds. It tells two invoices with one id apart.
+    pub due_s: Option<i64>,
     /// The error says why the row cannot be charged.
     pub debt: Result<Debt, String>,
+    /// Why the worker must not charge this valid row until the user decides.
+    pub hold: Option<String>,
     pub provider_customer: Option<String>,
     pub payment_method: Option<String>,
-    /// The token of the last write. `None`: no worker has written to this row.
+    /// The token of the last write. `None`: no worker has written a result for this row.
     pub fence: Option<FencingToken>,
-    reference: Option<String>,
-    version: String,
+    /// An earlier write has found this row to be the ledger's invoice.
+    pub is_recognised: bool,
+    /// The row is open. If a worker has closed it, the application has opened it again.
+    pub reopened: bool,
+    /// The payment that the row shows.
+    pub reference: Option<String>,
+    /// The application's word for the row's state, if `billing.toml` has a query for it.
+    pub status: Option<String>,
+    pub(crate) raw: RawCells,
+}
+
+/// Cells as the database printed them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RawCells {
+    pub customer: String,
+    pub amount: String,
+    /// All cells on which a write to result columns is based.
+    pub version: String,
 }
 
 /// The meaning of a row's status.
@@ -34,54 +65,80 @@ pub struct Row {
 pub enum RowState {
     Open,
     Paid,
-    /// The value for failed, in a row to which a worker has written.
+    /// A worker has written that no further attempt follows.
     Failed,
     /// A status of the user's application, such as draft or void.
     Other,
+    /// The application has no row with this id.
+    Missing,
 }
 
 /// Who owes how much.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Debt {
     pub customer: CustomerId,
     pub amount: AmountMinor,
     pub currency: Currency,
 }
 
-/// A result for one row. Times are unix seconds.
-#[derive(Clone, Debug, Serialize)]
-pub struct RowChange {
+/// The SQL for the values of an invoice.
+pub(crate) struct InvoiceColumns {
     pub id: String,
-    pub token: u64,
-    /// The cells that must not have changed since the row was read.
-    pub version: String,
-    /// `None` keeps the status.
-    pub state: Option<RowState>,
-    /// This and `paid_at_s` are written only if the row becomes paid, or stops being paid.
-    pub reference: Option<String>,
-    pub paid_at_s: Option<i64>,
-    pub reason: Option<String>,
-    pub next_attempt_s: Option<u64>,
+    pub customer: String,
+    /// With its type.
+    pub amount: (String, String),
+    pub currency: String,
+    pub due: Option<String>,
+    pub provider_customer: Option<String>,
+    pub payment_method: Option<String>,
+}
+
+impl InvoiceColumns {
+    /// The result columns that [`Row::read`] expects.
+    pub fn select(&self, dialect: Dialect) -> String {
+        let text = |value: Option<&str>| dialect.text(value.unwrap_or("NULL"));
+        let due = self.due.as_deref();
+        let is_due = due.map_or("true".to_owned(), |due| dialect.is_due(due));
+        let cells = [
+            dialect.text(&self.id),
+            format!("CASE {is_due} WHEN true THEN 'due' WHEN false THEN 'later' END"),
+            due.map_or(text(None), |due| dialect.due_seconds(due)),
+            dialect.text(&self.customer),
+            dialect.amount_text(&self.amount.0, &self.amount.1),
+            dialect.text(&self.currency),
+            text(self.provider_customer.as_deref()),
+            text(self.payment_method.as_deref()),
+        ];
+        cells.join(", ")
+    }
+
+    /// True also for a row with an unreadable date, so that it is reported.
+    pub fn is_due(&self, dialect: Dialect) -> String {
+        let is_due = |due: &str| format!("coalesce({}, true)", dialect.is_due(due));
+        self.due.as_deref().map_or("true".to_owned(), is_due)
+    }
+
+    pub fn has_payer(&self) -> bool {
+        self.provider_customer.is_some() || self.payment_method.is_some()
+    }
+}
+
+/// The next cells of a row. NULL is the empty string.
+pub(crate) fn take<const N: usize>(
+    cells: &mut impl Iterator<Item = Option<String>>,
+) -> [String; N] {
+    std::array::from_fn(|_| cells.next().flatten().unwrap_or_default())
+}
+
+pub(crate) fn filled(cell: String) -> Option<String> {
+    (!cell.trim().is_empty()).then_some(cell)
 }
 
 impl Row {
-    pub(crate) fn read(cells: Cells, config: &Config) -> Row {
-        let mut cells = cells.into_iter();
-        let [
-            id,
-            state,
-            due,
-            customer,
-            amount,
-            currency,
-            provider_customer,
-            payment_method,
-            reference,
-            fence,
-            version,
-        ] = std::array::from_fn(|_| cells.next().flatten().unwrap_or_default());
-        let filled = |cell: String| (!cell.trim().is_empty()).then_some(cell);
-        let fence = fence.parse().ok().map(FencingToken);
+    /// Takes the cells of [`InvoiceColumns::select`]. The row is open, and has no result.
+    pub(crate) fn read(cells: &mut impl Iterator<Item = Option<String>>, unit: Unit) -> Row {
+        let [id, due, due_s, customer, amount, currency] = take(cells);
+        let [provider_customer, payment_method] = take(cells).map(filled);
         let debt = || {
             InvoiceId::new(&id).map_err(|error| error.to_string())?;
             if due.is_empty() {
@@ -89,30 +146,51 @@ impl Row {
                     "the due date must be a date such as 2026-12-31, or unix time".to_owned(),
                 );
             }
-            let code = config.currency.as_ref().unwrap_or(&currency);
-            let currency = Currency::new(code.trim()).map_err(|error| wrong(error, code))?;
+            let currency =
+                Currency::new(currency.trim()).map_err(|error| wrong(error, &currency))?;
             Ok(Debt {
                 customer: customer_id(&customer)?,
-                amount: exact_amount(&amount, config.amounts, currency)
+                amount: exact_amount(&amount, unit, currency)
                     .map_err(|rule| wrong(rule, &amount))?,
                 currency,
             })
         };
+        let due_s = due_s.split('.').next().and_then(|whole| whole.parse().ok());
         Row {
             debt: debt(),
-            id,
-            state: match state.as_str() {
-                "open" => RowState::Open,
-                "paid" => RowState::Paid,
-                "failed" if fence.is_some() => RowState::Failed,
-                _ => RowState::Other,
-            },
+            state: RowState::Open,
+            owed: true,
             due_later: due == "later",
-            provider_customer: filled(provider_customer),
-            payment_method: filled(payment_method),
-            fence,
-            reference: filled(reference),
-            version,
+            due_s: due_s.filter(|seconds| *seconds > 0),
+            provider_customer,
+            payment_method,
+            raw: RawCells {
+                customer,
+                amount,
+                version: String::new(),
+            },
+            ..Row::not_owed(id)
+        }
+    }
+
+    /// A row of which only the id is known.
+    pub(crate) fn not_owed(id: String) -> Row {
+        Row {
+            id,
+            state: RowState::Other,
+            owed: false,
+            due_later: false,
+            due_s: None,
+            debt: Err("the query `owed` does not return it".to_owned()),
+            hold: None,
+            provider_customer: None,
+            payment_method: None,
+            fence: None,
+            is_recognised: false,
+            reopened: false,
+            reference: None,
+            status: None,
+            raw: RawCells::default(),
         }
     }
 
@@ -128,25 +206,11 @@ impl Row {
             .is_some_and(|own| references.contains(own))
     }
 
-    /// Whether a worker wrote this payment, and the application changed the status afterwards.
-    pub fn is_reopened(&self, reference: &str) -> bool {
-        self.state != RowState::Paid
+    /// Whether a worker wrote one of these payments, and the application opened the row afterwards.
+    pub fn is_reopened_after(&self, payments: &[String]) -> bool {
+        (self.state != RowState::Paid || self.reopened)
             && self.fence.is_some()
-            && self.reference.as_deref() == Some(reference)
-    }
-
-    /// A change that keeps status and payment, and clears reason and next attempt.
-    pub fn change(&self, token: FencingToken) -> RowChange {
-        RowChange {
-            id: self.id.clone(),
-            token: token.0,
-            version: self.version.clone(),
-            state: None,
-            reference: None,
-            paid_at_s: None,
-            reason: None,
-            next_attempt_s: None,
-        }
+            && self.names_any(payments)
     }
 }
 
@@ -155,12 +219,16 @@ fn wrong(rule: impl fmt::Display, value: &str) -> String {
     format!("{rule}, not {shown:?}")
 }
 
-/// Reads a number as a database prints it. The error is the rule that it breaks.
-fn exact_amount(text: &str, unit: Unit, currency: Currency) -> Result<AmountMinor, String> {
-    let places = match unit {
+fn decimal_places(unit: Unit, currency: Currency) -> usize {
+    match unit {
         Unit::Minor => 0,
         Unit::Decimal => decimals(currency) as usize,
-    };
+    }
+}
+
+/// Reads a number as a database prints it. The error is the rule that it breaks.
+fn exact_amount(text: &str, unit: Unit, currency: Currency) -> Result<AmountMinor, String> {
+    let places = decimal_places(unit, currency);
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = fraction.trim_end_matches('0');
     if fraction.len() > places {
@@ -172,6 +240,18 @@ fn exact_amount(text: &str, unit: Unit, currency: Currency) -> Result<AmountMino
     let minor = digits.parse().ok().filter(|_| !whole.is_empty());
     let amount = minor.and_then(|minor| AmountMinor::new(minor).ok());
     amount.ok_or_else(|| "the amount must be above zero, and at most 10^12 minor units".to_owned())
+}
+
+impl Debt {
+    /// The amount as a number in SQL.
+    pub(crate) fn amount_in(&self, unit: Unit) -> String {
+        let places = decimal_places(unit, self.currency);
+        let mut digits = format!("{:01$}", self.amount.get(), places + 1);
+        if places > 0 {
+            digits.insert(digits.len() - places, '.');
+        }
+        digits
+    }
 }
 
 impl From<&Bill> for Debt {

@@ -1,10 +1,11 @@
 //! Reads tables and columns from the database's catalogue.
 
-use crate::database::{Database, Dialect, quoted};
+use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 
 /// Each query returns: schema, table, column, type, "1" if unique, "1" if the table needs no schema
-/// before its name, "1" if the role may read the column. `$1` is a table's name, or empty for all.
+/// before its name, "1" if the role may read the column. The parameter is a table's name, or
+/// empty for all.
 const POSTGRES_COLUMNS: &str = "
     SELECT n.nspname::text, c.relname::text, a.attname::text,
         CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) WHEN 'e' THEN 'enum'
@@ -29,6 +30,20 @@ const SQLITE_COLUMNS: &str = "
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE t.type = 'table' AND t.rootpage > 0 AND $1 IN ('', t.name)
     ORDER BY 2, c.cid";
+const MYSQL_COLUMNS: &str = "
+    SELECT NULL, c.table_name, c.column_name,
+        CASE WHEN c.data_type IN ('enum', 'set') THEN c.data_type ELSE lower(c.column_type) END,
+        u.column_name IS NOT NULL, 1, c.privileges LIKE '%select%'
+    FROM information_schema.columns c
+    LEFT JOIN (SELECT DISTINCT CAST(table_name AS binary) AS table_name, min(column_name) AS column_name
+        FROM information_schema.statistics WHERE table_schema = database() AND non_unique = 0
+        GROUP BY CAST(table_name AS binary), index_name HAVING count(*) = 1) u
+        ON u.table_name = CAST(c.table_name AS binary) AND u.column_name = c.column_name
+    WHERE c.table_schema = database()
+        AND CAST(? AS binary) IN ('', CAST(c.table_name AS binary))
+        AND CAST(c.table_name AS binary) IN (SELECT CAST(table_name AS binary)
+            FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW')
+    ORDER BY CAST(c.table_name AS binary), c.ordinal_position";
 
 /// A table and its columns.
 pub struct TableSchema {
@@ -55,6 +70,7 @@ impl TableSchema {
         let dialect = database.dialect();
         let sql = match dialect {
             Dialect::Postgres => POSTGRES_COLUMNS,
+            Dialect::MySql => MYSQL_COLUMNS,
             Dialect::Sqlite => SQLITE_COLUMNS,
         };
         let rows = database.query(sql, &[name]).await?;
@@ -79,10 +95,7 @@ impl TableSchema {
 
     /// The name for statements.
     pub fn quoted(&self) -> String {
-        match &self.schema {
-            Some(schema) => format!("{}.{}", quoted(schema), quoted(&self.name)),
-            None => quoted(&self.name),
-        }
+        self.dialect.table(self.schema.as_deref(), &self.name)
     }
 
     /// The name for `--table`.

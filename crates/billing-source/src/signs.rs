@@ -17,17 +17,18 @@ const OPEN: &str = "balance balancedue duebalance openbalance outstanding outsta
 const OPEN_WITH_AMOUNT: &str = "due open unpaid";
 const CREDIT: &str = "credit credits credited creditnote creditnotes creditapplied appliedcredit \
     creditsapplied prepaid prepaidcredit advance deposit refund refunded writeoff writtenoff \
-    adjustment applied";
+    adjustment applied partial";
 const SETTLED: &str = "paid payed paidoff fullypaid settled payment";
 const HOLD: &str = "draft hold onhold disputed dispute disputelost paymentdisputelost blocked \
     paused archived closed forgiven uncollectible baddebt refunded reversed test testmode sandbox \
-    livemode active approved autocharge autopay autobill autobillenabled donotcharge";
+    livemode active approved autocharge autopay autobill autobillenabled donotcharge \
+    skipautomaticpayment readyforpaymentprocessing migrated";
 const DOCUMENT_TYPE: &str = "type kind documenttype doctype documentkind invoicetype invoicekind \
     movetype typeid invoicetypeid transactiontype recordtype direction";
 const DOCUMENT_FLAG: &str = "selfbilled return creditnote credit debitnote proforma quote estimate \
     template recurring";
 const TENANT: &str = "tenant company organization organisation org workspace team entity business \
-    merchant store shop site seller tenantrecord";
+    merchant store shop site seller tenantrecord billingentity";
 
 /// What a column says about the debt of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,10 @@ impl Sign {
                 Sign::OpenAmount,
                 is_amount(OPEN) || (is_amount(OPEN_WITH_AMOUNT) && !is_bare(OPEN_WITH_AMOUNT)),
             ),
-            (Sign::Credit, is_sum(CREDIT)),
+            (
+                Sign::Credit,
+                is_sum(CREDIT) || is_amount("credit deposit refund"),
+            ),
             (Sign::Removed, is_event(REMOVED) && !has_fraction),
             (Sign::Settled, is_event(SETTLED) && !is_bare("payment")),
             (Sign::Hold, is_event(HOLD)),
@@ -87,7 +91,7 @@ impl Sign {
 /// `billing_state` and its like are parts of an address.
 fn is_status(name: &str) -> bool {
     let name = name.strip_suffix("id").unwrap_or(name);
-    name.ends_with("status") || has_stem(name, "state", "invoice payment paid workflow aasm")
+    name.ends_with("status") || has_stem(name, "state stage", "invoice payment paid workflow aasm")
 }
 
 /// Makes `DueDate`, `due date` and `due_date` equal.

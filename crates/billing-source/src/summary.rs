@@ -1,73 +1,151 @@
 //! Adds up the due rows, so that the operator sees a wrong mapping before the first charge.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
 
 use billing_core::CustomerId;
 use billing_sheets::{Totals, grouped};
-use futures::TryStreamExt;
 
+use crate::doubts::Reviewer;
 use crate::error::Error;
-use crate::row::{Debt, Row};
-use crate::table::Table;
+use crate::row::{Debt, Row, RowState};
+use crate::source::{Batches, Source};
 
 /// Further customers without a payment method are not counted.
 const CUSTOMERS_MAX: usize = 10_000;
-/// Further bad rows and customers are counted, and not named.
+/// Further rows and customers of one kind are counted, and not named.
 const NAMED_MAX: usize = 20;
+
+/// A row that a worker would charge.
+#[derive(Clone, Debug)]
+pub struct Charge {
+    pub id: String,
+    pub debt: Debt,
+    /// Why the row may not be owed.
+    pub doubt: Option<String>,
+}
+
+/// Rows of one kind.
+#[derive(Debug, Default)]
+pub struct Named {
+    pub count: u64,
+    /// The id of the first rows, and what there is to say about each.
+    pub first: Vec<(String, String)>,
+}
+
+impl Named {
+    fn add(&mut self, id: &str, text: impl fmt::Display) {
+        self.count += 1;
+        if self.first.len() < NAMED_MAX {
+            self.first.push((id.to_owned(), text.to_string()));
+        }
+    }
+}
 
 /// The due rows. Prints as `1,204 due, 81,220.50 EUR; 3 customers without a payment method`.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Without the bad rows.
+    /// Of the rows that a worker would charge.
     pub totals: Totals,
+    pub charges: Named,
+    /// Rows among them that may not be owed.
+    pub doubtful: Named,
     pub without_payment_method: BTreeSet<CustomerId>,
-    pub bad_rows: u64,
-    /// The id and the problem of the first bad rows.
-    pub problems: Vec<(String, String)>,
+    /// Rows that are no valid invoices.
+    pub bad: Named,
+    /// Rows that wait for the user's decision.
+    pub held: Named,
+    /// Rows that billingd has paid or given up, and that are still owed.
+    pub finished: Named,
 }
 
-impl Summary {
-    /// Reads all due rows, one batch at a time.
-    pub async fn of(
-        table: &Table,
+/// Reads all due rows, one batch at a time, and adds them up.
+pub struct Survey<'a> {
+    batches: Batches<'a>,
+    reviewer: Option<Reviewer<'a>>,
+    pub summary: Summary,
+}
+
+impl<'a> Survey<'a> {
+    /// `folder` is for a temporary file.
+    pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
+        Ok(Survey {
+            batches: source.due_rows(folder).await?,
+            reviewer: source.reviewer(),
+            summary: Summary::default(),
+        })
+    }
+
+    /// The next rows that a worker would charge. `None` after the last batch.
+    pub async fn next(
+        &mut self,
         can_pay: impl Fn(&Row, &Debt) -> bool,
-    ) -> Result<Summary, Error> {
-        let mut summary = Summary::default();
-        let mut batches = table.due_rows();
-        while let Some(rows) = batches.try_next().await? {
-            for row in &rows {
-                match &row.debt {
-                    Ok(debt) => summary.add(row, debt, can_pay(row, debt)),
-                    Err(problem) => {
-                        summary.bad_rows += 1;
-                        summary.problems.push((row.id.clone(), problem.clone()));
-                        summary.problems.truncate(NAMED_MAX);
-                    }
+    ) -> Result<Option<Vec<Charge>>, Error> {
+        let Some(rows) = self.batches.next().await? else {
+            return Ok(None);
+        };
+        let mut doubts = match &mut self.reviewer {
+            Some(reviewer) => reviewer.doubts(&rows).await?,
+            None => BTreeMap::new(),
+        };
+        let (summary, mut charges) = (&mut self.summary, Vec::new());
+        for row in &rows {
+            let (id, reference) = (&row.id, row.reference.as_deref().unwrap_or_default());
+            match (row.state, &row.debt, &row.hold) {
+                (RowState::Paid, ..) => summary.finished.add(id, format!("paid as {reference}")),
+                (RowState::Failed, ..) => summary.finished.add(id, "its attempts are used up"),
+                (_, Err(problem), _) => summary.bad.add(id, problem),
+                (_, Ok(_), Some(why)) => summary.held.add(id, why),
+                (_, Ok(debt), None) => {
+                    let charge = Charge {
+                        id: id.clone(),
+                        debt: debt.clone(),
+                        doubt: doubts.remove(id),
+                    };
+                    summary.add(&charge, can_pay(row, debt));
+                    charges.push(charge);
                 }
             }
         }
-        Ok(summary)
+        Ok(Some(charges))
     }
+}
 
-    fn add(&mut self, row: &Row, debt: &Debt, can_pay: bool) {
-        self.totals.add(&row.id, debt.amount.get(), debt.currency);
+impl Summary {
+    fn add(&mut self, Charge { id, debt, doubt }: &Charge, can_pay: bool) {
+        self.totals.add(id, debt.amount.get(), debt.currency);
+        self.charges.add(id, debt);
+        if let Some(doubt) = doubt {
+            self.doubtful.add(id, doubt);
+        }
         if !can_pay && self.without_payment_method.len() < CUSTOMERS_MAX {
             self.without_payment_method.insert(debt.customer.clone());
         }
     }
 
-    /// Indented lines: each currency with its largest amount, then the first problems.
+    /// Indented lines: each currency with its largest amount, the first rows, the first problems.
     pub fn details(&self) -> Vec<String> {
-        let totals = self.totals.iter().map(|total| format!("  {total}"));
-        let customers = self.without_payment_method.iter().take(NAMED_MAX);
-        let customers =
-            customers.map(|customer| format!("  customer {customer} has no payment method"));
-        let rows = self
-            .problems
+        let mut lines: Vec<_> = self
+            .totals
             .iter()
-            .map(|(id, problem)| format!("  row {id:?}: {problem}"));
-        totals.chain(customers).chain(rows).collect()
+            .map(|total| format!("  {total}"))
+            .collect();
+        for (rows, kind) in [
+            (&self.charges, "due"),
+            (&self.doubtful, "doubtful"),
+            (&self.held, "held"),
+            (&self.finished, "finished"),
+            (&self.bad, "bad"),
+        ] {
+            let first = rows.first.iter();
+            lines.extend(first.map(|(id, text)| format!("  {kind} row {id:?}: {text}")));
+            let more = rows.count - rows.first.len() as u64;
+            lines.extend((more > 0).then(|| format!("  and {} more", grouped(more))));
+        }
+        let customers = self.without_payment_method.iter().take(NAMED_MAX);
+        lines.extend(customers.map(|id| format!("  customer {id} has no payment method")));
+        lines
     }
 }
 
@@ -93,10 +171,18 @@ impl fmt::Display for Summary {
                 )?;
             }
         }
-        match self.bad_rows {
-            0 => Ok(()),
-            1 => write!(f, "; 1 bad row"),
-            count => write!(f, "; {} bad rows", grouped(count)),
+        for (rows, kind) in [
+            (&self.bad, "bad"),
+            (&self.held, "held"),
+            (&self.doubtful, "doubtful"),
+            (&self.finished, "finished"),
+        ] {
+            match rows.count {
+                0 => {}
+                1 => write!(f, "; 1 {kind} row")?,
+                count => write!(f, "; {} {kind} rows", grouped(count))?,
+            }
         }
+        Ok(())
     }
 }

@@ -236,7 +236,10 @@ impl Args {
     /// Without `--payers`, takes the payers that the `--source` file names.
     pub fn with_source_payers(mut self) -> anyhow::Result<Args> {
         if self.payers.is_none() {
-            self.payers = self.source.config()?.and_then(|config| config.payers);
+            self.payers = self
+                .source
+                .config()?
+                .and_then(|config| config.payers().map(PathBuf::from));
         }
         Ok(self)
     }

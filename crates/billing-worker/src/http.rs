@@ -11,6 +11,8 @@ use billing_gate::{Gate, Slowed};
 use billing_observe::{HttpServer, Scrape, plain_connections, probes};
 use billing_worker::{RunPhase, Tally};
 
+use crate::source::Health;
+
 const CONNECTIONS_MAX: usize = 64;
 
 #[derive(Debug, clap::Args)]
@@ -27,12 +29,13 @@ pub struct HttpArgs {
 }
 
 impl HttpArgs {
-    /// Returns None without `--http-listen`.
+    /// Returns None without `--http-listen`. `source`: the health of `--source`, if there is one.
     pub async fn start(
         &self,
         client: &Client,
         gate: &Arc<Gate>,
         tally: &Arc<Tally>,
+        source: Option<Arc<Health>>,
     ) -> anyhow::Result<Option<HttpServer>> {
         let address = &self.http_listen;
         if address == "off" {
@@ -40,17 +43,21 @@ impl HttpArgs {
         }
         let started_unix_ms = client.env().clock.wall_ms();
         let (gate, tally, probed) = (gate.clone(), tally.clone(), tally.clone());
-        let tls = client.tls().cloned();
+        let (tls, probed_source) = (client.tls().cloned(), source.clone());
         let metrics = move || {
             let mut scrape = Scrape::of_process(started_unix_ms);
-            add_run(&mut scrape, &tally);
+            add_run(&mut scrape, &tally, source.as_deref());
             add_gate(&mut scrape, &gate);
+            if let Some(source) = &source {
+                add_source(&mut scrape, source);
+            }
             if let Some(tls) = &tls {
                 scrape.certificates(tls.certificate_expires_unix(), tls.authority_expires_unix());
             }
             ready(scrape)
         };
-        let router = probes(move || ready(readiness(&probed))).route("/metrics", get(metrics));
+        let is_ready = move || ready(readiness(&probed, probed_source.as_deref()));
+        let router = probes(is_ready).route("/metrics", get(metrics));
         let server = HttpServer::start(address, CONNECTIONS_MAX, plain_connections, router).await;
         let server = server.with_context(|| {
             format!("--http-listen {address}: give a free HOST:PORT, such as 127.0.0.1:8401")
@@ -60,7 +67,8 @@ impl HttpArgs {
     }
 }
 
-fn readiness(tally: &Tally) -> Result<(), &'static str> {
+fn readiness(tally: &Tally, source: Option<&Health>) -> Result<(), &'static str> {
+    source.map_or(Ok(()), Health::check)?;
     match tally.phase() {
         RunPhase::Starting => Err("the worker is starting"),
         RunPhase::CheckingProvider => Err("the worker has not reached the provider yet"),
@@ -70,7 +78,7 @@ fn readiness(tally: &Tally) -> Result<(), &'static str> {
     }
 }
 
-fn add_run(scrape: &mut Scrape, tally: &Tally) {
+fn add_run(scrape: &mut Scrape, tally: &Tally, source: Option<&Health>) {
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     scrape.info(
         "billingd_worker_build_info",
@@ -79,8 +87,8 @@ fn add_run(scrape: &mut Scrape, tally: &Tally) {
     );
     scrape.gauge(
         "billingd_worker_ready",
-        "1 while the worker has a session",
-        readiness(tally).is_ok(),
+        "1 while the worker has a session, and its source works",
+        readiness(tally, source).is_ok(),
     );
     let totals = tally.totals();
     scrape.counters(
@@ -104,6 +112,19 @@ fn add_run(scrape: &mut Scrape, tally: &Tally) {
         "billingd_worker_sessions_lost_total",
         "Sessions that the worker has lost",
         totals.sessions_lost,
+    );
+}
+
+fn add_source(scrape: &mut Scrape, source: &Health) {
+    scrape.gauge(
+        "billingd_worker_source_up",
+        "1 while the worker can read the due rows and write their results",
+        source.check().is_ok(),
+    );
+    scrape.gauge(
+        "billingd_worker_source_problems",
+        "Problems with rows that the worker has met during its last scan",
+        source.problems() as f64,
     );
 }
 

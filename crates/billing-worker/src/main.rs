@@ -77,8 +77,9 @@ fn start(args: &Args) -> anyhow::Result<u8> {
         .build()?;
     runtime.block_on(async {
         let tally = Arc::new(Tally::default());
-        let http = args.http.start(&client, &gate, &tally).await?;
-        let source = source::Source::open(args, &client, &gate).await?;
+        let health = args.source.health();
+        let http = args.http.start(&client, &gate, &tally, health.clone()).await?;
+        let source = source::Source::open(args, &client, &gate, health).await?;
         let (stopper, stop) = Stopper::new();
         let without_payer = Arc::new(InvoicesWithoutPayer::default());
         if gate.is_live() {

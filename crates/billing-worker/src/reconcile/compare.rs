@@ -37,9 +37,10 @@ pub struct CompareArgs {
     /// succeeded or went back later.
     #[arg(long, default_value = "60d", value_name = "TIME", value_parser = humantime::parse_duration)]
     pub look_back: Duration,
-    /// How long to wait, in all, for workers to record charges that have just succeeded.
+    /// How long to wait, in all, for workers to record charges that have just succeeded, and as
+    /// long again for them to write results to the database.
     #[arg(long, default_value = "15s", value_name = "TIME", value_parser = humantime::parse_duration)]
-    wait: Duration,
+    pub wait: Duration,
     /// Leave out charges that name no invoice, such as a shop's sales on the same account.
     #[arg(long)]
     pub ignore_unnamed: bool,

@@ -6,8 +6,10 @@ mod case;
 mod compare;
 pub mod period;
 pub mod report;
+mod rows;
 mod steps;
 
+use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,6 +18,7 @@ use anyhow::{Context, anyhow, ensure};
 use billing_client::Client;
 use billing_env::Env;
 use billing_gate::Gate;
+use billing_source::{Config, Source};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,7 +26,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::audit::AuditAnchor;
 use self::compare::{CompareArgs, compare};
 use self::period::Period;
-use self::report::{OutputFormat, Report, Scope};
+use self::report::{Compared, OutputFormat, Report, Scope};
+use self::rows::compare_rows;
 use self::steps::Steps;
 use crate::args::Args;
 use crate::statement::{self, SigningKey, StatementWriter};
@@ -33,11 +37,12 @@ const AFTER_HELP: &str = "\
 Examples:
   billing-worker reconcile --since today
   billing-worker reconcile --since 2026-12-01 --fix
+  billing-worker reconcile --since yesterday --source billing.toml
   billing-worker reconcile --since 2026-12 --until 2026-12 --statement FILE --signing-key KEY
 
 It only reads at the provider, also with --live.
 
-Exit codes: 0 no difference is left; 1 the ledger and the provider differ; 2 the comparison is incomplete.";
+Exit codes: 0 no difference is left; 1 the ledger differs from the provider or the database; 2 the comparison is incomplete.";
 
 /// The flags of `billing-worker reconcile`.
 #[derive(Debug, clap::Args)]
@@ -53,6 +58,9 @@ pub struct ReconcileArgs {
     /// Time zone of the dates, such as UTC or Europe/Berlin [default: that of this machine].
     #[arg(long, value_name = "ZONE", value_parser = TimeZone::get)]
     time_zone: Option<TimeZone>,
+    /// Also compare the database that this file describes. Needs only read access to it.
+    #[arg(long, value_name = "FILE")]
+    source: Option<PathBuf>,
     #[command(flatten)]
     compare: CompareArgs,
     /// The form of the result.
@@ -130,6 +138,10 @@ impl ReconcileArgs {
         if self.compare.fix {
             crate::identity::require_for("--fix", client).await?;
         }
+        let source = match &self.source {
+            Some(file) => Some(Source::open(Config::read(file)?).await?),
+            None => None,
+        };
         let account = gate.account();
         let scope = Scope {
             ledger_id: status.ledger_id,
@@ -150,14 +162,33 @@ impl ReconcileArgs {
             env.clock.sleep(left).await;
         }
         let mut report = Report::new(scope.clone());
-        compare(client, gate, &scope, &self.compare, steps, |compared| {
+        report.summary.rows_differ = source.as_ref().map(|_| 0);
+        let mut add = |compared: Compared| {
             if let Some(statement) = &mut statement {
                 statement.add(&compared)?;
             }
             report.add(compared);
             Ok(())
+        };
+        let mut paid = BTreeSet::new();
+        compare(client, gate, &scope, &self.compare, steps, |compared| {
+            let payments = compared.payments.iter().filter(|_| source.is_some());
+            paid.extend(
+                payments
+                    .flat_map(|payment| &payment.invoice_id)
+                    .map(ToString::to_string),
+            );
+            add(compared)
         })
         .await?;
+        if let Some(source) = &source {
+            let findings =
+                compare_rows((client, gate, source), paid, self.compare.wait, steps).await?;
+            add(Compared {
+                findings,
+                ..Compared::default()
+            })?;
+        }
         report.finish()?;
         if let Some(statement) = statement {
             let audit = AuditAnchor::newest(client).await?;

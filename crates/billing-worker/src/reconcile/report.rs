@@ -86,7 +86,7 @@ pub fn account_name(provider: &str, account: &str, live: bool) -> String {
     format!("{provider}/{account} ({mode})")
 }
 
-/// A difference between the ledger and the provider.
+/// A difference between the ledger and the provider or the database.
 #[derive(Debug, Serialize)]
 pub struct Finding {
     pub kind: FindingKind,
@@ -99,12 +99,11 @@ pub struct Finding {
 impl Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let invoice = self.invoice_id.as_ref().map_or("-", InvoiceId::as_str);
-        write!(
-            f,
-            "{invoice}  {} ({})",
-            self.detail,
-            self.references.join(", ")
-        )
+        write!(f, "{invoice}  {}", self.detail)?;
+        match self.references.is_empty() {
+            true => Ok(()),
+            false => write!(f, " ({})", self.references.join(", ")),
+        }
     }
 }
 
@@ -117,6 +116,11 @@ pub enum FindingKind {
     NotPaid,
     Unknown,
     Returned,
+    /// This and the following kinds need `--source`.
+    RowLost,
+    ReusedId,
+    NotBooked,
+    BookedOnly,
 }
 
 impl FindingKind {
@@ -138,6 +142,18 @@ impl FindingKind {
             }
             FindingKind::Returned => {
                 "Refunded or returned. Use `billingctl charge strike` only when the loss is final"
+            }
+            FindingKind::RowLost => {
+                "Paid, and missing in the database. Restore the row with its id, or refund the payment"
+            }
+            FindingKind::ReusedId => {
+                "The row is not the ledger's invoice. Change it back, or give it a new id"
+            }
+            FindingKind::NotBooked => {
+                "Paid, and not booked in the database. Run a worker with --source and read its log"
+            }
+            FindingKind::BookedOnly => {
+                "Booked in the database without a payment in the ledger. Try --fix, or open the row again"
             }
         }
     }
@@ -247,7 +263,8 @@ impl Payment {
     }
 }
 
-/// The result for one invoice, or for one charge without an invoice.
+/// The result for one invoice, for one charge without an invoice, or for the database.
+#[derive(Default)]
 pub struct Compared {
     pub payments: Vec<Payment>,
     pub findings: Vec<Finding>,
@@ -294,6 +311,9 @@ pub struct Summary {
     returned: u64,
     fixed: u64,
     in_flight: u64,
+    /// Differences between the database and the ledger. None: they were not compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows_differ: Option<u64>,
     /// By how the customer paid.
     not_compared: BTreeMap<String, u64>,
     totals: Vec<TotalRow>,
@@ -328,6 +348,9 @@ impl Display for Summary {
             if count > 0 {
                 write!(f, ", {} {name}", grouped(count))?;
             }
+        }
+        if let Some(count) = self.rows_differ {
+            write!(f, "; {} differing in the database", grouped(count))?;
         }
         for (how, count) in &self.not_compared {
             write!(f, "; not compared: {} paid {how}", grouped(*count))?;
@@ -393,6 +416,10 @@ impl Report {
                 FindingKind::NotPaid => &mut summary.not_paid,
                 FindingKind::Unknown => &mut summary.unknown,
                 FindingKind::Returned => &mut summary.returned,
+                FindingKind::RowLost
+                | FindingKind::ReusedId
+                | FindingKind::NotBooked
+                | FindingKind::BookedOnly => summary.rows_differ.get_or_insert_default(),
             } += 1;
         }
         summary.fixed += compared.fixed.len() as u64;

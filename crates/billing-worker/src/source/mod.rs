@@ -1,27 +1,31 @@
-//! `--source`: charges the rows of the user's table. See docs/operate/database.md.
+//! `--source`: charges what the user's database says is owed. See docs/operate/database.md.
 //!
 //! `scan.rs` submits due rows. `row_check.rs` reads each row again before its charge.
-//! `write_back.rs` follows the audit log and writes the results that `row_change.rs` decides.
+//! `write_back.rs` follows the audit log and writes the results. `lost.rs` notices a restore of the
+//! database.
 
-mod row_change;
+mod health;
+pub mod ledger;
+mod lost;
 mod row_check;
 mod scan;
 mod state;
 mod write_back;
 
-use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use billing_client::{Client, Failure, Rejection, v1};
+use anyhow::{Result, bail, ensure};
+use billing_client::Client;
 use billing_gate::Gate;
-use billing_source::{Config, Debt, Row, Summary, Table};
+use billing_source::{Config, Debt, Row, Survey};
 use billing_worker::{Ending, Run, RunOptions, StopSignal};
-use futures::{StreamExt, TryStreamExt};
 
+pub use health::Health;
+use health::Job;
+use ledger::Recorded;
 use row_check::RowCheck;
 use state::State;
 use write_back::WriteBack;
@@ -30,9 +34,6 @@ use write_back::WriteBack;
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
 /// At the end of a run, the application or another worker may lock a row for a moment.
 const LAST_WRITE_TRIES: u32 = 4;
-const READS_AT_ONCE: usize = 64;
-/// A problem is logged once. Beyond this many, further ones are not logged.
-const PROBLEMS_MAX: usize = 10_000;
 /// Marks the worker's own cancellations in the audit log. Never change it: a later scan requeues
 /// only these.
 const CANCEL_REASON: &str = "its row in the database is not open and due";
@@ -40,7 +41,7 @@ const CANCEL_REASON: &str = "its row in the database is not open and due";
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Database")]
 pub struct SourceArgs {
-    /// Charge the due rows of the table that this file describes, and write the results back.
+    /// Charge the due rows of the database that this file describes, and write the results back.
     /// `billingctl source init` writes the file.
     #[arg(long, env = "BILLING_WORKER_SOURCE", value_name = "FILE")]
     source: Option<PathBuf>,
@@ -54,6 +55,11 @@ pub struct SourceArgs {
     /// the --source file, with .state appended].
     #[arg(long, env = "BILLING_WORKER_SOURCE_STATE", value_name = "FILE")]
     source_state: Option<PathBuf>,
+    /// Take a row for the ledger's invoice with its id, customer and amount, even if no due date
+    /// proves that. For one run after a restore of the database, when you know that no id was
+    /// given out twice.
+    #[arg(long, requires = "source")]
+    trust_row_ids: bool,
 }
 
 impl SourceArgs {
@@ -62,56 +68,78 @@ impl SourceArgs {
         Ok(self.source.as_deref().map(Config::read).transpose()?)
     }
 
-    fn state_file(&self) -> PathBuf {
-        self.source_state.clone().unwrap_or_else(|| {
+    /// `None`: the worker has no source.
+    pub fn health(&self) -> Option<Arc<Health>> {
+        self.source.as_ref().map(|_| Arc::default())
+    }
+
+    fn state_file(&self) -> io::Result<PathBuf> {
+        std::path::absolute(self.source_state.clone().unwrap_or_else(|| {
             let mut path = self.source.clone().unwrap_or_default();
             path.as_mut_os_string().push(".state");
             path
-        })
+        }))
     }
 }
 
-/// The table, and what the worker needs to keep it in step with the ledger.
+/// The database, and what the worker needs to keep it in step with the ledger.
 pub struct Source {
-    table: Table,
+    database: billing_source::Source,
     client: Client,
     gate: Arc<Gate>,
     options: RunOptions,
     poll: Duration,
     /// A row without a payment method must wait. It must not be charged to the default test card.
     payers_only_in_rows: bool,
+    trust_row_ids: bool,
     state_file: PathBuf,
-    problems: Mutex<BTreeSet<String>>,
+    health: Arc<Health>,
 }
 
 impl Source {
-    /// Opens the table, and asks the operator to confirm a new mapping. Call it before signals are
-    /// handled, so that Ctrl-C ends the question. `None`: the worker has no source.
+    /// Opens the database, and asks the operator to confirm a new mapping. Call it before signals
+    /// are handled, so that Ctrl-C ends the question. `None`: the worker has no source.
     pub async fn open(
         args: &crate::Args,
         client: &Client,
         gate: &Arc<Gate>,
+        health: Option<Arc<Health>>,
     ) -> Result<Option<Arc<Source>>> {
-        let Some(config) = args.source.config()? else {
+        let Some((config, health)) = args.source.config()?.zip(health) else {
             return Ok(None);
         };
+        if let Some(question) = config.questions().first() {
+            bail!(
+                "nothing was submitted: the --source file has open questions. Answer each in the file, and delete it from `questions`. The first: {question}"
+            );
+        }
         crate::identity::require_for("--source", client).await?;
+        let database = billing_source::Source::open(config).await?;
+        database.check_writable().await?;
         let source = Source {
-            payers_only_in_rows: config.has_payer_columns() && args.payers.is_none(),
-            table: Table::open(config).await?,
+            payers_only_in_rows: database.has_payer_columns() && args.payers.is_none(),
+            database,
             client: client.clone(),
             gate: gate.clone(),
             options: args.run_options()?,
             poll: args.source.source_poll,
-            state_file: args.source.state_file(),
-            problems: Mutex::default(),
+            trust_row_ids: args.source.trust_row_ids,
+            state_file: args.source.state_file()?,
+            health,
         };
         source.confirm(args.source.yes).await?;
+        source.database.create_tables().await?;
+        source.database.check_writable().await?;
         Ok(Some(Arc::new(source)))
     }
 
     fn mapping(&self) -> String {
-        format!("live={} {}", self.gate.is_live(), self.table.mapping())
+        format!("live={} {}", self.gate.is_live(), self.database.mapping())
+    }
+
+    /// For temporary files. A container may have no other writable folder.
+    fn state_folder(&self) -> &Path {
+        self.state_file.parent().unwrap_or(&self.state_file)
     }
 
     async fn confirm(&self, yes: bool) -> Result<()> {
@@ -119,12 +147,18 @@ impl Source {
         if state.confirmed {
             return Ok(());
         }
-        let summary = Summary::of(&self.table, |row, debt| self.can_pay(row, debt)).await?;
+        let mut survey = Survey::begin(&self.database, self.state_folder()).await?;
+        let can_pay = |row: &Row, debt: &Debt| self.can_pay(row, debt);
+        while survey.next(can_pay).await?.is_some() {}
+        let summary = survey.summary;
         eprintln!("{summary}");
-        summary
+        for line in summary
             .details()
             .iter()
-            .for_each(|line| eprintln!("{line}"));
+            .chain(&self.database.notes().await?)
+        {
+            eprintln!("{line}");
+        }
         if let Some(limit) = self.options.limit {
             eprintln!("This run charges at most {limit} of them.");
         }
@@ -150,17 +184,19 @@ impl Source {
 
     /// Runs the charges beside the scans and the write-back, and then writes the last results.
     pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> Result<Ending> {
-        let run = run.with_check(Arc::new(RowCheck::open(self.clone(), stop.clone()).await?));
+        let run = run.with_check(Arc::new(RowCheck::new(self.clone(), stop.clone())));
         let write_back = WriteBack::new(self, State::read(&self.state_file, self.mapping())?);
         let patience = self.options.until_empty.then_some(self.options.patience);
-        let scan = || self.retry("submit the due rows", patience, || self.scan(&write_back));
-        let write = |patience| self.retry("write the results", patience, || write_back.catch_up());
+        let scan = || self.retry(Job::Scan, patience, || self.scan(&write_back));
+        let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());
         let clock = &self.client.env().clock;
         // With --until-empty, a run that began before the first scan would end at once.
         let mut pause = tokio::select! {
             pause = scan() => pause?,
             () = stop.received() => return Ok(Ending::Stopped),
         };
+        // No charge begins while the database still refuses the payments of an earlier run.
+        self.health.record(Job::WriteBack, !write_back.is_refused());
         let scans = async {
             loop {
                 clock.sleep(pause).await;
@@ -181,20 +217,18 @@ impl Source {
         let ending = ending?;
         for tries_left in (0..LAST_WRITE_TRIES).rev() {
             write_back.retry_unwritten();
+            if write_back.is_refused() {
+                break;
+            }
             write(Some(self.options.grace)).await?;
             if write_back.unwritten() == 0 || tries_left == 0 {
                 break;
             }
             clock.sleep(write_back::PAUSE).await;
         }
-        let problems = self
-            .problems
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len();
         Ok(match (write_back.unwritten(), &ending) {
             (_, Ending::Refused(_)) | (0, Ending::Stopped) => ending,
-            (0, _) if problems == 0 => ending,
+            (0, _) if !self.health.has_reported() => ending,
             (0, _) => Ending::Refused("some rows need an operator; the log says why".to_owned()),
             (rows, _) => Ending::Refused(format!(
                 "results that are not in the table yet: {rows}; the next run tries again"
@@ -205,14 +239,16 @@ impl Source {
     /// Repeats `step` until it succeeds, is denied, or has failed for `patience`.
     async fn retry<T, F: Future<Output = Result<T>>>(
         &self,
-        what: &str,
+        job: Job,
         patience: Option<Duration>,
         step: impl Fn() -> F,
     ) -> Result<T> {
         let clock = &self.client.env().clock;
         let mut failing_since = None;
         loop {
-            let error = match step().await {
+            let result = step().await;
+            self.health.record(job, result.is_ok());
+            let error = match result {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
@@ -220,9 +256,9 @@ impl Source {
             let failing_for = now.since(*failing_since.get_or_insert(now));
             let denied = error.downcast_ref().is_some_and(billing_client::is_denied);
             if denied || patience.is_some_and(|patience| failing_for >= patience) {
-                return Err(error.context(format!("cannot {what}")));
+                return Err(error.context(job.failure()));
             }
-            tracing::warn!("cannot {what}; trying again: {error:#}");
+            tracing::warn!("{}; trying again: {error:#}", job.failure());
             clock.sleep(FAILED_PAUSE).await;
         }
     }
@@ -231,49 +267,9 @@ impl Source {
         row.names_payer() || (!self.payers_only_in_rows && self.gate.knows_payer(&debt.customer))
     }
 
-    /// Logs a problem with one row, once.
-    fn report(&self, id: &str, problem: &str) {
-        let line = format!("row {id:?}: {problem}");
-        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
-        if problems.len() < PROBLEMS_MAX && problems.insert(line.clone()) {
-            tracing::warn!("{line}");
-        }
+    /// Says why the ledger's outcome does not belong into this row. `None`: it does.
+    fn foreign_outcome(&self, row: &Row, recorded: &Recorded) -> Option<String> {
+        let reused = recorded.reused_id(row).filter(|_| !self.trust_row_ids);
+        recorded.rehearsal(self.gate.is_live()).or(reused)
     }
-
-    /// Reads invoices from the ledger, in the order of `ids`. `None`: it was never submitted.
-    async fn recorded(&self, ids: &[&str]) -> Result<Vec<Option<v1::GetInvoiceResponse>>> {
-        let reads = futures::stream::iter(ids).map(|id| async move {
-            match self.client.get_invoice(id, false).await {
-                Ok(found) => Ok(debt_of(&found).map(|_| found)),
-                Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(None),
-                Err(failure) => Err(failure),
-            }
-        });
-        Ok(reads.buffered(READS_AT_ONCE).try_collect().await?)
-    }
-}
-
-/// `None`: the id was only leased.
-fn debt_of(recorded: &v1::GetInvoiceResponse) -> Option<Debt> {
-    let bill = billing_gate::bill_of(recorded.invoice.as_ref()?).ok()?;
-    Some(Debt::from(&bill))
-}
-
-/// The invoice has no due date in the ledger: the row says whether it is due.
-fn submission(id: &str, debt: &Debt) -> v1::Invoice {
-    v1::Invoice {
-        invoice_id: id.to_owned(),
-        customer_id: debt.customer.to_string(),
-        amount_minor: debt.amount.get().cast_signed(),
-        currency: debt.currency.to_string(),
-        ..Default::default()
-    }
-}
-
-/// Says why the ledger would refuse the row's debt as a correction. `None`: it would not.
-fn conflict(debt: &Debt, recorded: &v1::GetInvoiceResponse) -> Option<String> {
-    let known = debt_of(recorded).filter(|known| known != debt)?;
-    (recorded.attempts > 0 || known.customer != debt.customer).then(|| {
-        format!("the row says {debt}, but the ledger has fixed {known}: change the row back, or close it and add a new one")
-    })
 }

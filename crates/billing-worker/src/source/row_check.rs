@@ -1,18 +1,20 @@
 //! Reads an invoice's row again under the lease, just before the charge. The worker charges only
-//! an open, due row whose customer and amount equal the ledger's.
+//! an owed, due row whose customer and amount equal the ledger's, and only while it can write
+//! results.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use billing_client::LeaseGuard;
 use billing_core::Bill;
 use billing_gate::{Payer, PayerChoice};
-use billing_source::{Debt, Row, RowState, Table};
+use billing_source::{Debt, Row, RowState};
 use billing_worker::{ChargeCheck, StopSignal};
 use futures::future::BoxFuture;
 
-use super::{CANCEL_REASON, FAILED_PAUSE, Source, conflict, submission};
+use super::ledger::{Recorded, submission, submitted_due_s};
+use super::{CANCEL_REASON, FAILED_PAUSE, Source};
 
 /// How long an invoice waits whose row needs an operator. Longer than the default of `--patience`,
 /// so that `--until-empty` does not wait for it.
@@ -22,8 +24,6 @@ const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 
 pub struct RowCheck {
     source: Arc<Source>,
-    /// A second connection, so that no charge waits for a scan or a write.
-    table: Table,
     stop: StopSignal,
 }
 
@@ -37,8 +37,8 @@ impl ChargeCheck for RowCheck {
             let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
             let mut logged = false;
             let row = loop {
-                match self.table.rows(&[lease.invoice_id()]).await {
-                    Ok(mut rows) => break rows.pop(),
+                match self.read_row(lease.invoice_id()).await {
+                    Ok(row) => break row,
                     Err(_) if logged => {}
                     Err(error) => {
                         tracing::warn!(invoice = %bill.invoice, %error, "the charge waits for the database")
@@ -62,13 +62,13 @@ impl ChargeCheck for RowCheck {
 }
 
 impl RowCheck {
-    pub async fn open(source: Arc<Source>, stop: StopSignal) -> Result<RowCheck> {
-        let table = Table::open(source.table.config().clone()).await?;
-        Ok(RowCheck {
-            source,
-            table,
-            stop,
-        })
+    pub fn new(source: Arc<Source>, stop: StopSignal) -> RowCheck {
+        RowCheck { source, stop }
+    }
+
+    async fn read_row(&self, id: &str) -> Result<Option<Row>> {
+        self.source.health.check().map_err(anyhow::Error::msg)?;
+        Ok(self.source.database.row_to_charge(id).await?)
     }
 
     async fn decide(
@@ -85,35 +85,50 @@ impl RowCheck {
             // The gate cancels the payment at the provider.
             return Ok(Some(PayerChoice::Withheld(CANCEL_REASON.to_owned())));
         }
-        let Some(row) = row else {
+        let Some(row) = row.filter(|row| row.state != RowState::Missing) else {
             // The worker does not cancel it, because the invoice may come from a file.
-            return self
-                .hold(
-                    lease,
-                    "the table has no such row; if it was deleted, run `billingctl invoice cancel`",
-                )
-                .await;
+            let why =
+                "the table has no such row; if it was deleted, run `billingctl invoice cancel`";
+            return self.hold(lease, why).await;
         };
-        let open = match row.state {
-            RowState::Open | RowState::Failed => true,
-            // The row may still show a payment that was struck a moment ago.
-            RowState::Paid => {
-                row.names_any(&client.get_invoice(id, false).await?.struck_references)
-            }
-            RowState::Other => false,
+        let recorded = async || {
+            Recorded::read(client, id)
+                .await?
+                .context("it is not submitted")
         };
-        if !open || row.due_later {
+        // The row may still show a payment that was struck a moment ago.
+        let is_struck = row.state == RowState::Paid
+            && row.debt.is_ok()
+            && row.names_any(&recorded().await?.invoice.struck_references);
+        if !(row.owed || is_struck) || row.due_later {
             client.withdraw_invoice(id, CANCEL_REASON).await?;
             tracing::info!(invoice = id, "cancelled: {CANCEL_REASON}");
             return Ok(None);
         }
-        let debt = match &row.debt {
-            Ok(debt) if *debt == Debt::from(bill) => return Ok(Some(self.payer(&row, debt))),
-            Ok(debt) => debt,
-            Err(problem) => return self.hold(lease, problem).await,
+        if row.state == RowState::Paid && !is_struck {
+            let why = "billingd has booked a payment for it that the ledger lacks; run `billing-worker reconcile --fix`";
+            return self.hold(lease, why).await;
+        }
+        let debt = match (&row.debt, &row.hold) {
+            (Err(problem), _) | (_, Some(problem)) => return self.hold(lease, problem).await,
+            (Ok(debt), None) => debt,
         };
-        if let Some(conflict) = conflict(debt, &client.get_invoice(id, false).await?) {
-            return self.hold(lease, &conflict).await;
+        let due_s = submitted_due_s(bill.due_at.0.cast_signed());
+        let is_postponed = row
+            .due_s
+            .zip(due_s)
+            .is_some_and(|(own, known)| own != known);
+        if *debt == Debt::from(bill) && !is_postponed {
+            return Ok(Some(self.payer(&row, debt)));
+        }
+        let recorded = recorded().await?;
+        let conflict = recorded.conflict(debt);
+        if let Some(why) = conflict.or_else(|| self.source.foreign_outcome(&row, &recorded)) {
+            return self.hold(lease, &why).await;
+        }
+        if recorded.invoice.attempts > 0 {
+            // Only the due date differs, and the ledger has fixed it.
+            return Ok(Some(self.payer(&row, debt)));
         }
         let reason = format!("its row was corrected to {debt}");
         tracing::info!(invoice = id, "{reason}");
@@ -122,7 +137,7 @@ impl RowCheck {
             .await?;
         // If the ledger refuses, the next lease holder finds the same difference.
         client
-            .submit_invoices([submission(id, debt)], |_| {})
+            .submit_invoices([submission(&row, debt)], |_| {})
             .await?;
         Ok(None)
     }
@@ -145,7 +160,7 @@ impl RowCheck {
 
     async fn hold(&self, lease: &LeaseGuard, why: &str) -> Result<Option<PayerChoice>> {
         let id = lease.invoice_id();
-        self.source.report(id, why);
+        self.source.health.report(id, why);
         if lease.open_attempt().is_some() {
             // The gate must still find out whether the open attempt has charged.
             return Ok(Some(PayerChoice::Withheld(why.to_owned())));

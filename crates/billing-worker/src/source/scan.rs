@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Failure;
-use billing_client::v1::{self, InvoiceStatus};
-use billing_source::{Debt, Row};
-use futures::TryStreamExt;
+use billing_client::v1::InvoiceStatus;
+use billing_sheets::grouped;
+use billing_source::{Debt, Row, RowState};
 
+use super::ledger::{Recorded, history, submission};
+use super::lost::LostPayments;
 use super::write_back::WriteBack;
-use super::{CANCEL_REASON, Source, conflict, submission};
+use super::{CANCEL_REASON, Source};
 
 /// The pause after a scan is at least this many times as long as the scan took.
 const PAUSE_FACTOR: u32 = 9;
@@ -21,31 +23,32 @@ impl Source {
     pub(super) async fn scan(&self, write_back: &WriteBack<'_>) -> Result<Duration> {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
+        self.database.check_writable().await?;
+        let mut batches = self.database.due_rows(self.state_folder()).await?;
+        // After the rows, so that it knows of every restore that they show.
+        let mut lost = LostPayments::read(self, write_back.state()).await?;
         let mut wanted = self.options.limit.unwrap_or(u64::MAX);
-        let mut submitted = 0;
-        let mut batches = self.table.due_rows();
+        let (mut submitted, mut failed) = (0, 0);
         while wanted > 0
-            && let Some(rows) = batches.try_next().await?
+            && let Some(rows) = batches.next().await?
         {
-            let good = rows.iter().filter_map(|row| {
-                let debt = row
-                    .debt
-                    .as_ref()
-                    .inspect_err(|problem| self.report(&row.id, problem));
-                Some((row, debt.ok()?))
-            });
-            let good: Vec<_> = good.collect();
+            let good: Vec<_> = rows.iter().filter_map(|row| self.debt_of(row)).collect();
             let ids: Vec<_> = good.iter().map(|(row, _)| &*row.id).collect();
+            let all_recorded = Recorded::read_all(&self.client, &ids).await?;
             let mut invoices = Vec::new();
-            for ((row, debt), recorded) in good.into_iter().zip(self.recorded(&ids).await?) {
-                let chargeable = match recorded {
-                    Some(recorded) => self.compare(row, debt, &recorded, write_back).await?,
-                    None => {
-                        invoices.push(submission(&row.id, debt));
-                        true
-                    }
+            for ((row, debt), recorded) in good.into_iter().zip(all_recorded) {
+                let status = recorded.as_ref().map(Recorded::status);
+                failed += u64::from(status == Some(InvoiceStatus::Failed));
+                let chargeable = match &recorded {
+                    Some(recorded) => self.compare(row, debt, recorded, write_back).await?,
+                    None => self.may_charge(row),
                 };
-                wanted -= u64::from(chargeable && self.can_pay(row, debt));
+                let is_new = recorded.iter().all(|known| known.invoice.attempts == 0);
+                if !chargeable || (is_new && lost.stop_repeat(row, debt).await?) {
+                    continue;
+                }
+                invoices.extend(recorded.is_none().then(|| submission(row, debt)));
+                wanted -= u64::from(self.can_pay(row, debt));
                 if wanted == 0 {
                     break;
                 }
@@ -53,66 +56,107 @@ impl Source {
             let answer = self.client.submit_invoices(invoices, |_| {}).await?;
             submitted += answer.submitted;
             for refused in answer.refused {
-                self.report(&refused.invoice_id, &refused.reason);
+                self.health.report(&refused.invoice_id, &refused.reason);
             }
         }
         if submitted > 0 {
             tracing::info!(rows = submitted, "submitted");
         }
+        if self.health.count_failed(failed) {
+            tracing::warn!(
+                "due rows whose attempts are used up: {}; `billingctl invoice retry ID` charges one again",
+                grouped(failed)
+            );
+        }
         write_back.retry_unwritten();
         Ok(self.poll.max(clock.monotonic().since(began) * PAUSE_FACTOR))
     }
 
-    /// Handles an open row that the ledger has. Returns whether a worker can claim it now.
+    /// Reports a row that is no valid invoice. A paid one may owe nothing.
+    fn debt_of<'a>(&self, row: &'a Row) -> Option<(&'a Row, &'a Debt)> {
+        if let (Err(problem), false) = (&row.debt, row.state == RowState::Paid) {
+            self.health.report(&row.id, problem);
+        }
+        Some((row, row.debt.as_ref().ok()?))
+    }
+
+    /// Whether the row itself allows a charge. If it does not, reports why.
+    fn may_charge(&self, row: &Row) -> bool {
+        if let Some(why) = &row.hold {
+            self.health.report(&row.id, why);
+        } else if row.state == RowState::Paid && row.reopened {
+            let why = "it is open again, but billingd has booked a payment that the ledger lacks";
+            self.health.report(&row.id, why);
+        }
+        row.hold.is_none() && row.state != RowState::Paid
+    }
+
+    /// Handles a due row that the ledger has. Returns whether a worker can claim it now.
     async fn compare(
         &self,
         row: &Row,
         debt: &Debt,
-        recorded: &v1::GetInvoiceResponse,
+        recorded: &Recorded,
         write_back: &WriteBack<'_>,
     ) -> Result<bool> {
-        if let Some(conflict) = conflict(debt, recorded) {
-            self.report(&row.id, &conflict);
+        let status = recorded.status();
+        let is_paid = status == InvoiceStatus::Paid;
+        let reopened = (is_paid && row.is_reopened_after(recorded.payments())).then(|| {
+            "it is open again, but the ledger has its payment; after a refund run `billingctl charge strike`".to_owned()
+        });
+        let problem = recorded
+            .conflict(debt)
+            .or_else(|| self.foreign_outcome(row, recorded));
+        if let Some(problem) = problem.or(reopened) {
+            self.health.report(&row.id, &problem);
             return Ok(false);
         }
-        let status = recorded.status();
-        if status == InvoiceStatus::Cancelled && self.requeue(&row.id).await? {
-            return Ok(true);
+        let is_unwritten = recorded.invoice.attempts > 0 && row.fence.is_none();
+        match status {
+            InvoiceStatus::Paid if row.names_any(recorded.payments()) => {}
+            InvoiceStatus::Paid => write_back.suspect(&row.id),
+            InvoiceStatus::Failed if self.database.marks_failures() => {
+                if row.state != RowState::Failed {
+                    write_back.suspect(&row.id);
+                }
+            }
+            // The audit log is about to bring the result.
+            InvoiceStatus::Processing | InvoiceStatus::Charging => {}
+            _ if is_unwritten || row.names_any(&recorded.invoice.struck_references) => {
+                write_back.add(&row.id);
+            }
+            _ => {}
         }
-        let paid = status == InvoiceStatus::Paid;
-        if paid && row.is_reopened(&recorded.charge_reference) {
-            self.report(&row.id, "it is open again, but the ledger has its payment; after a refund run `billingctl charge strike`");
-        } else if paid || (recorded.attempts > 0 && row.fence.is_none()) {
-            // The database may have lost the result, in a failover or a restore.
-            write_back.add(&row.id);
-        }
-        Ok(status == InvoiceStatus::Pending && recorded.next_attempt_in_ms == 0)
+        Ok(match status {
+            InvoiceStatus::Cancelled => {
+                row.hold.is_none() && row.state != RowState::Paid && self.requeue(&row.id).await?
+            }
+            InvoiceStatus::Pending => {
+                self.may_charge(row) && recorded.invoice.next_attempt_in_ms == 0
+            }
+            _ => false,
+        })
     }
 
     /// Requeues an invoice that a worker cancelled while its row was closed. An operator's
     /// cancellation stands.
     async fn requeue(&self, id: &str) -> Result<bool> {
-        let requeue = async {
-            let history = self.client.get_invoice_history(id, false).await?;
-            let since_requeue = history
-                .iter()
-                .rev()
-                .take_while(|record| record.what != "requeued");
-            let request = since_requeue
-                .filter(|record| matches!(&*record.what, "cancelled" | "withdrawal asked"))
-                .last();
-            let by_worker = request.is_some_and(|record| record.detail == CANCEL_REASON);
-            if by_worker {
-                self.client
-                    .requeue_invoice(id, "its row in the database is open and due again")
-                    .await?;
-            }
-            Ok(by_worker)
-        };
-        match requeue.await {
-            // Another worker was faster, or the audit log no longer has the records.
+        let history = history(&self.client, id).await?;
+        let since_requeue = history
+            .iter()
+            .rev()
+            .take_while(|record| record.what != "requeued");
+        let request = since_requeue
+            .filter(|record| matches!(&*record.what, "cancelled" | "withdrawal asked"))
+            .last();
+        if request.is_none_or(|record| record.detail != CANCEL_REASON) {
+            return Ok(false);
+        }
+        let reason = "its row in the database is open and due again";
+        match self.client.requeue_invoice(id, reason).await {
+            // Another worker was faster.
             Err(Failure::Rejected(_)) => Ok(false),
-            other => Ok(other?),
+            requeued => Ok(requeued.map(|_| true)?),
         }
     }
 }

@@ -2,13 +2,16 @@
 //! log. Without the file, the worker asks again and reads the log from its start.
 
 use std::collections::BTreeSet;
-use std::io::{ErrorKind, Write};
+use std::fs::File;
+use std::io::{ErrorKind, Read, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u32 = 1;
+/// Above the size of a state with the most ids of the greatest length.
+const BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct State {
@@ -21,13 +24,24 @@ pub struct State {
     /// That record's hash. After a restore, another record may have the same index.
     pub audit_hash: Vec<u8>,
     pub unwritten: BTreeSet<String>,
+    /// The payments that the database has refused since it last accepted one.
+    #[serde(default)]
+    pub refused_in_a_row: usize,
+    /// The row and the token of the last payment that this worker wrote. If the row no longer has
+    /// that fence, the database has lost writes.
+    #[serde(default)]
+    pub witness: Option<(String, u64)>,
+    /// Paid invoices whose rows the database has lost.
+    #[serde(default)]
+    pub lost: BTreeSet<String>,
 }
 
 impl State {
     /// Starts anew if the file is missing, empty, or about another mapping.
     pub fn read(path: &Path, mapping: String) -> Result<State> {
-        let bytes = match std::fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        let mut bytes = Vec::new();
+        match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => 0,
             read => read.with_context(|| format!("cannot read {}", path.display()))?,
         };
         Ok(match serde_json::from_slice::<State>(&bytes) {
@@ -44,11 +58,10 @@ impl State {
         })
     }
 
-    /// Replaces the file in one step, so workers may share it.
+    /// Replaces the file in one step, so workers may share it. `path` is absolute.
     pub fn write(&self, path: &Path) -> Result<()> {
         let replace = || -> Result<()> {
-            let path = std::path::absolute(path)?;
-            let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+            let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
             file.write_all(&serde_json::to_vec(self)?)?;
             file.persist(path)?;
             Ok(())

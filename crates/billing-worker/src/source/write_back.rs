@@ -1,5 +1,5 @@
-//! Writes results to the table. The audit log names the invoices that have changed, so this covers
-//! other workers, operators and webhooks too.
+//! Writes results to the database. The audit log names the invoices that have changed, so this
+//! covers other workers, operators and webhooks too.
 //!
 //! Many results come without a lease on their invoice. So the worker reads each batch from the
 //! ledger under a lease on [`LEASE_ID`], and writes it with that fencing token. Leases do not
@@ -11,12 +11,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::{AcquireOptions, Failure, FencingToken, Rejection, v1};
-use billing_source::{BATCH_ROWS, Error, RowChange, RowState};
+use billing_client::v1::{self, InvoiceStatus};
+use billing_client::{AcquireOptions, FencingToken};
+use billing_source::{BATCH_ROWS, InvoiceResult, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
-use super::row_change::{Decision, decide};
+use super::ledger::{Recorded, history, is_payment};
+use super::lost::notice_restore;
 use super::state::State;
 
 /// The pause between two reads of the audit log.
@@ -25,6 +27,8 @@ const LEASE_ID: &str = "billing-worker:write-back";
 const AUDIT_RECORDS_PER_READ: u64 = 4_000;
 /// With this many unwritten rows, the worker reads no further in the audit log.
 const UNWRITTEN_MAX: usize = 10_000;
+/// When the database has refused this many payments in a row, the worker stops charging.
+const REFUSED_IN_A_ROW_MAX: usize = 20;
 /// Kinds of audit records that change nothing in a row.
 const WITHOUT_RESULT: [&str; 7] = [
     "submitted",
@@ -39,30 +43,67 @@ const WITHOUT_RESULT: [&str; 7] = [
 /// The unix seconds at which the ledger recorded payments, by invoice and reference.
 type PaymentTimes = BTreeMap<(String, String), i64>;
 
+/// Why the worker writes a result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The audit log has a new record about the invoice.
+    Changed,
+    /// An earlier write did not succeed.
+    Unwritten,
+    /// The worker has written the result, and the row does not show it.
+    Vanished,
+}
+
 pub struct WriteBack<'a> {
     source: &'a Source,
     state: RefCell<State>,
+    /// Rows that lacked their payment or failure in a scan.
+    suspects: RefCell<BTreeSet<String>>,
     retry_due: Cell<bool>,
+    /// In unix seconds. Without a position in the audit log, the worker also reads payments for rows
+    /// that the application has archived long ago.
+    expects_rows_since_s: i64,
 }
 
 impl<'a> WriteBack<'a> {
     pub fn new(source: &'a Source, state: State) -> Self {
+        let now_s = (source.client.env().clock.wall_ms() / 1_000).cast_signed();
         WriteBack {
             source,
+            expects_rows_since_s: if state.audit_index == 0 { now_s } else { 0 },
             state: RefCell::new(state),
+            suspects: RefCell::default(),
             retry_due: Cell::new(false),
         }
     }
 
-    /// Notes a row that lacks its result. Without room, a later scan finds the row again.
+    pub fn state(&self) -> &RefCell<State> {
+        &self.state
+    }
+
+    /// Notes a row that lacks the reason why it is not paid. Without room, a later scan finds the
+    /// row again.
     pub fn add(&self, id: &str) {
         if self.unwritten() < UNWRITTEN_MAX / 2 {
             self.state.borrow_mut().unwritten.insert(id.to_owned());
         }
     }
 
+    /// The same for a row whose invoice is already paid or failed, and that does not show it.
+    pub fn suspect(&self, id: &str) {
+        let mut suspects = self.suspects.borrow_mut();
+        if suspects.len() + self.unwritten() < UNWRITTEN_MAX / 2 {
+            suspects.insert(id.to_owned());
+        }
+    }
+
     pub fn unwritten(&self) -> usize {
         self.state.borrow().unwritten.len()
+    }
+
+    /// Whether the database seems to refuse all payments.
+    pub fn is_refused(&self) -> bool {
+        self.state.borrow().refused_in_a_row >= REFUSED_IN_A_ROW_MAX && self.unwritten() > 0
     }
 
     /// Lets the next `catch_up` try the unwritten rows again.
@@ -72,16 +113,31 @@ impl<'a> WriteBack<'a> {
 
     /// Writes all results up to the end of the audit log. Safe to cancel and to repeat.
     pub async fn catch_up(&self) -> Result<()> {
+        // The log already has the results that these rows lacked.
+        let suspects = self.suspects.borrow().clone();
         while self.unwritten() < UNWRITTEN_MAX && self.follow_audit_log().await? {}
-        if self.retry_due.get() && self.unwritten() > 0 {
-            let ids = self.state.borrow().unwritten.clone();
-            self.write(&ids, PaymentTimes::new()).await?;
-            self.state.borrow().write(&self.source.state_file)?;
+        let unwritten = self.state.borrow().unwritten.clone();
+        if self.retry_due.get() {
+            self.write(&unwritten, Cause::Unwritten, PaymentTimes::new())
+                .await?;
+            self.retry_due.set(false);
         }
-        self.retry_due.set(false);
         ensure!(
-            self.unwritten() < UNWRITTEN_MAX,
+            unwritten.len().max(self.unwritten()) < UNWRITTEN_MAX,
             "{UNWRITTEN_MAX} rows are locked or refuse their results"
+        );
+        self.write(
+            &(&suspects - &unwritten),
+            Cause::Vanished,
+            PaymentTimes::new(),
+        )
+        .await?;
+        self.suspects
+            .borrow_mut()
+            .retain(|id| !suspects.contains(id));
+        ensure!(
+            !self.is_refused(),
+            "the database has refused {REFUSED_IN_A_ROW_MAX} payments in a row"
         );
         Ok(())
     }
@@ -118,92 +174,174 @@ impl<'a> WriteBack<'a> {
         let Some((index, hash)) = last else {
             return Ok(false);
         };
-        self.write(&ids, times).await?;
+        self.write(&ids, Cause::Changed, times).await?;
         let mut state = self.state.borrow_mut();
         (state.audit_index, state.audit_hash) = (index, hash);
         state.write(&self.source.state_file)?;
         Ok(index + 1 >= from + AUDIT_RECORDS_PER_READ)
     }
 
-    async fn write(&self, ids: &BTreeSet<String>, mut times: PaymentTimes) -> Result<()> {
-        let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+    async fn write(
+        &self,
+        ids: &BTreeSet<String>,
+        cause: Cause,
+        mut times: PaymentTimes,
+    ) -> Result<()> {
+        let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
         for ids in ids.chunks(BATCH_ROWS) {
-            let changes = self.changes(ids, &mut times).await?;
-            let written = BTreeSet::from_iter(self.apply(&changes).await?);
-            let mut missed = changes;
-            missed.retain(|change| !written.contains(&change.id));
-            let missed = self.not_superseded(&missed).await?;
+            let rows = source.database.rows(ids).await?;
+            notice_restore(source, &self.state).await?;
+            self.report_payments_without_row(ids, &rows, &times);
+            let missed = match rows.is_empty() {
+                true => Vec::new(),
+                false => self.write_rows(rows, cause, &mut times).await?,
+            };
             let unwritten = &mut self.state.borrow_mut().unwritten;
             unwritten.retain(|id| ids.binary_search(&id.as_str()).is_err());
             unwritten.extend(missed);
         }
-        Ok(())
-    }
-
-    /// The ids of these changes, without the rows that have a newer result by now.
-    async fn not_superseded(&self, changes: &[RowChange]) -> Result<Vec<String>> {
-        let Some(token) = changes.first().map(|change| FencingToken(change.token)) else {
-            return Ok(Vec::new());
-        };
-        let ids: Vec<_> = changes.iter().map(|change| &*change.id).collect();
-        let rows = self.source.table.rows(&ids).await?.into_iter();
-        Ok(rows
-            .filter(|row| row.fence < Some(token))
-            .map(|row| row.id)
-            .collect())
-    }
-
-    async fn changes(&self, ids: &[&str], times: &mut PaymentTimes) -> Result<Vec<RowChange>> {
-        let source = self.source;
-        let rows = source.table.rows(ids).await?;
-        if rows.is_empty() {
-            return Ok(Vec::new());
+        match cause == Cause::Changed || ids.is_empty() {
+            true => Ok(()),
+            false => self.state.borrow().write(&source.state_file),
         }
+    }
+
+    fn report_payments_without_row(&self, ids: &[&str], rows: &[Row], times: &PaymentTimes) {
+        let found: BTreeSet<_> = rows.iter().map(|row| &*row.id).collect();
+        for id in ids.iter().filter(|id| !found.contains(*id)) {
+            let payments = times.range(((*id).to_owned(), String::new())..);
+            for ((_, reference), paid_at_s) in payments.take_while(|((own, _), _)| own == id) {
+                if *paid_at_s >= self.expects_rows_since_s {
+                    let problem = format!("received {reference}, but the row is gone");
+                    self.source.health.report(id, &problem);
+                }
+            }
+        }
+    }
+
+    /// Returns the ids of the rows that still lack their result.
+    async fn write_rows(
+        &self,
+        rows: Vec<Row>,
+        cause: Cause,
+        times: &mut PaymentTimes,
+    ) -> Result<Vec<String>> {
+        let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let (token, recorded) = self.read_under_lease(&ids).await?;
+        let (token, all_recorded) = self.read_under_lease(&ids).await?;
         let now_ms = source.client.env().clock.wall_ms();
-        let mut changes = Vec::new();
-        for (row, recorded) in rows.iter().zip(recorded) {
+        let mut results = Vec::new();
+        for (row, recorded) in rows.into_iter().zip(all_recorded) {
             let Some(recorded) = recorded else { continue };
-            // The row was read before the lease, so this cluster has not granted its token.
-            if row.fence >= Some(token) {
-                source.report(
-                    &row.id,
-                    "cannot write its result: its fence is from another cluster; set it to NULL",
-                );
+            if cause == Cause::Vanished && row.names_any(recorded.payments()) {
+                // The scan has read the row before its result was written.
                 continue;
             }
-            let mut change = match decide(row, &recorded, row.change(token), now_ms) {
-                Decision::Leave => continue,
-                Decision::Write(change) => change,
-                Decision::Mismatch(reason) => {
-                    source.report(&row.id, &reason);
-                    RowChange {
-                        reason: Some(reason),
-                        ..row.change(token)
-                    }
+            if let Some(why) = self.objection(&row, &recorded, token, cause) {
+                source.health.report(&row.id, &why);
+            } else if let Some(mut result) = recorded.result(now_ms) {
+                let new_payment = result
+                    .payment()
+                    .filter(|_| !row.names_any(&result.payments));
+                if let Some(reference) = new_payment {
+                    result.paid_at_s = self
+                        .paid_at((row.id.clone(), reference.to_owned()), times)
+                        .await?;
                 }
-            };
-            if change.state == Some(RowState::Paid) {
-                change.paid_at_s = self
-                    .paid_at((row.id.clone(), recorded.charge_reference), times)
-                    .await?;
+                results.push((row, result));
             }
-            changes.push(change);
         }
-        Ok(changes)
+        let answers = source.database.write(token, &results).await?;
+        let (mut missed, mut later) = (Vec::new(), Vec::new());
+        for ((row, result), answer) in results.iter().zip(&answers) {
+            self.note_answer(row, result, token, answer, cause);
+            match answer {
+                Written::Done | Written::Skipped => {}
+                Written::Mismatch(why) => source.health.report(&row.id, why),
+                Written::Later => later.push(&*row.id),
+                Written::Refused(why) => {
+                    source
+                        .health
+                        .report(&row.id, &format!("cannot write its result: {why}"));
+                    missed.push(row.id.clone());
+                }
+            }
+        }
+        if !later.is_empty() {
+            for row in source.database.rows(&later).await? {
+                if row.fence < Some(token) {
+                    missed.push(row.id);
+                } else if row.reference.is_some() {
+                    // Another worker has written a newer result.
+                    self.state.borrow_mut().witness = Some((row.id, token.0));
+                }
+            }
+        }
+        Ok(missed)
+    }
+
+    /// Says why this row must not get the ledger's result. `None`: it may.
+    fn objection(
+        &self,
+        row: &Row,
+        recorded: &Recorded,
+        token: FencingToken,
+        cause: Cause,
+    ) -> Option<String> {
+        let source = self.source;
+        let is_unproved = !recorded.has_due_date_of(row) && !source.trust_row_ids;
+        // The row was read before the lease, so this cluster has not granted its token.
+        if row.fence >= Some(token) {
+            return Some(
+                "cannot write its result: its fence is from another cluster; set it to 0"
+                    .to_owned(),
+            );
+        }
+        let vanished = match recorded.status() {
+            _ if cause != Cause::Vanished || !row.owed => None,
+            InvoiceStatus::Failed if row.reopened && source.database.marks_failures() => {
+                Some("it is open again, but its attempts are used up; `billingctl invoice retry` charges it".to_owned())
+            }
+            InvoiceStatus::Paid if row.fence.is_none() && is_unproved => Some(format!(
+                "the database has lost its payment {}, and no due date proves that it is the same invoice. If it is another, give it a new id. If it is the same, run a worker with --trust-row-ids",
+                recorded.invoice.charge_reference
+            )),
+            _ => None,
+        };
+        source.foreign_outcome(row, recorded).or(vanished)
+    }
+
+    /// Keeps the count of refused payments, and the witness for `lost.rs`.
+    fn note_answer(
+        &self,
+        row: &Row,
+        result: &InvoiceResult,
+        token: FencingToken,
+        answer: &Written,
+        cause: Cause,
+    ) {
+        let mut state = self.state.borrow_mut();
+        match answer {
+            _ if result.stage != Stage::Paid => {}
+            Written::Done | Written::Mismatch(_) => {
+                state.refused_in_a_row = 0;
+                state.witness = Some((row.id.clone(), token.0));
+            }
+            Written::Refused(_) if cause != Cause::Unwritten => state.refused_in_a_row += 1,
+            Written::Refused(_) | Written::Skipped | Written::Later => {}
+        }
     }
 
     async fn read_under_lease(
         &self,
         ids: &[&str],
-    ) -> Result<(FencingToken, Vec<Option<v1::GetInvoiceResponse>>)> {
+    ) -> Result<(FencingToken, Vec<Option<Recorded>>)> {
         let Source {
             client, options, ..
         } = self.source;
         let terms = AcquireOptions::wait(options.session_ttl).ttl(options.session_ttl);
         let lease = client.acquire(LEASE_ID, &options.holder, terms).await?;
-        let (token, recorded) = (lease.token(), self.source.recorded(ids).await?);
+        let (token, recorded) = (lease.token(), Recorded::read_all(client, ids).await?);
         // The cluster's answer proves that the lease outlasted the reads. No clock is trusted.
         ensure!(
             lease.release().await?,
@@ -219,40 +357,15 @@ impl<'a> WriteBack<'a> {
         times: &mut PaymentTimes,
     ) -> Result<Option<i64>> {
         if !times.contains_key(&payment) {
-            match self
-                .source
-                .client
-                .get_invoice_history(&payment.0, false)
-                .await
-            {
-                Err(Failure::Rejected(Rejection::NotFound { .. })) => {}
-                history => times.extend(history?.iter().filter_map(payment_time)),
-            }
+            let records = history(&self.source.client, &payment.0).await?;
+            times.extend(records.iter().filter_map(payment_time));
         }
         Ok(times.get(&payment).copied())
-    }
-
-    /// Returns the ids of the written rows. A row that breaks a constraint stops no other.
-    async fn apply(&self, changes: &[RowChange]) -> Result<Vec<String>> {
-        let (mut written, mut parts) = (Vec::new(), vec![changes]);
-        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
-            match (self.source.table.write(part).await, part) {
-                (Err(error @ Error::Refused(_)), [change]) => {
-                    self.source
-                        .report(&change.id, &format!("cannot write its result: {error}"));
-                }
-                (Err(Error::Refused(_)), _) => parts.extend(part.chunks(part.len().div_ceil(2))),
-                (ids, _) => written.extend(ids?),
-            }
-        }
-        Ok(written)
     }
 }
 
 fn payment_time(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
-    let time = record
-        .wall_time
-        .filter(|_| matches!(&*record.what, "charged" | "marked paid"))?;
+    let time = record.wall_time.filter(|_| is_payment(record))?;
     Some((
         (record.invoice_id.clone(), record.detail.clone()),
         time.seconds,

@@ -33,7 +33,7 @@ pub use selection::{Filter, Selection, TimeBound};
 pub use shared::Limit;
 pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
 pub use source::Source;
-pub use source_init::{SourceInit, SourceUnit};
+pub use source_init::{SourceFileVersion, SourceInit, SourceUnit};
 pub use token::Token;
 
 /// The three nodes that `make cluster` starts.

@@ -11,12 +11,16 @@ pub(super) const FILE_DEFAULT: &str = "billing.toml";
 #[derive(Debug, Subcommand)]
 pub enum Source {
     Init(Box<SourceInit>),
-    /// Add up the due rows, and check the columns and privileges.
+    /// Show the rows and amounts that a worker would charge, and name the doubtful ones.
     ///
-    /// Changes nothing, and needs no cluster. Ends with 1 if a due row is not a valid invoice.
+    /// Changes nothing, and needs only read access and no cluster. Exits with 1 if a due row is
+    /// held or is not a valid invoice, if the file has open questions, or on a replica.
     Check {
-        /// The file that describes the table.
+        /// The file that describes the database.
         #[arg(default_value = FILE_DEFAULT)]
         file: PathBuf,
+        /// List all rows that would be charged instead of the summary, for example with -o csv.
+        #[arg(long)]
+        rows: bool,
     },
 }

@@ -9,18 +9,19 @@ use super::source::FILE_DEFAULT;
 const INIT_EXAMPLES: &str = "\
 Examples:
   billingctl source init               the URL is in DATABASE_URL
-  billingctl source init shop.db --add-columns
+  billingctl source init shop.db --where 'company_id = 1' --ignore payments
   billingctl source init --table sales.bills --columns amount=gross --amounts minor --currency EUR";
 
-/// Find the table of invoices, and write a proposed mapping to billing.toml.
+/// Find the table of invoices, and write a draft of billing.toml.
 ///
-/// Prints the SQL that adds the missing result columns, and the GRANTs for the worker. On a
-/// terminal it offers to add the columns. The file never contains a password.
+/// Asks about everything that may change what is owed, and then ends with 2. Answer with options,
+/// or edit the draft. Prints the SQL that prepares the database, and the GRANTs for the worker. The
+/// file never contains a password.
 #[derive(Debug, Args)]
 #[command(after_help = INIT_EXAMPLES)]
 pub struct SourceInit {
-    /// `postgres://USER@HOST/NAME`, or an SQLite file. Other users of the machine can see
-    /// arguments, so leave out a URL with a password: --url-env supplies it.
+    /// `postgres://USER@HOST/NAME`, `mysql://USER@HOST/NAME`, or an SQLite file. Other users of the
+    /// machine can see arguments, so leave out a URL with a password: --url-env supplies it.
     pub url: Option<String>,
     /// The environment variable with the URL.
     #[arg(long, value_name = "NAME", default_value = "DATABASE_URL")]
@@ -28,9 +29,9 @@ pub struct SourceInit {
     /// The table, as `NAME` or `SCHEMA.NAME`.
     #[arg(long, value_name = "NAME")]
     pub table: Option<String>,
-    /// Columns for these fields: id, customer, amount, currency, status, due, provider_customer,
-    /// payment_method, reference, paid_at, fence, reason, next_attempt. `FIELD=` leaves an optional
-    /// one out.
+    /// Columns for these fields: id, customer, amount, amount_paid, currency, status, due,
+    /// provider_customer, payment_method, and the result columns of version 1: reference, paid_at,
+    /// fence, reason, next_attempt. `FIELD=` leaves an optional one out.
     #[arg(long, value_name = "FIELD=NAME,...", value_delimiter = ',', value_parser = field_and_column)]
     pub columns: Vec<(String, String)>,
     /// The unit of the amount column.
@@ -45,19 +46,29 @@ pub struct SourceInit {
     /// The status value of a paid row.
     #[arg(long, value_name = "VALUE")]
     pub paid: Option<String>,
+    /// A condition for the rows to charge. It answers the questions about the columns in it.
+    #[arg(long = "where", value_name = "SQL")]
+    pub conditions: Vec<String>,
+    /// Columns and tables that do not change what is owed.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub ignore: Vec<String>,
     /// How customers pay whose rows do not say it, as for `billing-worker --payers`.
     #[arg(long, value_name = "FILE|stripe")]
     pub payers: Option<PathBuf>,
     /// The worker's role in the printed GRANTs.
     #[arg(long, value_name = "NAME", default_value = "billing_worker")]
     pub role: String,
-    /// Add the missing result columns without asking.
+    /// The format of the file. Default: 2, unless the table has result columns, --columns names
+    /// one, or --add-columns is given.
+    #[arg(long, value_enum, value_name = "VERSION")]
+    pub file_version: Option<SourceFileVersion>,
+    /// Write a version 1 file, and add its result columns to the table without asking.
     #[arg(long)]
     pub add_columns: bool,
     /// The file to write.
     #[arg(long, value_name = "FILE", default_value = FILE_DEFAULT)]
     pub file: PathBuf,
-    /// Replace the file if it exists.
+    /// Replace the file if it exists. An unedited draft with questions is always replaced.
     #[arg(long)]
     pub force: bool,
 }
@@ -68,6 +79,16 @@ pub enum SourceUnit {
     Minor,
     /// 12.50 is 12.50 EUR.
     Decimal,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum SourceFileVersion {
+    /// A mapping of columns. The results go into your table. Not for MySQL.
+    #[value(name = "1")]
+    Columns,
+    /// SQL statements. The results go into billingd's own tables.
+    #[value(name = "2")]
+    Queries,
 }
 
 fn field_and_column(text: &str) -> Result<(String, String), &'static str> {

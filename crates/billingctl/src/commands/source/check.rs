@@ -1,46 +1,93 @@
 //! `billingctl source check`: shows what a worker would charge. Changes nothing.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::path::Path;
 
 use billing_core::CustomerId;
-use billing_sheets::{CUSTOMER_ID, Column, Entry, Options, customer_id};
-use billing_source::{Config, Summary, Table};
+use billing_sheets::{CUSTOMER_ID, Column, Entry, Money, Options, customer_id, open_file};
+use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey};
 
-use super::{print, warn_of_gaps};
+use super::print;
 use crate::{
     commands::{context::Context, submit::total_json},
     failure::{Exit, Problem},
-    output::{Json, json::object},
+    output::{self, Json, json::object},
 };
 
-pub async fn run(context: &mut Context<'_, '_>, file: &Path) -> Result<Exit, Problem> {
-    let table = Table::open(Config::read(file)?).await?;
-    let config = table.config();
+pub async fn run(context: &mut Context<'_, '_>, file: &Path, rows: bool) -> Result<Exit, Problem> {
+    let source = Source::open(Config::read(file)?).await?;
+    let config = source.config();
     let listed = config.payers_file().map(listed_customers).transpose()?;
-    let summary = Summary::of(&table, |row, debt| {
+    let can_pay = |row: &Row, debt: &Debt| {
         row.names_payer()
             || match &listed {
                 Some(listed) => listed.contains(&debt.customer),
-                None => config.payers.is_some() || !config.has_payer_columns(),
+                None => config.payers().is_some() || !source.has_payer_columns(),
             }
-    })
-    .await?;
-    let mut lines = vec![format!("{summary}; nothing charged")];
-    lines.extend(summary.details());
-    print(
-        context,
-        &lines,
-        config.table.clone(),
-        summary_json(&summary),
-    )?;
-    warn_of_gaps(context, config);
-    Ok(if summary.bad_rows == 0 {
-        Exit::Done
+    };
+    let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
+    let mut printer = context.printer();
+    let mut listing = rows.then(|| printer.listing("rows"));
+    while let Some(charges) = survey.next(can_pay).await? {
+        if let Some(listing) = &mut listing {
+            charges
+                .into_iter()
+                .try_for_each(|charge| listing.row(charge))?;
+        }
+    }
+    let (summary, headline) = (
+        &survey.summary,
+        format!("{}; nothing charged", survey.summary),
+    );
+    if let Some(listing) = listing {
+        listing.end(false, "no row is due")?;
+        context.say(&headline);
     } else {
-        Exit::Refused
+        let lines = [vec![headline], summary.details()].concat();
+        print(context, &lines, source.name(), summary_json(summary))?;
+    }
+    for note in notes(&source).await? {
+        context.say(&note);
+    }
+    let is_writable = check_writes(context, &source).await?;
+    let needs_user = summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
+    Ok(match is_writable && !needs_user {
+        true => Exit::Done,
+        false => Exit::Refused,
     })
+}
+
+async fn notes(source: &Source) -> Result<Vec<String>, Error> {
+    let mut notes = source.notes().await?;
+    if !source.has_due_dates() {
+        notes.push("the file names no due date: every open row is due at once".to_owned());
+    }
+    if !source.has_payer_columns() && source.config().payers().is_none() {
+        let note =
+            "the file names no payment methods: without --payers, the worker charges a test card";
+        notes.push(note.to_owned());
+    }
+    let questions = source.config().questions().iter();
+    notes.extend(questions.map(|question| format!("open question: {question}")));
+    Ok(notes)
+}
+
+/// Returns false for a replica. Read access is enough for all else, because the worker may have
+/// another role.
+async fn check_writes(context: &mut Context<'_, '_>, source: &Source) -> Result<bool, Error> {
+    let Err(error) = source.check_writable().await else {
+        return Ok(true);
+    };
+    let is_fine = match (&error, source.config()) {
+        (Error::Replica, _) => false,
+        (Error::ReadOnly(_), _) | (Error::Denied(_), Config::Queries(_)) => true,
+        // Scripts rely on this failure to check the privileges for result columns.
+        _ => return Err(error),
+    };
+    context.say(&format!(
+        "a worker with this access would charge nothing: {error}"
+    ));
+    Ok(is_fine)
 }
 
 fn summary_json(summary: &Summary) -> Json {
@@ -49,16 +96,71 @@ fn summary_json(summary: &Summary) -> Json {
         .without_payment_method
         .iter()
         .map(CustomerId::as_str);
-    let problems = summary
-        .problems
-        .iter()
-        .map(|(id, reason)| object! { invoice_id: id.as_str(), reason: reason.as_str() });
+    let reasons = |rows: &Named| -> Vec<_> {
+        let first = rows.first.iter();
+        first
+            .map(|(id, reason)| object! { invoice_id: id.as_str(), reason: reason.as_str() })
+            .collect()
+    };
     object! {
         due: summary.totals.count(),
         totals: totals.collect::<Vec<_>>(),
         without_payment_method: customers.collect::<Vec<_>>(),
-        bad_rows: summary.bad_rows,
-        problems: problems.collect::<Vec<_>>(),
+        bad_rows: summary.bad.count,
+        problems: reasons(&summary.bad),
+        held_rows: summary.held.count,
+        held: reasons(&summary.held),
+        doubtful_rows: summary.doubtful.count,
+        doubtful: reasons(&summary.doubtful),
+        finished_rows: summary.finished.count,
+    }
+}
+
+impl output::Row for Charge {
+    const HEADERS: &[&str] = &["INVOICE", "CUSTOMER", "AMOUNT", "DOUBT"];
+    const CSV_HEADERS: &[&str] = &[
+        "INVOICE ID",
+        "CUSTOMER ID",
+        "AMOUNT MINOR",
+        "CURRENCY",
+        "DOUBT",
+    ];
+
+    fn cells(&self) -> Vec<String> {
+        let Charge { id, debt, doubt } = self.clone();
+        let money = Money::new(debt.amount.get(), debt.currency);
+        vec![
+            id,
+            debt.customer.to_string(),
+            money.to_string(),
+            doubt.unwrap_or_default(),
+        ]
+    }
+
+    fn csv_cells(&self) -> Vec<String> {
+        let Charge { id, debt, doubt } = self.clone();
+        let (amount, currency) = (debt.amount.get().to_string(), debt.currency.to_string());
+        vec![
+            id,
+            debt.customer.to_string(),
+            amount,
+            currency,
+            doubt.unwrap_or_default(),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.id.clone()
+    }
+
+    fn json(self) -> Json {
+        object! {
+            invoice_id: self.id,
+            customer_id: self.debt.customer.as_str(),
+            amount_minor: self.debt.amount.get(),
+            currency: self.debt.currency.as_str(),
+            doubt: self.doubt,
+        }
     }
 }
 
@@ -72,7 +174,7 @@ fn listed_customers(path: &Path) -> Result<BTreeSet<CustomerId>, Problem> {
             Column::expected("payment_method"),
         ];
         let mut customers = BTreeSet::new();
-        for entry in billing_sheets::Table::open(File::open(path)?, columns, &Options::default())? {
+        for entry in billing_sheets::Table::open(open_file(path)?, columns, &Options::default())? {
             match entry? {
                 Entry::Row(row) if row.cells[1..].iter().any(|cell| !cell.is_empty()) => {
                     customers.insert(customer_id(&row.cells[0])?);

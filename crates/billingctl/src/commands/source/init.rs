@@ -1,23 +1,25 @@
-//! `billingctl source init`: writes a draft of `billing.toml`.
+//! `billingctl source init`: writes a draft of `billing.toml`, and asks what the database does not
+//! show.
 
 use std::fs;
+use std::path::{Component, Path, PathBuf};
 
-use billing_source::{Choices, Database, Location, Proposal, Unit};
+use billing_source::{Choices, Database, FileVersion, Location, Proposal, Unit};
 
-use super::{print, warn_of_gaps};
+use super::print;
 use crate::{
-    args::{SourceInit, SourceUnit},
+    args::{SourceFileVersion, SourceInit, SourceUnit},
     commands::context::Context,
     failure::{Exit, Problem},
     output::json::object,
 };
 
-const HEADING: &str =
-    "# Tells billing-worker where the invoices are. Test it with `billingctl source check`.";
+/// The last line of a draft with questions. A checksum of the lines before it follows.
+const SEAL: &str = "# Until you edit this draft, `billingctl source init` may replace it: ";
 
 pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exit, Problem> {
     let file = args.file.display().to_string();
-    if args.file.exists() && !args.force {
+    if args.file.exists() && !args.force && !is_unedited_draft(&args.file) {
         return Err(Problem::refused(
             format!("{file} exists"),
             "edit it, or replace it with --force",
@@ -28,67 +30,59 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         None => Location::UrlEnv(args.url_env.clone()).url()?,
     };
     let database = Database::open(&url)?;
-    let location = Location::of(&url, &args.url_env)?;
-    let Proposal {
-        mut config,
-        mut add_columns,
-        grants,
-        other_statuses,
-    } = Proposal::new(&database, location, &choices(args)).await?;
-    if let Some(payers) = config.payers_file() {
-        config.payers = Some(std::path::absolute(payers)?);
+    let location = match Location::of(&url, &args.url_env)? {
+        Location::Sqlite(path) => Location::Sqlite(seen_from(&args.file, &path)?),
+        other => other,
+    };
+    let mut proposal = Proposal::new(&database, location.clone(), &choices(args)?).await?;
+    if let Some(text) = &proposal.text {
+        write(context, &args.file, text, &proposal.questions)?;
     }
-    let text = config.to_toml()?;
-    fs::write(&args.file, format!("{HEADING}\n{text}"))
-        .map_err(|error| Problem::failed(format!("cannot write {file}: {error}"), ""))?;
-    context.say(&format!("wrote {file}:"));
-    text.lines()
-        .for_each(|line| context.say(format!("  {line}").trim_end()));
-    if !other_statuses.is_empty() {
-        context.say(&format!(
-            "rows with these statuses are not charged: {other_statuses:?}"
-        ));
-    }
-    warn_of_gaps(context, &config);
-    if let Location::UrlEnv(variable) = &config.database
-        && config.database.url().ok() != Some(url)
+    proposal.notes.iter().for_each(|note| context.say(note));
+    if let Location::UrlEnv(variable) = &location
+        && location.url().ok() != Some(url)
     {
         context.say(&format!(
             "the URL has a password, so it is not in the file: export it as {variable}"
         ));
     }
-    if !add_columns.is_empty() && (args.add_columns || wants_columns(context, &add_columns)) {
-        for statement in add_columns.drain(..) {
-            database.query(&statement, &[]).await?;
+    match proposal.version {
+        FileVersion::Columns if proposal.preparation.is_empty() => {}
+        FileVersion::Columns => {
+            if args.add_columns || wants_columns(context, &proposal.preparation) {
+                for statement in proposal.preparation.drain(..) {
+                    database.query(&statement, &[]).await?;
+                }
+                context.say("added the result columns");
+            }
         }
-        context.say("added the result columns");
+        FileVersion::Queries if args.add_columns => {
+            context
+                .say("added no columns: a version 2 file keeps results in billingd's own tables");
+        }
+        FileVersion::Queries => {}
     }
-    let mut lines = Vec::new();
-    for (comment, statements) in [
-        (
-            "-- The table needs these columns for the results:",
-            &add_columns,
-        ),
-        (
-            "-- A role for the worker (CREATE ROLE ... LOGIN) needs only these privileges:",
-            &grants,
-        ),
-    ] {
-        lines.extend(statements.first().map(|_| comment.to_owned()));
-        lines.extend_from_slice(statements);
+    if proposal.text.is_some() {
+        print_statements(context, &file, &proposal)?;
     }
-    print(
-        context,
-        &lines,
-        file.clone(),
-        object! { file, table: config.table, add_columns, grants },
-    )?;
+    if !proposal.questions.is_empty() {
+        return Err(questions(&file, &proposal));
+    }
     context.say("next: billingctl source check");
     Ok(Exit::Done)
 }
 
-fn choices(args: &SourceInit) -> Choices {
-    Choices {
+fn choices(args: &SourceInit) -> Result<Choices, Problem> {
+    let payers = match &args.payers {
+        Some(path) if path != Path::new("stripe") => Some(seen_from(&args.file, path)?),
+        other => other.clone(),
+    };
+    Ok(Choices {
+        version: args.file_version.map(|version| match version {
+            SourceFileVersion::Columns => FileVersion::Columns,
+            SourceFileVersion::Queries => FileVersion::Queries,
+        }),
+        add_columns: args.add_columns,
         table: args.table.clone(),
         columns: args.columns.iter().cloned().collect(),
         amounts: args.amounts.map(|unit| match unit {
@@ -98,9 +92,82 @@ fn choices(args: &SourceInit) -> Choices {
         currency: args.currency.clone(),
         open: args.open.clone(),
         paid: args.paid.clone(),
-        payers: args.payers.clone(),
+        conditions: args.conditions.clone(),
+        ignore: args.ignore.clone(),
+        payers,
         role: args.role.clone(),
+    })
+}
+
+/// `path` as `file` must name it. A relative path stays relative, so that a copy of the folder
+/// uses its own database.
+fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
+    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
+    let Some(folder) = folder.filter(|_| path.is_relative()) else {
+        return Ok(path.to_owned());
+    };
+    let resolve = |folder: &Path| {
+        folder
+            .canonicalize()
+            .map_err(|error| cannot_write(file, &error))
+    };
+    let (folder, mut target) = (resolve(folder)?, resolve(Path::new("."))?);
+    // The current folder is free of links now, so a leading `..` only shortens it.
+    let mut parts = path.components().peekable();
+    while let Some(part) =
+        parts.next_if(|it| matches!(it, Component::CurDir | Component::ParentDir))
+    {
+        if part == Component::ParentDir {
+            target.pop();
+        }
     }
+    target.extend(parts);
+    let pairs = folder.components().zip(target.components());
+    let shared = pairs.take_while(|(a, b)| a == b).count();
+    let up = folder
+        .components()
+        .skip(shared)
+        .map(|_| Component::ParentDir);
+    Ok(up.chain(target.components().skip(shared)).collect())
+}
+
+fn cannot_write(file: &Path, error: &std::io::Error) -> Problem {
+    Problem::failed(format!("cannot write {}: {error}", file.display()), "")
+}
+
+fn sealed(text: &str) -> String {
+    format!(
+        "{text}\n{SEAL}{:.16}\n",
+        blake3::hash(text.as_bytes()).to_hex()
+    )
+}
+
+fn is_unedited_draft(file: &Path) -> bool {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    (text.rsplit_once(&format!("\n{SEAL}"))).is_some_and(|(draft, _)| sealed(draft) == text)
+}
+
+/// Shows a finished file. Of a draft, only the questions are shown.
+fn write(
+    context: &mut Context<'_, '_>,
+    file: &Path,
+    text: &str,
+    questions: &[String],
+) -> Result<(), Problem> {
+    if !questions.is_empty() {
+        fs::write(file, sealed(text)).map_err(|error| cannot_write(file, &error))?;
+        context.say(&format!("wrote a draft to {}", file.display()));
+        return Ok(());
+    }
+    fs::write(file, text).map_err(|error| cannot_write(file, &error))?;
+    context.say(&format!("wrote {}:", file.display()));
+    for line in text
+        .lines()
+        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+    {
+        context.say(&format!("  {line}"));
+    }
+    Ok(())
 }
 
 fn wants_columns(context: &mut Context<'_, '_>, statements: &[String]) -> bool {
@@ -113,4 +180,56 @@ fn wants_columns(context: &mut Context<'_, '_>, statements: &[String]) -> bool {
     context
         .confirm("The table needs these columns for the results. billingctl can add them now.")
         .is_ok()
+}
+
+fn print_statements(
+    context: &mut Context<'_, '_>,
+    file: &str,
+    proposal: &Proposal,
+) -> std::io::Result<()> {
+    let purpose = match proposal.version {
+        FileVersion::Columns => "-- The table needs these columns for the results:",
+        FileVersion::Queries => {
+            "-- The results go into these tables. A worker creates them if it may:"
+        }
+    };
+    let mut lines = Vec::new();
+    for (comment, statements) in [
+        (purpose, &proposal.preparation),
+        (
+            "-- A role for the worker needs only these privileges:",
+            &proposal.grants,
+        ),
+    ] {
+        lines.extend(statements.first().map(|_| comment.to_owned()));
+        lines.extend(
+            statements
+                .iter()
+                .flat_map(|sql| sql.lines().map(str::to_owned)),
+        );
+    }
+    let json = object! {
+        file,
+        table: proposal.table.clone(),
+        add_columns: proposal.preparation.clone(),
+        grants: proposal.grants.clone(),
+        questions: proposal.questions.clone(),
+    };
+    print(context, &lines, file.to_owned(), json)
+}
+
+fn questions(file: &str, proposal: &Proposal) -> Problem {
+    let mut lines = vec![match proposal.questions.len() {
+        1 => "1 question decides what is charged".to_owned(),
+        count => format!("{count} questions decide what is charged"),
+    }];
+    let numbered = proposal.questions.iter().zip(1..);
+    lines.extend(numbered.map(|(question, number)| format!("{number}. {question}")));
+    let next = match proposal.text {
+        Some(_) => format!(
+            "repeat the command with the answers added, or edit {file} and delete its questions"
+        ),
+        None => "repeat the command with the answers added; nothing was written".to_owned(),
+    };
+    Problem::failed(lines.join("\n"), next)
 }

@@ -3,8 +3,6 @@
 mod check;
 mod init;
 
-use billing_source::Config;
-
 use super::context::Context;
 use crate::{
     args::{Format, Source},
@@ -22,18 +20,7 @@ impl From<billing_source::Error> for Problem {
 pub async fn run(mut context: Context<'_, '_>, verb: Source) -> Result<Exit, Problem> {
     match verb {
         Source::Init(args) => init::run(&mut context, &args).await,
-        Source::Check { file } => check::run(&mut context, &file).await,
-    }
-}
-
-fn warn_of_gaps(context: &mut Context<'_, '_>, config: &Config) {
-    if config.columns.due.is_none() {
-        context.say("the file names no column for the due date: every open row is due at once");
-    }
-    if !config.has_payer_columns() && config.payers.is_none() {
-        context.say(
-            "the file names no payment methods: without --payers, the worker charges a test card",
-        );
+        Source::Check { file, rows } => check::run(&mut context, &file, rows).await,
     }
 }
 

@@ -1,55 +1,29 @@
 //! Builds the statements that read and write the table. Names and status values are quoted. Data
 //! travels in one parameter, as JSON where it is a list.
 
-use crate::config::Config;
-use crate::database::{Dialect, quoted};
+use crate::config::ColumnConfig;
+use crate::database::{Dialect, IdType};
 use crate::error::{Error, setup_error};
+use crate::row::InvoiceColumns;
 use crate::schema::TableSchema;
-use crate::table::BATCH_ROWS;
 
-/// The statements for one table. `Row::read` names the cells that the queries return.
+/// The statements for one table. The queries return the cells of `invoice`, and then state,
+/// reference, fence and version.
 pub struct Statements {
     pub id_type: IdType,
-    pub first_due: String,
-    /// The text before and after the last id of the previous page.
-    next_due: [String; 2],
+    pub invoice: InvoiceColumns,
+    pub due: String,
     /// `$1`: a list of ids.
     pub by_ids: String,
+    pub paid_ids: String,
+    /// `$1`: an id. Returns a row if row-level security forbids its update. `None` for SQLite.
+    pub policies_refuse: Option<String>,
     /// `$1`: a list of `RowChange`. Returns the ids of the changed rows.
     pub update: String,
 }
 
-/// The type to which a statement converts ids, so that the database uses its index.
-#[derive(Clone, Copy)]
-pub enum IdType {
-    Integer,
-    Uuid,
-    PaddedText,
-    Text,
-}
-
 impl IdType {
-    /// False if the conversion would fail. The ledger may have invoices from elsewhere.
-    pub fn accepts(self, id: &str) -> bool {
-        match self {
-            IdType::Integer => id.parse::<i64>().is_ok(),
-            IdType::Uuid => {
-                id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-                    && id.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
-            }
-            IdType::PaddedText | IdType::Text => true,
-        }
-    }
-
-    fn convert(self, text: &str) -> String {
-        match self {
-            IdType::Integer => format!("({text})::bigint"),
-            IdType::Uuid => format!("({text})::uuid"),
-            IdType::PaddedText => format!("({text})::bpchar"),
-            IdType::Text => format!("({text})"),
-        }
-    }
-
+    /// Fails unless the column can identify a row.
     pub fn of(table: &TableSchema, column: &str) -> Result<IdType, Error> {
         let id = table.column(column)?;
         if !id.unique {
@@ -62,50 +36,63 @@ impl IdType {
                 quoted(column)
             ));
         }
-        match (table.dialect, id.sql_type.as_str()) {
-            // SQLite converts text by itself, except for a column of these two types.
-            (Dialect::Sqlite, name) if !["", "blob"].contains(&name) => Ok(IdType::Text),
-            (_, "uuid") => Ok(IdType::Uuid),
-            (_, name) if name.starts_with("character(") => Ok(IdType::PaddedText),
-            _ if id.is_integer() => Ok(IdType::Integer),
-            _ if id.is_text() => Ok(IdType::Text),
-            _ => Err(setup_error!(
-                "the id column {column:?} must have the type integer, uuid or text"
-            )),
-        }
+        // SQLite converts no text for a column of these two types.
+        let id_type = IdType::named(table.dialect, &id.sql_type);
+        let id_type = id_type.filter(|_| !["", "blob"].contains(&&*id.sql_type));
+        id_type.ok_or_else(|| {
+            setup_error!("the id column {column:?} must have the type integer, uuid or text")
+        })
     }
 }
 
 impl Statements {
-    pub fn new(config: &Config, table: &TableSchema) -> Result<Statements, Error> {
+    pub fn new(config: &ColumnConfig, table: &TableSchema) -> Result<Statements, Error> {
         let id_type = IdType::of(table, &config.columns.id)?;
         let sql = Builder {
             config,
             table,
             id_type,
         };
-        let (select, id) = (sql.select()?, cell(&config.columns.id));
-        // A row with an unreadable date is selected, so that it is reported.
-        let due = format!(
-            "{select} WHERE {} AND coalesce({}, true)",
-            sql.is_open(),
-            sql.is_due()
+        let (dialect, invoice) = (table.dialect, sql.invoice_columns()?);
+        let (id, name) = (&invoice.id, table.quoted());
+        let (reference, fence) = (cell(&config.results.reference), cell(&config.results.fence));
+        let cells = [
+            invoice.select(dialect),
+            sql.state(),
+            dialect.text(&reference),
+            dialect.text(&fence),
+            sql.version(),
+        ];
+        let select = format!("SELECT {} FROM {name} AS t", cells.join(", "));
+        let (is_open, is_due) = (sql.is_open(), invoice.is_due(dialect));
+        // A locking read obeys the policies for UPDATE.
+        let policies_refuse = format!(
+            "SELECT '' WHERE CASE WHEN row_security_active({}::text) THEN NOT EXISTS
+                (SELECT FROM {name} AS t WHERE {id} = {} FOR KEY SHARE) END",
+            sql.literal(&name),
+            id_type.convert("$1")
         );
-        let page = format!("ORDER BY {id} LIMIT {BATCH_ROWS}");
         Ok(Statements {
             id_type,
-            first_due: format!("{due} AND {id} IS NOT NULL {page}"),
-            next_due: [format!("{due} AND {id} >"), page],
+            due: format!(
+                "{select} WHERE {is_open} AND {is_due} AND {id} IS NOT NULL ORDER BY {id}"
+            ),
             by_ids: format!("{select} WHERE {}", sql.id_is_listed()),
+            paid_ids: format!(
+                "SELECT {} FROM {name} AS t WHERE {fence} IS NOT NULL AND {} = 'paid'",
+                dialect.text(id),
+                sql.state()
+            ),
+            policies_refuse: (dialect == Dialect::Postgres).then_some(policies_refuse),
             update: sql.update()?,
+            invoice,
         })
     }
+}
 
-    /// The page after `id`, which is a parameter or a quoted value.
-    pub fn next_due(&self, id: &str) -> String {
-        let [before, after] = &self.next_due;
-        format!("{before} {} {after}", self.id_type.convert(id))
-    }
+/// PostgreSQL and SQLite quote names alike.
+fn quoted(name: &str) -> String {
+    Dialect::Postgres.quoted(name)
 }
 
 /// A column of the table, which every statement calls `t`.
@@ -113,62 +100,32 @@ fn cell(column: &str) -> String {
     format!("t.{}", quoted(column))
 }
 
-fn text(column: Option<&String>) -> String {
-    format!(
-        "CAST({} AS text)",
-        column.map_or("NULL".to_owned(), |name| cell(name))
-    )
-}
-
 /// A field of a `RowChange`.
 fn field(name: &str) -> String {
     format!("(v.value ->> '{name}')")
 }
 
-/// The amount as a decimal number in text.
-pub fn amount(table: &TableSchema, column: &str) -> Result<String, Error> {
-    let amount = cell(column);
-    Ok(
-        match (table.dialect, table.column(column)?.sql_type.as_str()) {
-            (Dialect::Postgres, "money") => format!("{amount}::numeric::text"),
-            (Dialect::Postgres, _) => format!("{amount}::text"),
-            (Dialect::Sqlite, _) => amount,
-        },
-    )
-}
-
 struct Builder<'a> {
-    config: &'a Config,
+    config: &'a ColumnConfig,
     table: &'a TableSchema,
     id_type: IdType,
 }
 
 impl Builder<'_> {
-    fn select(&self) -> Result<String, Error> {
-        let Config {
-            columns, results, ..
-        } = self.config;
-        let cells = [
-            text(Some(&columns.id)),
-            self.state(),
-            format!(
-                "CASE {} WHEN true THEN 'due' WHEN false THEN 'later' END",
-                self.is_due()
-            ),
-            text(Some(&columns.customer)),
-            amount(self.table, &columns.amount)?,
-            text(columns.currency.as_ref()),
-            text(columns.provider_customer.as_ref()),
-            text(columns.payment_method.as_ref()),
-            text(Some(&results.reference)),
-            text(Some(&results.fence)),
-            self.version(),
-        ];
-        Ok(format!(
-            "SELECT {} FROM {} AS t",
-            cells.join(", "),
-            self.table.quoted()
-        ))
+    fn invoice_columns(&self) -> Result<InvoiceColumns, Error> {
+        let columns = &self.config.columns;
+        let optional = |column: &Option<String>| column.as_deref().map(cell);
+        let amount_type = self.table.column(&columns.amount)?.sql_type.clone();
+        let fixed_currency = self.literal(self.config.currency.as_deref().unwrap_or_default());
+        Ok(InvoiceColumns {
+            id: cell(&columns.id),
+            customer: cell(&columns.customer),
+            amount: (cell(&columns.amount), amount_type),
+            currency: optional(&columns.currency).unwrap_or(fixed_currency),
+            due: optional(&columns.due),
+            provider_customer: optional(&columns.provider_customer),
+            payment_method: optional(&columns.payment_method),
+        })
     }
 
     fn literal(&self, text: &str) -> String {
@@ -203,27 +160,9 @@ impl Builder<'_> {
         )
     }
 
-    /// NULL if the date is unreadable.
-    fn is_due(&self) -> String {
-        let Some(due) = self.config.columns.due.as_deref().map(cell) else {
-            return "true".to_owned();
-        };
-        match self.table.dialect {
-            Dialect::Postgres => format!("({due} IS NULL OR {due} <= now())"),
-            // The ranges are unix seconds and milliseconds since 2001. 20261231 is in neither.
-            Dialect::Sqlite => format!(
-                "({due} IS NULL OR unixepoch() >= CASE
-                    WHEN {due} GLOB '????-??-??*' THEN unixepoch({due})
-                    WHEN typeof({due}) = 'text' THEN NULL
-                    WHEN {due} BETWEEN 1e9 AND 1e10 THEN {due}
-                    WHEN {due} BETWEEN 1e12 AND 1e13 THEN {due} / 1000 END)"
-            ),
-        }
-    }
-
     /// All cells on which the worker bases a change.
     fn version(&self) -> String {
-        let Config {
+        let ColumnConfig {
             columns, results, ..
         } = self.config;
         let names = [
@@ -249,7 +188,9 @@ impl Builder<'_> {
             Dialect::Postgres => format!(
                 "{id} = ANY (ARRAY(SELECT {listed} FROM json_array_elements_text($1::json) AS v))"
             ),
-            Dialect::Sqlite => format!("{id} IN (SELECT {listed} FROM json_each($1) AS v)"),
+            Dialect::MySql | Dialect::Sqlite => {
+                format!("{id} IN (SELECT {listed} FROM json_each($1) AS v)")
+            }
         }
     }
 
@@ -264,12 +205,12 @@ impl Builder<'_> {
             Dialect::Postgres if column.is_text() => format!("to_timestamp({seconds})::text"),
             Dialect::Postgres => format!("to_timestamp({seconds})"),
             Dialect::Sqlite if column.sql_type == "date" => format!("date({seconds}, 'unixepoch')"),
-            Dialect::Sqlite => format!("datetime({seconds}, 'unixepoch')"),
+            Dialect::MySql | Dialect::Sqlite => format!("datetime({seconds}, 'unixepoch')"),
         })
     }
 
     fn assignments(&self, token: &str) -> Result<String, Error> {
-        let Config {
+        let ColumnConfig {
             columns,
             results,
             status,
@@ -330,7 +271,7 @@ impl Builder<'_> {
                     JOIN {table} AS t ON {same_id} FOR NO KEY UPDATE OF t SKIP LOCKED) AS v
                 WHERE {condition} RETURNING t.{id}::text"
             ),
-            Dialect::Sqlite => format!(
+            Dialect::MySql | Dialect::Sqlite => format!(
                 "UPDATE {table} AS t SET {set} FROM json_each($1) AS v
                 WHERE {condition} RETURNING {id}"
             ),

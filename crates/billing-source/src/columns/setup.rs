@@ -1,14 +1,14 @@
 //! The SQL that prepares a table for the worker: result columns and privileges.
 
-use crate::config::Config;
-use crate::database::{Dialect, quoted};
+use crate::config::ColumnConfig;
+use crate::database::Dialect;
 use crate::schema::TableSchema;
 
 /// One statement for each result column that the table lacks.
-pub fn missing_columns(config: &Config, table: &TableSchema) -> Vec<String> {
+pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String> {
     let time = match table.dialect {
         Dialect::Postgres => "timestamptz",
-        Dialect::Sqlite => "text",
+        Dialect::MySql | Dialect::Sqlite => "text",
     };
     let results = &config.results;
     let columns = [
@@ -19,7 +19,9 @@ pub fn missing_columns(config: &Config, table: &TableSchema) -> Vec<String> {
         (results.next_attempt.as_ref(), time),
     ];
     let statements = columns.into_iter().filter_map(|(name, sql_type)| {
-        let name = quoted(name.filter(|name| table.column(name).is_err())?);
+        let name = table
+            .dialect
+            .quoted(name.filter(|name| table.column(name).is_err())?);
         Some(format!(
             "ALTER TABLE {} ADD COLUMN {name} {sql_type};",
             table.quoted()
@@ -29,10 +31,11 @@ pub fn missing_columns(config: &Config, table: &TableSchema) -> Vec<String> {
 }
 
 /// Lets `role` read the table and update the results. Empty for SQLite, which has no roles.
-pub fn grants(config: &Config, table: &TableSchema, role: &str) -> Vec<String> {
+pub fn grants(config: &ColumnConfig, table: &TableSchema, role: &str) -> Vec<String> {
     let Some(schema) = &table.schema else {
         return Vec::new();
     };
+    let quoted = |name: &str| table.dialect.quoted(name);
     let (table, role) = (table.quoted(), quoted(role));
     let written: Vec<_> = config.written_columns().map(|name| quoted(name)).collect();
     vec![

@@ -1,0 +1,272 @@
+//! Version 1 of `billing.toml`: one table in PostgreSQL or SQLite, with columns for the results and
+//! the fencing token.
+
+mod change;
+mod setup;
+mod statements;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use billing_core::FencingToken;
+
+use self::change::{RowChange, decide};
+pub(crate) use self::setup::{grants, missing_columns};
+use self::statements::Statements;
+use crate::config::ColumnConfig;
+pub(crate) use crate::database::IdType;
+use crate::database::{Cells, Database, Dialect, Sql};
+use crate::doubts::DoubtColumns;
+use crate::error::{Error, setup_error};
+use crate::layout::{InvoiceResult, Layout, Written, json};
+use crate::row::{InvoiceColumns, Row, RowState, filled, take};
+use crate::schema::TableSchema;
+
+/// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
+/// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
+const POLICIES: &str = "
+    SELECT coalesce((SELECT string_agg(polcmd::text, '') FROM pg_policy, unnest(polroles) AS role
+        WHERE polrelid = $1::text::regclass AND polpermissive
+            AND CASE role WHEN 0 THEN true ELSE pg_has_role(role, 'USAGE') END), '')
+    WHERE row_security_active($1::text)";
+
+/// A table that fits its configuration.
+pub(crate) struct ResultColumns {
+    config: ColumnConfig,
+    database: Database,
+    /// The table's name for statements.
+    table: String,
+    statements: Statements,
+    doubts: Option<DoubtColumns>,
+}
+
+impl ResultColumns {
+    pub async fn open(config: &ColumnConfig) -> Result<ResultColumns, Error> {
+        config.check()?;
+        let database = Database::open(&config.database.url()?)?;
+        if database.dialect() == Dialect::MySql {
+            return Err(setup_error!(
+                "MySQL needs a billing.toml of version 2; `billingctl source init` writes one"
+            ));
+        }
+        let named = TableSchema::list(&database, &config.table).await?;
+        let schema = named
+            .iter()
+            .filter(|table| table.name == config.table)
+            .find(|table| match config.schema {
+                Some(_) => table.schema == config.schema,
+                None => table.on_search_path,
+            });
+        let schema =
+            schema.ok_or_else(|| setup_error!("the database has no table {:?}", config.table))?;
+        check_columns(config, schema)?;
+        let statements = Statements::new(config, schema)?;
+        let is_ignored = |name: &str, _| {
+            let mut known = config.read_columns().chain(config.written_columns());
+            !known.any(|known| known == name) && !config.ignore.iter().any(|known| known == name)
+        };
+        let id = (&*config.columns.id, statements.id_type);
+        let table = ResultColumns {
+            config: config.clone(),
+            database,
+            table: schema.quoted(),
+            doubts: DoubtColumns::new(schema, id, is_ignored),
+            statements,
+        };
+        table.rows(&[]).await?;
+        table.check_policy('r', "SELECT").await?;
+        Ok(table)
+    }
+
+    /// `None`: row-level security does not apply.
+    async fn policies(&self) -> Result<Option<String>, Error> {
+        if self.database.dialect() != Dialect::Postgres {
+            return Ok(None);
+        }
+        Ok(self.database.values(POLICIES, &[&self.table]).await?.pop())
+    }
+
+    async fn check_policy(&self, letter: char, command: &str) -> Result<(), Error> {
+        match self.policies().await? {
+            Some(commands) if !commands.contains([letter, '*']) => Err(setup_error!(
+                "row-level security is on for {}, and the role has no policy for {command}",
+                self.table
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn read_row(&self, cells: Cells) -> Row {
+        let mut cells = cells.into_iter();
+        let mut row = Row::read(&mut cells, self.config.amounts);
+        let [state, reference, fence, version] = take(&mut cells);
+        row.fence = fence.parse().ok().map(FencingToken);
+        row.state = match state.as_str() {
+            "open" => RowState::Open,
+            "paid" => RowState::Paid,
+            "failed" if row.fence.is_some() => RowState::Failed,
+            _ => RowState::Other,
+        };
+        row.owed = matches!(row.state, RowState::Open | RowState::Failed);
+        row.is_recognised = row.fence.is_some();
+        row.reopened = row.state == RowState::Open && row.fence.is_some();
+        row.reference = filled(reference);
+        row.raw.version = version;
+        row
+    }
+
+    /// Returns what became of each change, by id. A row that breaks a constraint stops no other.
+    async fn apply(&self, changes: &[RowChange<'_>]) -> Result<BTreeMap<String, Written>, Error> {
+        let (mut answers, mut parts) = (BTreeMap::new(), vec![changes]);
+        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
+            let update = &self.statements.update;
+            match (self.database.values(update, &[&json(&part)]).await, part) {
+                (Err(error @ (Error::Refused(_) | Error::Denied(_))), [change]) => {
+                    answers.insert(change.id.to_owned(), Written::Refused(error.to_string()));
+                }
+                (Err(Error::Refused(_) | Error::Denied(_)), _) => {
+                    parts.extend(part.chunks(part.len().div_ceil(2)));
+                }
+                (ids, _) => answers.extend(ids?.into_iter().map(|id| (id, Written::Done))),
+            }
+        }
+        Ok(answers)
+    }
+}
+
+fn check_columns(config: &ColumnConfig, schema: &TableSchema) -> Result<(), Error> {
+    for column in config.read_columns().chain([&config.columns.status]) {
+        schema.column(column)?;
+    }
+    let missing = missing_columns(config, schema).join(" ");
+    if !missing.is_empty() {
+        return Err(setup_error!(
+            "the table needs columns for the results: {missing}"
+        ));
+    }
+    let fence = schema.column(&config.results.fence)?;
+    if !fence.is_integer() || (schema.dialect == Dialect::Postgres && fence.sql_type != "bigint") {
+        return Err(setup_error!(
+            "the column {:?} must have the type bigint",
+            fence.name
+        ));
+    }
+    Ok(())
+}
+
+#[async_trait]
+impl Layout for ResultColumns {
+    fn database(&self) -> &Database {
+        &self.database
+    }
+
+    fn invoice_columns(&self) -> &InvoiceColumns {
+        &self.statements.invoice
+    }
+
+    fn doubt_columns(&self) -> Option<&DoubtColumns> {
+        self.doubts.as_ref()
+    }
+
+    fn name(&self) -> String {
+        self.config.table.clone()
+    }
+
+    /// Released state files have this text. `ignore` is added only where a file has it.
+    fn mapping(&self) -> String {
+        let config = &self.config;
+        let mapping = json(&(
+            self.database.identity(),
+            &config.schema,
+            &config.table,
+            config.amounts,
+            &config.currency,
+            &config.columns,
+            &config.status,
+            &config.results,
+        ));
+        match config.ignore.is_empty() {
+            true => mapping,
+            false => mapping + &json(&config.ignore),
+        }
+    }
+
+    fn marks_failures(&self) -> bool {
+        self.config.status.failed.is_some()
+    }
+
+    fn due_query(&self) -> Sql {
+        Sql::plain(&self.statements.due)
+    }
+
+    async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error> {
+        let mut rows: Vec<_> = rows.into_iter().map(|row| self.read_row(row)).collect();
+        if let Some(doubts) = &self.doubts {
+            doubts.hold(&self.database, &mut rows).await?;
+        }
+        Ok(rows)
+    }
+
+    fn paid_query(&self) -> Sql {
+        Sql::plain(&self.statements.paid_ids)
+    }
+
+    async fn rows(&self, ids: &[&str]) -> Result<Vec<Row>, Error> {
+        let mut ids = ids.to_vec();
+        ids.retain(|id| self.statements.id_type.accepts(id));
+        ids.sort_unstable();
+        let by_ids = &self.statements.by_ids;
+        let cells = self.database.query(by_ids, &[&json(&ids)]).await?;
+        let mut rows = self.read_due(cells).await?;
+        // The database takes 007 for 7. In the ledger they are two invoices.
+        rows.retain(|row| ids.binary_search(&row.id.as_str()).is_ok());
+        Ok(rows)
+    }
+
+    async fn notes(&self) -> Result<Vec<String>, Error> {
+        let note = |_| format!("row-level security may hide rows of {}", self.table);
+        Ok(Vec::from_iter(self.policies().await?.map(note)))
+    }
+
+    async fn create_tables(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn check_statements(&self) -> Result<(), Error> {
+        self.check_policy('w', "UPDATE").await?;
+        let update = Sql {
+            text: self.statements.update.clone(),
+            parameters: vec![Some("[]".to_owned())],
+        };
+        self.database.session().await?.validate(&update).await
+    }
+
+    async fn policies_allow(&self, id: &str) -> Result<bool, Error> {
+        let Some(sql) = &self.statements.policies_refuse else {
+            return Ok(true);
+        };
+        Ok(self.database.query(sql, &[id]).await?.is_empty())
+    }
+
+    async fn write(
+        &self,
+        token: FencingToken,
+        results: &[(Row, InvoiceResult)],
+    ) -> Result<Vec<Written>, Error> {
+        let (mut changes, mut answers) = (Vec::new(), Vec::new());
+        for (row, result) in results {
+            let (change, answer) = decide(row, result, token).unzip();
+            changes.extend(change);
+            answers.push(answer);
+        }
+        let mut applied = self.apply(&changes).await?;
+        let answers = results.iter().zip(answers).map(|((row, _), answer)| {
+            match (answer, applied.remove(&row.id)) {
+                (None, _) => Written::Skipped,
+                (Some(answer), Some(Written::Done)) => answer,
+                (Some(_), refused) => refused.unwrap_or(Written::Later),
+            }
+        });
+        Ok(answers.collect())
+    }
+}

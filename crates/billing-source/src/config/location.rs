@@ -1,0 +1,63 @@
+//! How `billing.toml` names the database. The file never has a password.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::database::Address;
+use crate::error::{Error, setup_error};
+
+/// Where the database is.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Location {
+    /// The name of an environment variable with the URL.
+    UrlEnv(String),
+    /// A server's URL without a password.
+    Url(String),
+    Sqlite(PathBuf),
+}
+
+impl Location {
+    /// How a file names the database at `url`: by `variable` if that has the URL, or if the URL has
+    /// a password. A relative path stays relative.
+    pub fn of(url: &str, variable: &str) -> Result<Location, Error> {
+        check_variable(variable)?;
+        let in_variable = std::env::var(variable).is_ok_and(|value| value == url);
+        Ok(match Address::parse(url)? {
+            Address::Sqlite(file) => Location::Sqlite(file.path),
+            server if in_variable || server.has_password() => Location::UrlEnv(variable.to_owned()),
+            Address::Postgres(_) | Address::MySql(_) => Location::Url(url.to_owned()),
+        })
+    }
+
+    /// The URL. It may contain a password.
+    pub fn url(&self) -> Result<String, Error> {
+        match self {
+            Location::UrlEnv(variable) => {
+                check_variable(variable)?;
+                let url = std::env::var(variable).ok().filter(|url| !url.is_empty());
+                url.ok_or_else(|| {
+                    setup_error!("{variable} is not set: export it with the database's URL")
+                })
+            }
+            Location::Url(url) => match Address::parse(url)?.has_password() {
+                true => Err(setup_error!(
+                    "`url` has a password: export the URL, and write url_env = \"DATABASE_URL\" instead"
+                )),
+                false => Ok(url.clone()),
+            },
+            Location::Sqlite(path) => Ok(format!("sqlite:{}", path.display())),
+        }
+    }
+}
+
+/// Refuses a URL in place of a variable's name, because messages and the file show the name.
+fn check_variable(name: &str) -> Result<(), Error> {
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        return Err(setup_error!(
+            "url_env must be the name of a variable, such as DATABASE_URL"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! Reads `billing.toml` in each of its versions.
+
+mod columns;
+mod location;
+mod queries;
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+pub use self::columns::{ColumnConfig, Columns, Results, StatusValues};
+pub use self::location::Location;
+pub use self::queries::QueryConfig;
+use crate::error::{Error, setup_error};
+pub use crate::row::Unit;
+
+/// The contents of `billing.toml`.
+#[derive(Clone, Debug)]
+pub enum Config {
+    /// Version 1.
+    Columns(Box<ColumnConfig>),
+    /// Version 2.
+    Queries(Box<QueryConfig>),
+}
+
+impl Config {
+    /// Reads and checks the file. Paths in it are relative to its folder.
+    pub fn read(path: &Path) -> Result<Config, Error> {
+        let shown = path.display();
+        let text = billing_env::read_small_text(path).map_err(|error| {
+            setup_error!("cannot read {shown}: {error}; `billingctl source init` writes this file")
+        })?;
+        let mut config = Config::parse(&text).map_err(|error| setup_error!("{shown}: {error}"))?;
+        let folder = path.parent().unwrap_or(path);
+        let payers_file = config.payers_file().map(|file| folder.join(file));
+        let (location, payers) = config.paths_mut();
+        if let Location::Sqlite(file) = location {
+            *file = folder.join(&file);
+        }
+        *payers = payers_file.or(payers.take());
+        Ok(config)
+    }
+
+    /// Checks all that needs no database.
+    pub fn parse(text: &str) -> Result<Config, Error> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        match from_toml::<Versioned>(text)?.version {
+            1 => {
+                let config: Box<ColumnConfig> = from_toml(text)?;
+                config.check().map(|()| Config::Columns(config))
+            }
+            2 => from_toml(text).map(Config::Queries),
+            _ => Err(setup_error!("this program reads only versions 1 and 2")),
+        }
+    }
+
+    pub fn location(&self) -> &Location {
+        match self {
+            Config::Columns(config) => &config.database,
+            Config::Queries(config) => &config.database,
+        }
+    }
+
+    /// A file, or the word `stripe`.
+    pub fn payers(&self) -> Option<&Path> {
+        match self {
+            Config::Columns(config) => config.payers.as_deref(),
+            Config::Queries(config) => config.payers.as_deref(),
+        }
+    }
+
+    /// `payers`, unless it is the word `stripe`.
+    pub fn payers_file(&self) -> Option<&Path> {
+        self.payers().filter(|path| *path != Path::new("stripe"))
+    }
+
+    /// The questions of `source init` that the user has not answered yet.
+    pub fn questions(&self) -> &[String] {
+        match self {
+            Config::Columns(_) => &[],
+            Config::Queries(config) => &config.questions,
+        }
+    }
+
+    fn paths_mut(&mut self) -> (&mut Location, &mut Option<PathBuf>) {
+        match self {
+            Config::Columns(config) => (&mut config.database, &mut config.payers),
+            Config::Queries(config) => (&mut config.database, &mut config.payers),
+        }
+    }
+}
+
+fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
+    toml::from_str(text).map_err(|error| {
+        // The whole error would quote the line, which may have a password.
+        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+        let line = before.filter(|byte| *byte == b'\n').count() + 1;
+        let words = error.message().split(' ');
+        let words: Vec<_> = words.filter(|word| !word.contains("://")).collect();
+        // TOML puts a key below a heading into that table.
+        let advice = match error.message().contains("more than 1 element") {
+            true => "; [database] has one key, and all other keys stand above it",
+            false => "",
+        };
+        setup_error!("line {line}: {}{advice}", words.join(" "))
+    })
+}

@@ -1,0 +1,51 @@
+//! `billing.toml` of version 2: the user's SQL says what is owed, and how to book a result.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Deserializer};
+
+use super::location::Location;
+use crate::row::Unit;
+
+/// The contents of a file of version 2. docs/operate/database.md describes each statement.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QueryConfig {
+    pub version: u32,
+    pub amounts: Unit,
+    /// As the worker's `--payers`. It applies to rows that name no payment method.
+    pub payers: Option<PathBuf>,
+    /// What `source init` could not decide. The worker refuses a file that has one left.
+    #[serde(default)]
+    pub questions: Vec<String>,
+    pub owed: String,
+    pub state: Option<String>,
+    pub lock: Option<String>,
+    #[serde(default, deserialize_with = "statements")]
+    pub on_paid: Vec<String>,
+    #[serde(default, deserialize_with = "statements")]
+    pub on_failed: Vec<String>,
+    #[serde(default, deserialize_with = "statements")]
+    pub on_returned: Vec<String>,
+    /// Another name for billingd's table of results, as `NAME` or `SCHEMA.NAME`.
+    pub results: Option<String>,
+    /// The same for its table of events.
+    pub events: Option<String>,
+    /// The user has checked that the policies let the worker's role see and write all it needs.
+    #[serde(default)]
+    pub row_security: bool,
+    pub database: Location,
+}
+
+fn statements<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "write a statement, or a list of statements")]
+    enum Statements {
+        One(String),
+        List(Vec<String>),
+    }
+    Ok(match Statements::deserialize(deserializer)? {
+        Statements::One(statement) => vec![statement],
+        Statements::List(statements) => statements,
+    })
+}

@@ -1,0 +1,124 @@
+//! Chooses the driver for a URL, as libpq, Prisma, Rails and SQLAlchemy write it.
+
+use std::path::{Path, PathBuf};
+
+use super::driver::Driver;
+use super::{mysql, postgres, sqlite};
+use crate::error::{Error, setup_error};
+
+/// A parsed URL.
+pub enum Address {
+    Postgres(Box<postgres::Server>),
+    MySql(mysql::Server),
+    Sqlite(sqlite::File),
+}
+
+impl Address {
+    pub fn parse(url: &str) -> Result<Address, Error> {
+        // SQLAlchemy appends the name of its driver.
+        let parts = url.split_once(':');
+        let parts = parts.map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
+        let file = |path| Ok(Address::Sqlite(sqlite::File::new(path)));
+        match parts {
+            Some(("postgres" | "postgresql" | "postgis", rest)) if rest.starts_with("//") => {
+                let server = postgres::Server::parse(&rest[2..])?;
+                Ok(Address::Postgres(Box::new(server)))
+            }
+            Some(("mysql" | "mysql2" | "mariadb" | "trilogy", rest)) if rest.starts_with("//") => {
+                Ok(Address::MySql(mysql::Server::parse(&rest[2..])?))
+            }
+            Some((scheme @ ("sqlite" | "sqlite3" | "file"), rest)) => {
+                file(sqlite_path(scheme, rest, Path::exists))
+            }
+            // Messages show a path, so `password=...` must not count as one.
+            None if !url.is_empty() && !url.contains('=') => file(url.into()),
+            Some(_) | None => Err(setup_error!(
+                "the database's URL must be postgres://USER@HOST/NAME, mysql://USER@HOST/NAME, or the path of an SQLite file"
+            )),
+        }
+    }
+
+    pub fn has_password(&self) -> bool {
+        match self {
+            Address::Postgres(server) => server.has_password(),
+            Address::MySql(server) => server.has_password(),
+            Address::Sqlite(_) => false,
+        }
+    }
+
+    pub(super) fn driver(self) -> Result<Box<dyn Driver>, Error> {
+        Ok(match self {
+            Address::Postgres(server) => Box::new(postgres::Postgres::new(*server)?),
+            Address::MySql(server) => Box::new(server),
+            Address::Sqlite(file) => Box::new(file.resolve()?),
+        })
+    }
+}
+
+/// The first reading of the URL under which a file exists.
+fn sqlite_path(scheme: &str, rest: &str, exists: impl Fn(&Path) -> bool) -> PathBuf {
+    let whole = rest.strip_prefix("//").unwrap_or(rest);
+    let path = whole.split('?').next().unwrap_or(whole);
+    let mut readings = vec![PathBuf::from(whole), PathBuf::from(path)];
+    if scheme == "file" {
+        // Prisma's paths are relative to the folder of its schema.
+        readings.push(Path::new("prisma").join(path));
+    } else if rest.starts_with("///") {
+        // For SQLAlchemy, an absolute path has a fourth slash.
+        readings.push(path[1..].into());
+    }
+    let found = readings.into_iter().find(|reading| exists(reading));
+    found.unwrap_or_else(|| path.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_urls_of_frameworks_name_the_same_server() {
+        let identity = |url| {
+            Address::parse(url)?
+                .driver()
+                .map(|driver| driver.identity())
+        };
+        for url in [
+            "postgresql://app:x@db.example:5432/shop?schema=public&pgbouncer=true&connection_limit=1",
+            "postgres://app:x@db.example:5432/shop?pool=5&encoding=unicode&timeout=5000",
+            "postgresql+asyncpg://app:x@db.example:5432/shop?ssl=require",
+        ] {
+            assert_eq!(identity(url).expect(url), "db.example 5432 shop");
+        }
+        for url in [
+            "mysql://app:x@db.example:3306/shop?sslaccept=strict&connect_timeout=5",
+            "mysql2://app:x@db.example/shop?encoding=utf8mb4&pool=5&ssl_mode=required",
+            "mariadb+pymysql://app:x@db.example/shop?charset=utf8mb4",
+        ] {
+            assert_eq!(identity(url).expect(url), "db.example 3306 shop");
+        }
+        for url in [
+            "postgres://app:hunter2@db.example/shop?sslmod=disable",
+            "mysql://app:hunter2@db.example/shop?sslmod=disable",
+            "mysql://app:hunter2@db.example/shop?verify_ca=false",
+            "mysql://db.example/shop?password=hunter2@x",
+            "mysql://app:hunter2@db.example",
+        ] {
+            let error = identity(url).expect_err(url).to_string();
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_urls_of_frameworks_name_an_existing_file() {
+        for (scheme, rest, file) in [
+            ("file", "./dev.db?connection_limit=1", "prisma/dev.db"),
+            ("sqlite3", "storage/a.sqlite3?pool=5", "storage/a.sqlite3"),
+            ("sqlite", "///shop.db", "shop.db"),
+            ("sqlite", "///srv/shop.db", "/srv/shop.db"),
+            ("sqlite", "////srv/shop.db", "/srv/shop.db"),
+        ] {
+            let file = Path::new(file);
+            assert_eq!(sqlite_path(scheme, rest, |path| path == file), file);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The pieces of SQL that differ between the databases.
+
+/// The kind of SQL that a database reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    Postgres,
+    /// Also MariaDB.
+    MySql,
+    Sqlite,
+}
+
+impl Dialect {
+    /// Quotes the name of a table, column or role.
+    pub fn quoted(self, name: &str) -> String {
+        match self {
+            Dialect::Postgres | Dialect::Sqlite => format!("\"{}\"", name.replace('"', "\"\"")),
+            Dialect::MySql => format!("`{}`", name.replace('`', "``")),
+        }
+    }
+
+    /// Quotes a table's name, with its schema if there is one.
+    pub fn table(self, schema: Option<&str>, name: &str) -> String {
+        let parts: Vec<_> = schema.into_iter().chain([name]).collect();
+        let parts: Vec<_> = parts.iter().map(|part| self.quoted(part)).collect();
+        parts.join(".")
+    }
+
+    /// Quotes a value. The database gives it the type of the column that it meets. The result does
+    /// not depend on how the server is set to read backslashes.
+    pub fn literal(self, text: &str) -> String {
+        let doubled = text.replace('\'', "''");
+        match self {
+            Dialect::Postgres => format!("E'{}'", doubled.replace('\\', "\\\\")),
+            Dialect::MySql if text.contains('\\') => {
+                let digits: Vec<_> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
+                format!("_utf8mb4 X'{}'", digits.concat())
+            }
+            Dialect::MySql | Dialect::Sqlite => format!("'{doubled}'"),
+        }
+    }
+
+    /// Converts a value to text.
+    pub fn text(self, value: &str) -> String {
+        match self {
+            Dialect::Postgres | Dialect::Sqlite => format!("CAST({value} AS text)"),
+            Dialect::MySql => format!("CAST({value} AS char)"),
+        }
+    }
+
+    /// Converts an amount to a decimal number in text.
+    pub fn amount_text(self, amount: &str, sql_type: &str) -> String {
+        match (self, sql_type) {
+            (Dialect::Postgres, "money") => format!("{amount}::numeric::text"),
+            (Dialect::Postgres | Dialect::MySql, _) => self.text(amount),
+            // SQLite's own conversion may round. The driver's does not.
+            (Dialect::Sqlite, _) => amount.to_owned(),
+        }
+    }
+
+    /// Whether a due date has come. NULL if the date is unreadable.
+    pub fn is_due(self, due: &str) -> String {
+        match self {
+            Dialect::Postgres | Dialect::MySql => format!("({due} IS NULL OR {due} <= now())"),
+            Dialect::Sqlite => {
+                format!("({due} IS NULL OR unixepoch() >= {})", sqlite_seconds(due))
+            }
+        }
+    }
+
+    /// A due date in unix seconds, as text. NULL if it is the present time, as in
+    /// `coalesce(due, now())`, because that identifies no invoice.
+    pub fn due_seconds(self, due: &str) -> String {
+        self.text(&match self {
+            Dialect::Postgres => format!("extract(epoch FROM nullif({due}::timestamptz, now()))"),
+            Dialect::MySql => format!("nullif(floor(unix_timestamp({due})), unix_timestamp())"),
+            Dialect::Sqlite => format!("nullif({}, unixepoch())", sqlite_seconds(due)),
+        })
+    }
+
+    /// Converts unix seconds in text to a time.
+    pub fn time(self, seconds: &str) -> String {
+        match self {
+            Dialect::Postgres => format!("to_timestamp(CAST({seconds} AS bigint))"),
+            Dialect::MySql => format!("from_unixtime(CAST({seconds} AS signed))"),
+            Dialect::Sqlite => format!("datetime(CAST({seconds} AS integer), 'unixepoch')"),
+        }
+    }
+
+    /// Converts text to a whole number of 64 bits.
+    pub fn integer(self, text: &str) -> String {
+        match self {
+            Dialect::Postgres | Dialect::Sqlite => format!("CAST({text} AS bigint)"),
+            Dialect::MySql => format!("CAST({text} AS signed)"),
+        }
+    }
+
+    /// Converts text to a decimal number. MySQL would otherwise compute with a float.
+    pub fn decimal(self, text: &str) -> String {
+        match self {
+            Dialect::Postgres | Dialect::Sqlite => format!("CAST({text} AS numeric)"),
+            Dialect::MySql => format!("CAST({text} AS decimal(20, 4))"),
+        }
+    }
+
+    /// Begins a transaction that waits only briefly for a lock. PostgreSQL looks for deadlocks
+    /// after a second, so this transaction gives way before the application's.
+    pub fn begin(self) -> &'static str {
+        match self {
+            Dialect::Postgres => {
+                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '500ms'"
+            }
+            // The driver has set both for the connection.
+            Dialect::MySql => "START TRANSACTION",
+            Dialect::Sqlite => "BEGIN IMMEDIATE",
+        }
+    }
+}
+
+/// The ranges are unix seconds and milliseconds since 2001. 20261231 is in neither.
+fn sqlite_seconds(due: &str) -> String {
+    format!(
+        "CASE WHEN {due} GLOB '????-??-??*' THEN unixepoch({due})
+            WHEN typeof({due}) = 'text' THEN NULL
+            WHEN {due} BETWEEN 1e9 AND 1e10 THEN {due}
+            WHEN {due} BETWEEN 1e12 AND 1e13 THEN {due} / 1000 END"
+    )
+}
+
+/// The type to which a statement converts ids, so that the database uses its index.
+#[derive(Clone, Copy)]
+pub enum IdType {
+    Integer { bits: u32 },
+    Uuid,
+    PaddedText,
+    Text,
+}
+
+impl IdType {
+    /// `None`: an id cannot have this type.
+    pub fn named(dialect: Dialect, sql_type: &str) -> Option<IdType> {
+        match (dialect, sql_type) {
+            // These two convert text by themselves.
+            (Dialect::MySql | Dialect::Sqlite, _) => Some(IdType::Text),
+            (Dialect::Postgres, "smallint") => Some(IdType::Integer { bits: 16 }),
+            (Dialect::Postgres, "integer") => Some(IdType::Integer { bits: 32 }),
+            (Dialect::Postgres, "bigint") => Some(IdType::Integer { bits: 64 }),
+            (Dialect::Postgres, "uuid") => Some(IdType::Uuid),
+            (Dialect::Postgres, name) if name == "character" || name.starts_with("character(") => {
+                Some(IdType::PaddedText)
+            }
+            (Dialect::Postgres, name) => {
+                (name.contains("char") || name.contains("text")).then_some(IdType::Text)
+            }
+        }
+    }
+
+    /// False if the conversion would fail. The ledger may have invoices from elsewhere.
+    pub fn accepts(self, id: &str) -> bool {
+        match self {
+            IdType::Integer { bits } => id
+                .parse::<i64>()
+                .is_ok_and(|number| matches!(number >> (bits - 1), 0 | -1)),
+            IdType::Uuid => {
+                id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+                    && id.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
+            }
+            IdType::PaddedText | IdType::Text => true,
+        }
+    }
+
+    pub fn convert(self, text: &str) -> String {
+        match self {
+            IdType::Integer { .. } => format!("({text})::bigint"),
+            IdType::Uuid => format!("({text})::uuid"),
+            IdType::PaddedText => format!("({text})::bpchar"),
+            IdType::Text => format!("({text})"),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! One interface to PostgreSQL, MySQL and SQLite: a small pool of connections, time-outs and
+//! transactions. All values travel as text, so no driver rounds an amount.
+
+mod address;
+mod dialect;
+mod driver;
+mod mysql;
+mod postgres;
+mod sqlite;
+mod url;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+pub(crate) use self::address::Address;
+pub(crate) use self::dialect::{Dialect, IdType};
+pub(crate) use self::driver::{Cells, Origin, ResultColumn, Sql};
+use self::driver::{Connection, Driver, Sink};
+use crate::error::Error;
+
+/// One each for a scan, a write and a charge. Further statements wait.
+const CONNECTIONS_MAX: usize = 3;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// After this time without an answer, the connection counts as lost.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for a query that returns all due rows.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// A database. After a lost connection, the next statement opens a new one.
+pub struct Database {
+    driver: Box<dyn Driver>,
+    idle: Mutex<Vec<Box<dyn Connection>>>,
+    permits: Semaphore,
+}
+
+impl Database {
+    /// Creates no database. Connects with the first statement.
+    pub fn open(url: &str) -> Result<Database, Error> {
+        Database::at(Address::parse(url)?)
+    }
+
+    pub(crate) fn at(address: Address) -> Result<Database, Error> {
+        Ok(Database {
+            driver: address.driver()?,
+            idle: Mutex::default(),
+            permits: Semaphore::new(CONNECTIONS_MAX),
+        })
+    }
+
+    /// Runs one statement as a transaction. Its placeholders are `$1`, `$2`, or `?` in MySQL. In
+    /// PostgreSQL its result columns must be text.
+    pub async fn query(&self, sql: &str, parameters: &[&str]) -> Result<Vec<Cells>, Error> {
+        let parameters = parameters.iter().map(|text| Some((*text).to_owned()));
+        let sql = Sql {
+            text: sql.to_owned(),
+            parameters: parameters.collect(),
+        };
+        self.session().await?.rows(&sql).await
+    }
+
+    /// The values that a statement with one result column returns, without NULL.
+    pub(crate) async fn values(
+        &self,
+        sql: &str,
+        parameters: &[&str],
+    ) -> Result<Vec<String>, Error> {
+        let rows = self.query(sql, parameters).await?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+
+    /// Waits for a connection.
+    pub(crate) async fn session(&self) -> Result<Session<'_>, Error> {
+        let permit = self.permits.acquire().await;
+        let permit = permit.map_err(|error| Error::Unavailable(error.to_string()))?;
+        let idle = std::iter::from_fn(|| self.idle().pop()).find(|idle| idle.is_open());
+        let connection = match idle {
+            Some(connection) => connection,
+            None => match within(CONNECT_TIMEOUT, self.driver.connect()).await {
+                // A refused login says nothing about a statement or its rows.
+                Err(Error::Refused(why) | Error::Denied(why)) => Err(Error::Unavailable(why)),
+                connected => connected,
+            }?,
+        };
+        Ok(Session {
+            database: self,
+            connection: Some(connection),
+            in_transaction: false,
+            _permit: permit,
+        })
+    }
+
+    /// Tells databases apart, without user and password.
+    pub(crate) fn identity(&self) -> String {
+        self.driver.identity()
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        self.driver.dialect()
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Box<dyn Connection>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The use of one connection. If the caller drops it during a statement or a transaction, the
+/// connection closes and the database rolls back.
+pub(crate) struct Session<'a> {
+    database: &'a Database,
+    /// `None` during a statement, and after the connection has failed.
+    connection: Option<Box<dyn Connection>>,
+    in_transaction: bool,
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Session<'_> {
+    pub async fn rows(&mut self, sql: &Sql) -> Result<Vec<Cells>, Error> {
+        let mut rows = Vec::new();
+        let mut keep = |row| {
+            rows.push(row);
+            Ok(())
+        };
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.query(sql, &mut keep)).await;
+        self.put_back(connection, answer).map(|()| rows)
+    }
+
+    /// Passes on each row as it arrives.
+    pub async fn scan(&mut self, sql: &Sql, sink: Sink<'_>) -> Result<(), Error> {
+        let mut connection = self.take()?;
+        let answer = within(SCAN_TIMEOUT, connection.query(sql, sink)).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Returns the number of rows that the statement has matched.
+    pub async fn execute(&mut self, sql: &Sql) -> Result<u64, Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.execute(sql)).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Returns the number of rows in the result of a query with columns of any type.
+    pub async fn count(&mut self, sql: &Sql) -> Result<u64, Error> {
+        match self.database.dialect() {
+            Dialect::Postgres => self.execute(sql).await,
+            Dialect::MySql | Dialect::Sqlite => Ok(self.rows(sql).await?.len() as u64),
+        }
+    }
+
+    /// The result columns of a query. Does not run it.
+    pub async fn describe(&mut self, sql: &Sql) -> Result<Vec<ResultColumn>, Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.describe(&sql.text)).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Checks the names, types and privileges of a statement. Runs neither it nor a trigger.
+    pub async fn validate(&mut self, sql: &Sql) -> Result<(), Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.validate(sql)).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Fails on a replica, and on a read-only server, session or file.
+    pub async fn check_writable(&mut self) -> Result<(), Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.check_writable()).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Each later statement sees all that was committed before it.
+    pub async fn begin(&mut self) -> Result<(), Error> {
+        self.in_transaction = true;
+        self.script(self.database.dialect().begin()).await
+    }
+
+    /// Commits if `result` is a success, and rolls back otherwise.
+    pub async fn end<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
+        let ending = if result.is_ok() { "COMMIT" } else { "ROLLBACK" };
+        let ended = self.script(ending).await;
+        self.in_transaction = ended.is_err();
+        result.and_then(|value| ended.map(|()| value))
+    }
+
+    /// Runs statements that have no parameters and no result.
+    pub async fn script(&mut self, sql: &str) -> Result<(), Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.script(sql)).await;
+        self.put_back(connection, answer)
+    }
+
+    fn take(&mut self) -> Result<Box<dyn Connection>, Error> {
+        let connection = self.connection.take();
+        connection.ok_or_else(|| Error::Unavailable("the connection was lost".to_owned()))
+    }
+
+    fn put_back<T>(
+        &mut self,
+        connection: Box<dyn Connection>,
+        answer: Result<T, Error>,
+    ) -> Result<T, Error> {
+        match answer {
+            Ok(_) | Err(Error::Refused(_) | Error::Denied(_) | Error::Locked(_)) => {
+                self.connection = Some(connection);
+            }
+            // After a failover, only new connections reach the new primary.
+            Err(Error::Unavailable(_) | Error::ReadOnly(_) | Error::Replica | Error::Setup(_)) => {
+                self.database.idle().clear();
+            }
+        }
+        answer
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        if !self.in_transaction {
+            self.database.idle().extend(self.connection.take());
+        }
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let answer = tokio::time::timeout(limit, call).await;
+    answer.map_err(|_| Error::Unavailable(format!("no answer within {limit:?}")))?
+}

@@ -1,0 +1,358 @@
+//! The driver for PostgreSQL. Keeps no state in the server's session, so it works through
+//! PgBouncer.
+
+use std::error::Error as _;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::BytesMut;
+use futures::TryStreamExt;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::task::AbortHandle;
+use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::dialect::Dialect;
+use super::driver::{Cells, Connection, Driver, Origin, ResultColumn, Sink, Sql};
+use super::url::{TLS_ADVICE, Url, is_loopback, needs_tls};
+use crate::error::{Error, setup_error};
+
+/// SQLSTATE classes that say nothing about the statement: connection, transaction state, resources,
+/// object state, shutdown, I/O.
+const TEMPORARY_CLASSES: [&str; 6] = ["08", "25", "53", "55", "57", "58"];
+/// `$1`: a type. `$2` and `$3`: a table and the number of its column, or NULL.
+const DESCRIBE_COLUMN: &str = "
+    SELECT format_type($1::oid, NULL), n.nspname::text, c.relname::text, a.attname::text
+    FROM (SELECT) AS one
+    LEFT JOIN pg_attribute a ON a.attrelid = $2::oid AND a.attnum = $3::smallint
+    LEFT JOIN pg_class c ON c.oid = a.attrelid
+    LEFT JOIN pg_namespace n ON n.oid = c.relnamespace";
+
+/// The settings in a URL.
+pub struct Server {
+    config: tokio_postgres::Config,
+    /// A PEM file that replaces the public certificate authorities.
+    authority: Option<String>,
+}
+
+impl Server {
+    /// Reads `sslmode` and `sslrootcert` itself: tokio-postgres knows neither `verify-full` nor
+    /// certificate files.
+    pub fn parse(text: &str) -> Result<Server, Error> {
+        let mut url = Url::split(text)?;
+        let variable = |name| std::env::var(name).ok();
+        let mode = url.take("sslmode ssl").or_else(|| variable("PGSSLMODE"));
+        // Prisma calls the CA's file `sslcert`.
+        let prisma_authority = url.take("sslcert");
+        let authority = url.take("sslrootcert").or(prisma_authority);
+        let authority = authority.or_else(|| variable("PGSSLROOTCERT"));
+        let schemas = url.take("schema schema_search_path");
+        let mut config: tokio_postgres::Config = (url.join("postgres").parse())
+            .map_err(|error| setup_error!("the database's URL: {}", describe(&error)))?;
+        if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
+            return Err(setup_error!(
+                "the database's URL names no host; for a Unix socket add ?host=FOLDER"
+            ));
+        }
+        // PgBouncer refuses this option, so the usual schema goes without it.
+        if let Some(schemas) = schemas.filter(|schemas| schemas != "public") {
+            let quoted = |name: &str| Dialect::Postgres.quoted(name.trim());
+            let path = Vec::from_iter(schemas.split(',').map(quoted)).join(",");
+            let path = path.replace('\\', "\\\\").replace(' ', "\\ ");
+            let others = config.get_options().unwrap_or_default();
+            config.options(format!("{others} -c search_path={path}"));
+        }
+        let tls = needs_tls(mode.as_deref(), authority.is_some(), is_local(&config))?;
+        config.ssl_mode(match tls {
+            true => SslMode::Require,
+            false => SslMode::Disable,
+        });
+        let authority = authority.filter(|path| path != "system");
+        Ok(Server { config, authority })
+    }
+
+    pub fn has_password(&self) -> bool {
+        self.config.get_password().is_some()
+    }
+
+    fn tls(&self) -> Result<ClientConfig, Box<dyn std::error::Error>> {
+        let mut roots = RootCertStore::empty();
+        match &self.authority {
+            None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+            Some(path) => {
+                let pem = billing_env::read_small_file(path.as_ref())?;
+                for certificate in CertificateDer::pem_slice_iter(&pem) {
+                    roots.add(certificate?)?;
+                }
+            }
+        }
+        if roots.is_empty() {
+            return Err("the file contains no certificate in PEM format".into());
+        }
+        // Deprecated because it has no post-quantum key exchange. The gate uses the same.
+        #[expect(deprecated)]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        Ok(ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth())
+    }
+}
+
+fn is_local(config: &tokio_postgres::Config) -> bool {
+    let local = |host: &Host| match host {
+        Host::Tcp(name) => is_loopback(name),
+        Host::Unix(_) => true,
+    };
+    config.get_hosts().iter().all(local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback)
+}
+
+pub struct Postgres {
+    config: tokio_postgres::Config,
+    tls: MakeRustlsConnect,
+}
+
+impl Postgres {
+    pub fn new(mut server: Server) -> Result<Postgres, Error> {
+        if let (false, Ok(password)) = (server.has_password(), std::env::var("PGPASSWORD")) {
+            server.config.password(password);
+        }
+        if server.config.get_application_name().is_none() {
+            server.config.application_name("billingd");
+        }
+        let tls = server
+            .tls()
+            .map_err(|error| setup_error!("cannot use sslrootcert: {error}"))?;
+        Ok(Postgres {
+            config: server.config,
+            tls: MakeRustlsConnect::new(tls),
+        })
+    }
+}
+
+#[async_trait]
+impl Driver for Postgres {
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn identity(&self) -> String {
+        let config = &self.config;
+        let hosts = config.get_hosts().iter().map(|host| match host {
+            Host::Tcp(name) => name.clone(),
+            Host::Unix(folder) => folder.display().to_string(),
+        });
+        let ports = config.get_ports().iter().map(u16::to_string);
+        let name = config.get_dbname().or(config.get_user()).map(str::to_owned);
+        // The search path decides which tables the user's statements mean.
+        let path = config.get_options().and_then(|options| {
+            let (_, path) = options.split_once("-c search_path=\"")?;
+            Some(format!("\"{path}"))
+        });
+        Vec::from_iter(hosts.chain(ports).chain(name).chain(path)).join(" ")
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Connection>, Error> {
+        let (client, socket) = self.config.connect(self.tls.clone()).await?;
+        let task = tokio::spawn(socket).abort_handle();
+        Ok(Box::new(PostgresConnection { client, task }))
+    }
+}
+
+struct PostgresConnection {
+    client: tokio_postgres::Client,
+    task: AbortHandle,
+}
+
+impl Drop for PostgresConnection {
+    /// The task would wait for the answer to an abandoned statement, and so keep its locks.
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl PostgresConnection {
+    async fn first_row<const N: usize>(
+        &mut self,
+        text: &str,
+        parameters: Cells,
+    ) -> Result<[Option<String>; N], Error> {
+        let (text, mut first) = (text.to_owned(), Cells::new());
+        let mut keep = |row| {
+            first = row;
+            Ok(())
+        };
+        self.query(&Sql { text, parameters }, &mut keep).await?;
+        let mut cells = first.into_iter();
+        Ok(std::array::from_fn(|_| cells.next().flatten()))
+    }
+
+    async fn result_columns(&mut self, sql: &str) -> Result<Vec<ResultColumn>, Error> {
+        let statement = self.client.prepare(sql).await?;
+        let mut columns = Vec::new();
+        for column in statement.columns() {
+            let parameters = vec![
+                Some(column.type_().oid().to_string()),
+                column.table_oid().map(|oid| oid.to_string()),
+                column.column_id().map(|number| number.to_string()),
+            ];
+            let [sql_type, schema, table, name] =
+                self.first_row(DESCRIBE_COLUMN, parameters).await?;
+            columns.push(ResultColumn {
+                name: column.name().to_owned(),
+                sql_type: sql_type.unwrap_or_default(),
+                origin: table.zip(name).map(|(table, column)| Origin {
+                    schema,
+                    table,
+                    column,
+                }),
+            });
+        }
+        Ok(columns)
+    }
+}
+
+#[async_trait]
+impl Connection for PostgresConnection {
+    fn is_open(&self) -> bool {
+        !self.client.is_closed()
+    }
+
+    async fn script(&mut self, sql: &str) -> Result<(), Error> {
+        Ok(self.client.batch_execute(sql).await?)
+    }
+
+    async fn query(&mut self, sql: &Sql, sink: Sink<'_>) -> Result<(), Error> {
+        let parameters = untyped(sql).into_iter().map(|value| (value, Type::UNKNOWN));
+        let mut rows = pin!(self.client.query_typed_raw(&sql.text, parameters).await?);
+        while let Some(row) = rows.try_next().await? {
+            let cells: Result<_, _> = (0..row.len()).map(|cell| row.try_get(cell)).collect();
+            sink(cells.map_err(|error| Error::Refused(describe(&error)))?)?;
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, sql: &Sql) -> Result<u64, Error> {
+        let values = untyped(sql);
+        let parameters = values.iter().map(|value| (value as _, Type::UNKNOWN));
+        let parameters: Vec<_> = parameters.collect();
+        Ok(self.client.execute_typed(&sql.text, &parameters).await?)
+    }
+
+    async fn describe(&mut self, sql: &str) -> Result<Vec<ResultColumn>, Error> {
+        // Behind PgBouncer, a prepared statement must be closed in the transaction that made it.
+        self.script("BEGIN").await?;
+        let columns = self.result_columns(sql).await;
+        self.script("ROLLBACK").await?;
+        columns
+    }
+
+    /// Only EXPLAIN checks privileges. It accepts no CALL.
+    async fn validate(&mut self, sql: &Sql) -> Result<(), Error> {
+        let verb = sql.text.get(..4).unwrap_or_default();
+        if verb.eq_ignore_ascii_case("call") {
+            return Ok(self.client.prepare(&sql.text).await.map(drop)?);
+        }
+        let explain = Sql {
+            text: format!("EXPLAIN {}", sql.text),
+            parameters: sql.parameters.clone(),
+        };
+        self.execute(&explain).await.map(drop)
+    }
+
+    async fn check_writable(&mut self) -> Result<(), Error> {
+        let sql = "SELECT pg_is_in_recovery()::text, current_setting('transaction_read_only')";
+        let [replica, read_only] = self.first_row(sql, Cells::new()).await?;
+        match (replica.as_deref(), read_only.as_deref()) {
+            (Some("false"), Some("off")) => Ok(()),
+            (Some("false"), _) => Err(Error::ReadOnly(
+                "the role's transactions are read-only".to_owned(),
+            )),
+            _ => Err(Error::Replica),
+        }
+    }
+}
+
+/// A value that the server reads like a quoted one: with the type of the column that it meets.
+#[derive(Debug)]
+struct Untyped<'a>(Option<&'a str>);
+
+fn untyped(sql: &Sql) -> Vec<Untyped<'_>> {
+    let values = sql.parameters.iter();
+    values.map(|value| Untyped(value.as_deref())).collect()
+}
+
+impl ToSql for Untyped<'_> {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        self.0.to_sql(&Type::TEXT, out)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        Format::Text
+    }
+
+    to_sql_checked!();
+}
+
+impl From<tokio_postgres::Error> for Error {
+    fn from(error: tokio_postgres::Error) -> Error {
+        let why = describe(&error);
+        match error.code().map(|state| state.code()) {
+            Some("42501") => Error::Denied(why),
+            Some("25006") => Error::ReadOnly(why),
+            Some("55P03" | "40001" | "40P01") => Error::Locked(why),
+            Some(code)
+                if !TEMPORARY_CLASSES
+                    .iter()
+                    .any(|class| code.starts_with(class)) =>
+            {
+                Error::Refused(why)
+            }
+            Some(_) | None => Error::Unavailable(why),
+        }
+    }
+}
+
+fn describe(error: &tokio_postgres::Error) -> String {
+    match (error.as_db_error(), error.source()) {
+        // The error's detail would quote the whole row.
+        (Some(error), _) => error.message().to_owned(),
+        (None, Some(cause)) if error.to_string().contains("TLS") => {
+            format!("{error}: {cause}; {TLS_ADVICE}")
+        }
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_machine_needs_tls_unless_the_url_disables_it() {
+        for (url, mode) in [
+            ("a:b?c@db.example/shop", SslMode::Require),
+            ("db.example/shop?sslmode=prefer", SslMode::Require),
+            ("db.example/shop?sslmode=disable", SslMode::Disable),
+            ("localhost/shop", SslMode::Disable),
+            ("localhost/shop?sslrootcert=ca.pem", SslMode::Require),
+            ("/shop?host=/sockets", SslMode::Disable),
+        ] {
+            let server = Server::parse(url).expect(url);
+            assert_eq!(server.config.get_ssl_mode(), mode, "{url}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Looks at the columns that `billing.toml` does not mention, for signs that a row is not owed.
+
+use std::collections::BTreeMap;
+
+use crate::database::{Database, IdType, Sql};
+use crate::error::Error;
+use crate::row::{Row, take};
+use crate::schema::TableSchema;
+use crate::signs::Sign;
+
+/// Values of a flag or a time that mean "no".
+const UNSET: [&str; 6] = ["", "0", "f", "false", "n", "no"];
+
+/// The columns of a table whose names suggest that they change what is owed.
+pub struct DoubtColumns {
+    /// All of the query before its list of ids.
+    select: String,
+    id_type: IdType,
+    columns: Vec<(String, Sign)>,
+}
+
+impl DoubtColumns {
+    /// `None`: the table has no such column that the role may read and the file ignores.
+    pub fn new(
+        table: &TableSchema,
+        (id, id_type): (&str, IdType),
+        is_ignored: impl Fn(&str, Sign) -> bool,
+    ) -> Option<DoubtColumns> {
+        let dialect = table.dialect;
+        let cell = |name: &str| format!("t.{}", dialect.quoted(name));
+        let (mut cells, mut columns) = (vec![dialect.text(&cell(id))], Vec::new());
+        for column in table.columns.iter().filter(|column| column.readable) {
+            let sign = Sign::of(column).filter(|sign| is_judged(*sign));
+            if let Some(sign) = sign.filter(|sign| is_ignored(&column.name, *sign)) {
+                cells.push(dialect.amount_text(&cell(&column.name), &column.sql_type));
+                columns.push((column.name.clone(), sign));
+            }
+        }
+        let (cells, table) = (cells.join(", "), table.quoted());
+        (!columns.is_empty()).then(|| DoubtColumns {
+            select: format!("SELECT {cells} FROM {table} AS t WHERE {} IN", cell(id)),
+            id_type,
+            columns,
+        })
+    }
+
+    /// Holds each row that a column shows as deleted or partly paid.
+    pub async fn hold(&self, database: &Database, rows: &mut [Row]) -> Result<(), Error> {
+        if !self.columns.iter().any(|(_, sign)| is_about_debt(*sign)) {
+            return Ok(());
+        }
+        let values = self.read(database, rows).await?;
+        for row in rows {
+            let found = values
+                .get(&row.id)
+                .and_then(|cells| self.not_owed(row, cells));
+            row.hold = found.map(|(column, why)| {
+                format!("{why}: say what is owed in a billing.toml of version 2, or add ignore = [{column:?}] to this one")
+            });
+        }
+        Ok(())
+    }
+
+    /// The first column that speaks against a charge of the row's amount, and what it says.
+    fn not_owed(&self, row: &Row, cells: &[String]) -> Option<(&str, String)> {
+        let number = |text: &str| text.trim().parse::<f64>().ok();
+        let mut columns = self.columns.iter().zip(cells);
+        columns.find_map(|((name, sign), value)| {
+            let meaning = match sign {
+                Sign::Removed if is_set(value) => "deleted or void",
+                Sign::PaidAmount if number(value)? > 0.0 => "partly paid",
+                Sign::OpenAmount if number(value)? < number(&row.raw.amount)? => "partly paid",
+                _ => return None,
+            };
+            Some((
+                &**name,
+                format!("{name} is {value:?}, so it may be {meaning}"),
+            ))
+        })
+    }
+
+    /// The cells of the owed rows, by id.
+    async fn read(
+        &self,
+        database: &Database,
+        rows: &[Row],
+    ) -> Result<BTreeMap<String, Vec<String>>, Error> {
+        let owed = rows.iter().filter(|row| row.debt.is_ok());
+        let mut sql = Sql::default();
+        let Some(list) = sql.bind_ids(database.dialect(), self.id_type, owed.map(|row| &*row.id))
+        else {
+            return Ok(BTreeMap::new());
+        };
+        sql.text = format!("{} {list}", self.select);
+        let found = database.session().await?.rows(&sql).await?;
+        let found = found.into_iter().map(|cells| {
+            let mut cells = cells.into_iter();
+            let [id] = take(&mut cells);
+            (id, cells.map(Option::unwrap_or_default).collect())
+        });
+        Ok(found.collect())
+    }
+}
+
+fn is_about_debt(sign: Sign) -> bool {
+    matches!(sign, Sign::Removed | Sign::PaidAmount | Sign::OpenAmount)
+}
+
+fn is_judged(sign: Sign) -> bool {
+    is_about_debt(sign) || matches!(sign, Sign::DocumentType | Sign::Tenant | Sign::Status)
+}
+
+fn is_set(value: &str) -> bool {
+    // MySQL prints a bit as a byte, and has a date of zeros.
+    let value = value.trim_matches([' ', '\0']).to_lowercase();
+    !UNSET.contains(&&*value) && !value.starts_with("0000-00-00")
+}
+
+/// Finds the doubtful ones among the rows that would be charged.
+pub struct Reviewer<'a> {
+    columns: &'a DoubtColumns,
+    database: &'a Database,
+    /// The id and the cells of the first row.
+    first: Option<(String, Vec<String>)>,
+}
+
+impl<'a> Reviewer<'a> {
+    pub fn new(columns: &'a DoubtColumns, database: &'a Database) -> Self {
+        Reviewer {
+            columns,
+            database,
+            first: None,
+        }
+    }
+
+    /// The doubts by id. A row is also doubtful if its tenant, type or status is not that of the
+    /// first row.
+    pub async fn doubts(&mut self, rows: &[Row]) -> Result<BTreeMap<String, String>, Error> {
+        let values = self.columns.read(self.database, rows).await?;
+        let mut doubts = BTreeMap::new();
+        for row in rows {
+            let Some(cells) = values.get(&row.id) else {
+                continue;
+            };
+            let (first_id, first) = self
+                .first
+                .get_or_insert_with(|| (row.id.clone(), cells.clone()));
+            let mut pairs = self.columns.columns.iter().zip(cells.iter().zip(&*first));
+            let differing =
+                pairs.find(|((_, sign), (own, first))| !is_about_debt(*sign) && own != first);
+            let differing = differing.map(|((name, _), (own, first))| {
+                format!("{name} is {own:?}, but {first:?} in row {first_id:?}")
+            });
+            let doubt = self.columns.not_owed(row, cells).map(|(_, why)| why);
+            doubts.extend(doubt.or(differing).map(|doubt| (row.id.clone(), doubt)));
+        }
+        Ok(doubts)
+    }
+}

@@ -1,0 +1,251 @@
+//! Turns the findings into a commented version 2 file, and into the GRANTs for it.
+
+use std::collections::BTreeSet;
+
+use super::{Change, FileVersion, Proposal, Proposer};
+use crate::config::{Config, Location, Unit};
+use crate::database::Dialect;
+use crate::error::{Error, setup_error};
+use crate::queries::OwnTables;
+use crate::schema::Column;
+
+const HEADING: &str = "\
+# Tells billing-worker what is owed, and how to book a payment.
+# `billingctl source check` lists the rows that it would charge.
+version = 2";
+const QUESTIONS: &str = "\
+# The worker refuses this file while a question is left. Answer them with options of
+# `billingctl source init`, or edit the statements and delete the questions.";
+const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
+const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
+const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
+const ON_PAID: &str = "# Runs once for each payment, while the row still owes that amount.";
+const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
+const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
+
+impl<'a> Proposer<'a> {
+    pub(super) fn draft(mut self, location: &Location) -> Result<Proposal, Error> {
+        if let Some(reference) = self.find("reference")? {
+            self.change(reference, ":reference", "NULL");
+        }
+        if self.is_chosen("paid_at")
+            && let Some(column) = self.find("paid_at")?
+            && !self
+                .plan
+                .changes
+                .iter()
+                .any(|it| it.column.name == column.name)
+        {
+            self.change(column, ":paid_at", "NULL");
+        }
+        self.find("reason")?;
+        let mut parts = vec![HEADING.to_owned()];
+        if !self.plan.questions.is_empty() {
+            let questions = self.plan.questions.iter();
+            let lines: Vec<_> = questions.map(|it| format!("  {},\n", string(it))).collect();
+            parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
+        }
+        // If the operator deletes the question unanswered, "minor" charges the smaller amount.
+        let unit = match self.plan.unit {
+            Some(Unit::Decimal) => "decimal",
+            Some(Unit::Minor) | None => "minor",
+        };
+        parts.push(format!("{AMOUNTS}\namounts = \"{unit}\""));
+        if let Some(payers) = &self.choices.payers {
+            parts.push(format!("payers = {}", string(&payers.to_string_lossy())));
+        }
+        // The notes have escaped every name and value, so none can end its comment.
+        let notes: Vec<_> = (self.plan.notes.iter())
+            .map(|it| format!("# Note: {it}.\n"))
+            .collect();
+        parts.push(format!(
+            "{OWED}\n{}owed = {}",
+            notes.concat(),
+            string(&self.owed())
+        ));
+        parts.extend(
+            self.state()
+                .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
+        );
+        let changes = |value: for<'c> fn(&'c Change<'a>) -> &'c String| -> Vec<_> {
+            let changes = self.plan.changes.iter();
+            changes.map(|it| (it.column, value(it).clone())).collect()
+        };
+        for (comment, key, values, guard) in [
+            (ON_PAID, "on_paid", changes(|it| &it.on_paid), None),
+            (ON_FAILED, "on_failed", self.failure_values(), None),
+            // The application may have voided or refunded the invoice since.
+            (
+                ON_RETURNED,
+                "on_returned",
+                changes(|it| &it.on_returned),
+                self.has_paid_status(),
+            ),
+        ] {
+            parts.push(match self.update(&values, guard) {
+                Some(sql) => format!("{comment}\n{key} = [{}]", string(&sql)),
+                None => format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]"),
+            });
+        }
+        let location = toml::to_string(location).map_err(|error| setup_error!("{error}"))?;
+        parts.push(format!("[database]\n{location}"));
+        let text = parts.join("\n\n");
+        Config::parse(&text)?;
+        let own_tables = OwnTables::default_names(self.survey.table.dialect);
+        Ok(Proposal {
+            version: FileVersion::Queries,
+            table: self.survey.table.name.clone(),
+            text: Some(text),
+            preparation: own_tables.create(),
+            grants: self.grants(&own_tables),
+            questions: self.plan.questions,
+            notes: self.plan.notes,
+        })
+    }
+
+    /// The SQL for a result column of `owed`.
+    pub(super) fn expression(&self, field: &str) -> Option<String> {
+        let column = self.plan.columns.get(field);
+        let name = column.map(|column| self.survey.name(&column.name));
+        self.plan.expressions.get(field).cloned().or(name)
+    }
+
+    /// The conditions of `owed`. While no open status is known, no row satisfies them.
+    fn safe_conditions(&self) -> Vec<String> {
+        let mut conditions = self.conditions();
+        let has_rivals = self.candidates("status").is_ok_and(|found| found.len() > 1);
+        match &self.plan.status {
+            Some(status) if status.is_open.is_none() => {
+                conditions.insert(
+                    0,
+                    format!("{} IN (NULL)", self.survey.name(&status.column.name)),
+                );
+            }
+            None if has_rivals => conditions.insert(0, "1 = 0".to_owned()),
+            None if conditions.is_empty() => conditions.push("1 = 1".to_owned()),
+            Some(_) | None => {}
+        }
+        conditions
+    }
+
+    fn owed(&self) -> String {
+        let required = ["id", "customer", "amount", "currency"]
+            .map(|field| (field, self.expression(field).unwrap_or("NULL".to_owned())));
+        let optional = ["due", "provider_customer", "payment_method"]
+            .map(|field| Some((field, self.expression(field)?)));
+        let results = required.into_iter().chain(optional.into_iter().flatten());
+        let results = results.map(|(field, sql)| match sql == field {
+            true => sql,
+            false => format!("{sql} AS {field}"),
+        });
+        format!(
+            "SELECT {}\nFROM {}\nWHERE {}",
+            results.collect::<Vec<_>>().join(",\n       "),
+            self.survey.table_name(self.survey.table),
+            self.safe_conditions().join("\n  AND ")
+        )
+    }
+
+    fn has_paid_status(&self) -> Option<String> {
+        let status = self.plan.status.as_ref()?;
+        Some(
+            self.survey
+                .is_one_of(status.column, &[status.paid.clone()?]),
+        )
+    }
+
+    fn state(&self) -> Option<String> {
+        const AND: &str = "\n          AND ";
+        let mut cases = Vec::new();
+        match &self.plan.status {
+            Some(status) => {
+                cases.push((self.has_paid_status()?, "paid"));
+                let failed = status.failed.clone();
+                let failed = failed.map(|value| self.survey.is_one_of(status.column, &[value]));
+                cases.extend(failed.map(|sql| (sql, "failed")));
+            }
+            // A void invoice may have a balance of 0, too.
+            None => {
+                let mut conditions = vec![self.plan.is_paid.clone()?];
+                conditions.extend_from_slice(&self.plan.is_invoice);
+                cases.push((conditions.join(AND), "paid"));
+            }
+        }
+        cases.push((self.safe_conditions().join(AND), "open"));
+        let cases = cases
+            .iter()
+            .map(|(sql, state)| format!("\n         WHEN {sql} THEN '{state}'"));
+        let reference = match self.expression("reference") {
+            Some(name) => format!(",\n       {name} AS reference"),
+            None => String::new(),
+        };
+        Some(format!(
+            "SELECT CASE{}\n         ELSE 'other' END AS state{reference}\nFROM {}\nWHERE {} = :id",
+            cases.collect::<String>(),
+            self.survey.table_name(self.survey.table),
+            self.expression("id")?
+        ))
+    }
+
+    fn failure_values(&self) -> Vec<(&'a Column, String)> {
+        let failed = self.plan.status.as_ref().and_then(|status| {
+            let literal = self.survey.literal(status.column, status.failed.as_ref()?);
+            Some((status.column, literal))
+        });
+        let reason = self.plan.columns.get("reason");
+        let reason = reason.map(|column| (*column, ":reason".to_owned()));
+        failed.into_iter().chain(reason).collect()
+    }
+
+    fn update(&self, values: &[(&Column, String)], guard: Option<String>) -> Option<String> {
+        let assignments = values
+            .iter()
+            .map(|(column, value)| format!("{} = {value}", self.survey.name(&column.name)));
+        let assignments: Vec<_> = assignments.collect();
+        let id = self.expression("id").filter(|_| !values.is_empty())?;
+        Some(format!(
+            "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
+            self.survey.table_name(self.survey.table),
+            assignments.join(",\n    "),
+            guard.map(|sql| format!(" AND {sql}")).unwrap_or_default()
+        ))
+    }
+
+    fn grants(&self, own_tables: &OwnTables) -> Vec<String> {
+        let table = self.survey.table;
+        let failure_values = self.failure_values();
+        let changed = self.plan.changes.iter().map(|change| change.column);
+        let written = changed.chain(failure_values.iter().map(|(column, _)| *column));
+        let mut written: BTreeSet<_> = written.map(|it| self.survey.name(&it.name)).collect();
+        if written.is_empty() {
+            // Locking a row takes the UPDATE privilege on some column.
+            written.extend(self.expression("id"));
+        }
+        let update = match table.dialect {
+            Dialect::Sqlite => return Vec::new(),
+            Dialect::Postgres if !written.is_empty() => {
+                format!("SELECT, UPDATE ({})", Vec::from_iter(written).join(", "))
+            }
+            Dialect::Postgres | Dialect::MySql => "SELECT, UPDATE".to_owned(),
+        };
+        let privileges = [(table, update)].into_iter().chain(self.plan.reads.clone());
+        let privileges: Vec<_> = privileges.collect();
+        let schemas: BTreeSet<_> = privileges.iter().flat_map(|(it, _)| &it.schema).collect();
+        let schemas = schemas
+            .iter()
+            .map(|it| format!("USAGE ON SCHEMA {}", self.survey.name(it)));
+        let tables = (privileges.iter())
+            .map(|(table, what)| format!("{what} ON {}", self.survey.table_name(table)));
+        let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
+        let role = table.dialect.quoted(&self.choices.role);
+        let grants = schemas.chain(tables).chain(own);
+        grants
+            .map(|what| format!("GRANT {what} TO {role};"))
+            .collect()
+    }
+}
+
+/// A TOML string, in the form that needs the fewest escapes.
+fn string(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}

@@ -1,0 +1,268 @@
+//! Finds the currency and the provider's ids, which may be in the invoice or in a linked row.
+
+use billing_core::Currency;
+
+use super::fields::usual_columns;
+use super::survey::Link;
+use super::{FileVersion, Proposer, ignore_option, shell_word};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, TableSchema};
+use crate::signs::{folded, is_among};
+
+const CURRENCY_CODE_NAMES: &str = "code iso_code currency_code iso currency name";
+
+impl<'a> Proposer<'a> {
+    pub(super) async fn find_currency(&mut self) -> Result<(), Error> {
+        if self.take_chosen_lookup("currency").await? {
+            return Ok(());
+        }
+        let found = self.candidates("currency")?;
+        if let Some(code) = &self.choices.currency {
+            Currency::new(code).map_err(|error| setup_error!("{error}"))?;
+            let literal = self.survey.text_literal(code);
+            self.plan.expressions.insert("currency", literal);
+            for column in found {
+                self.compare_currency(column, code).await?;
+            }
+            return Ok(());
+        }
+        const ANSWER: &str =
+            "pass the currency of all rows, such as --currency EUR, or --columns currency=NAME";
+        let Some(column) = self.take("currency", &found) else {
+            let of_customer = self.customer_link().and_then(|link| {
+                let column = *usual_columns(link.table, "currency").first()?;
+                (column.is_text() && column.readable).then_some((link, column))
+            });
+            match of_customer {
+                _ if !found.is_empty() => {}
+                Some((link, column)) if self.version == FileVersion::Queries => {
+                    self.look_up("currency", link, column, false).await?;
+                }
+                Some(_) | None => self.ask(format!("found no currency column: {ANSWER}")),
+            }
+            return Ok(());
+        };
+        self.compare_currencies(column).await?;
+        let values = self.survey.values(column).await?;
+        let has_codes = match values.texts().next() {
+            Some(_) => values.texts().any(|value| is_currency(value)),
+            None => !folded(&column.name).ends_with("id") && !column.is_integer(),
+        };
+        if has_codes {
+            return Ok(());
+        }
+        match self.currency_code(column).await? {
+            Some((link, code)) if self.version == FileVersion::Queries => {
+                self.look_up("currency", link, code, link.is_declared)
+                    .await?;
+            }
+            Some(_) => self.ask(format!(
+                "{:?} refers to a currency in another table: pass --file-version 2, or {ANSWER}",
+                column.name
+            )),
+            None => self.ask(format!(
+                "{:?} has {values}, which are no currency codes: {ANSWER}",
+                column.name
+            )),
+        }
+        Ok(())
+    }
+
+    /// Asks if a second currency differs from `column`, because the amount may be in that one.
+    async fn compare_currencies(&mut self, column: &Column) -> Result<(), Error> {
+        for other in self.unexamined() {
+            let is_rival = folded(&other.name).ends_with("currency")
+                && other.is_text()
+                && other.readable
+                && column.is_text();
+            if !is_rival || self.is_chosen("currency") || self.is_in_condition(&other.name) {
+                continue;
+            }
+            let [ours, theirs] = [column, other].map(|it| self.survey.name(&it.name));
+            if self.count_owed(&format!("{ours} <> {theirs}")).await? > 0 {
+                self.ask_for_column("currency", &[column, other]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks if rows seem to have another currency than `--currency`.
+    async fn compare_currency(&mut self, column: &'a Column, code: &str) -> Result<(), Error> {
+        let values = self.survey.values(column).await?;
+        let is_other = |value: &String| is_currency(value) && !value.eq_ignore_ascii_case(code);
+        if (values.texts().count() > 1 || values.texts().any(is_other))
+            && !self.is_in_condition(&column.name)
+        {
+            self.ask(format!(
+                "{:?} has {values}: are all rows in {code}? Leave out --currency, select its rows with --where, or pass {}",
+                column.name,
+                ignore_option(&column.name)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The column with the ISO code in the table to which `from` refers.
+    async fn currency_code(
+        &self,
+        from: &'a Column,
+    ) -> Result<Option<(Link<'a>, &'a Column)>, Error> {
+        let Some(link) = self.survey.link(from) else {
+            return Ok(None);
+        };
+        for name in CURRENCY_CODE_NAMES.split(' ') {
+            let mut columns = link.table.columns.iter();
+            if let Some(code) = columns.find(|it| it.readable && is_among(&it.name, name)) {
+                let values = self.survey.values_where(link.table, code, "1 = 1").await?;
+                if values.texts().all(|value| is_currency(value)) {
+                    return Ok(Some((link, code)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the provider's ids in the invoice, or else in the customer's row.
+    pub(super) async fn find_payers(&mut self) -> Result<(), Error> {
+        let mut has_payers = self.choices.payers.is_some();
+        for (field, prefixes) in [
+            ("provider_customer", "cus"),
+            ("payment_method", "pm card src ba"),
+        ] {
+            if self.take_chosen_lookup(field).await? {
+                has_payers = true;
+                continue;
+            }
+            let mut own = self.candidates(field)?;
+            if let [column] = own[..]
+                && field == "payment_method"
+                && !self.is_chosen(field)
+                && !self.has_ids(self.survey.table, column, prefixes).await?
+            {
+                own.clear();
+            }
+            has_payers |= self.take(field, &own).is_some();
+            if own.is_empty()
+                && !self.is_chosen(field)
+                && self.choices.payers.is_none()
+                && self.version == FileVersion::Queries
+                && let Some(link) = self.customer_link()
+            {
+                let mut found = usual_columns(link.table, field);
+                if field == "provider_customer" {
+                    let columns = link.table.columns.iter();
+                    found.extend(columns.filter(|it| is_among(&it.name, "stripe_id")));
+                }
+                if let Some(column) = found.first().filter(|column| column.readable)
+                    && self.has_ids(link.table, column, prefixes).await?
+                {
+                    self.look_up(field, link, column, link.is_declared).await?;
+                    has_payers = true;
+                }
+            }
+        }
+        if !has_payers {
+            self.plan.notes.push(
+                "the file names no payment methods: without --payers, the worker charges a test card".to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// False for a column with kinds of payment, such as `card` and `bank_transfer`.
+    async fn has_ids(
+        &self,
+        table: &TableSchema,
+        column: &Column,
+        prefixes: &str,
+    ) -> Result<bool, Error> {
+        let values = self.survey.values_where(table, column, "1 = 1").await?;
+        let is_id = |value: &String| {
+            (value.split_once('_')).is_some_and(|(prefix, _)| is_among(prefix, prefixes))
+        };
+        Ok(values.texts().all(String::is_empty) || values.texts().any(is_id))
+    }
+
+    pub(super) fn customer_link(&self) -> Option<Link<'a>> {
+        self.survey.link(self.plan.columns.get("customer")?)
+    }
+
+    /// Follows `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
+    async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
+        let own = self.survey.table;
+        let chosen = self.choices.columns.get(field);
+        let chosen = chosen.filter(|name| own.column(name).is_err());
+        let Some((table, column)) = chosen.and_then(|name| name.rsplit_once('.')) else {
+            return Ok(false);
+        };
+        if self.version == FileVersion::Columns {
+            return Err(setup_error!(
+                "a column of another table needs a version 2 file: pass --file-version 2"
+            ));
+        }
+        let links = own.columns.iter().filter_map(|from| self.survey.link(from));
+        let links: Vec<_> = links.filter(|link| link.table.name == table).collect();
+        // An invoice may refer to one table twice, as to its customer and to its author.
+        let is_expected = |link: &&Link<'_>| {
+            self.plan
+                .columns
+                .get("customer")
+                .is_some_and(|it| it.name == link.from.name)
+                || is_among(&link.from.name, "currency currency_id")
+        };
+        let link = match links[..] {
+            [link] => link,
+            _ => *links.iter().find(is_expected).ok_or_else(|| {
+                setup_error!(
+                    "found no single column of {:?} that refers to {table:?}: write the join into owed",
+                    own.name
+                )
+            })?,
+        };
+        self.look_up(field, link, link.table.column(column)?, true)
+            .await?;
+        Ok(true)
+    }
+
+    /// Reads `field` from `column` of the linked row.
+    async fn look_up(
+        &mut self,
+        field: &'static str,
+        link: Link<'a>,
+        column: &'a Column,
+        is_certain: bool,
+    ) -> Result<(), Error> {
+        self.survey
+            .learn_names(link.table, [link.key, column])
+            .await?;
+        let (key, value) = (
+            self.survey.name(&link.key.name),
+            self.survey.name(&column.name),
+        );
+        let subquery = self
+            .survey
+            .subquery(&value, link.table, link.key, link.from);
+        self.plan.expressions.insert(field, subquery);
+        let privilege = format!("SELECT ({key}, {value})");
+        self.plan.reads.push((link.table, privilege));
+        if !is_certain {
+            let source = format!("{}.{}", link.table.name, column.name);
+            let other = match field {
+                "currency" => "the currency of all rows, such as --currency EUR".to_owned(),
+                _ => format!("--columns {field}="),
+            };
+            self.ask(format!(
+                "is the {field} of an invoice in {source:?}, in the row whose {:?} is the invoice's {:?}? Pass --columns {} if it is, or else {other}",
+                link.key.name,
+                link.from.name,
+                shell_word(&format!("{field}={source}"))
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn is_currency(value: &str) -> bool {
+    let value = value.trim();
+    value.len() == 3 && value.chars().all(|c| c.is_ascii_alphabetic())
+}

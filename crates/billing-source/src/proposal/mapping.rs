@@ -1,0 +1,89 @@
+//! Turns the findings into a version 1 file.
+
+use super::{FileVersion, Proposal, Proposer};
+use crate::columns::{IdType, grants, missing_columns};
+use crate::config::{ColumnConfig, Columns, Location, Results, StatusValues};
+use crate::error::Error;
+
+const HEADING: &str =
+    "# Tells billing-worker where the invoices are. Test it with `billingctl source check`.";
+
+impl Proposer<'_> {
+    pub(super) fn mapping(mut self, location: Location) -> Result<Proposal, Error> {
+        let table = self.survey.table;
+        let results = Results {
+            reference: self.required_result("reference")?,
+            paid_at: self.required_result("paid_at")?,
+            fence: self.required_result("fence")?,
+            reason: self.result("reason")?,
+            next_attempt: self.result("next_attempt")?,
+        };
+        let config = self.column_config(location, results);
+        let mut proposal = Proposal {
+            version: FileVersion::Columns,
+            table: table.name.clone(),
+            text: None,
+            questions: self.plan.questions,
+            notes: self.plan.notes,
+            preparation: Vec::new(),
+            grants: Vec::new(),
+        };
+        if let Some(config) = config.filter(|_| proposal.questions.is_empty()) {
+            IdType::of(table, &config.columns.id)?;
+            config.check()?;
+            proposal.text = Some(format!("{HEADING}\n{}", config.to_toml()?));
+            proposal.preparation = missing_columns(&config, table);
+            proposal.grants = grants(&config, table, &self.choices.role);
+        }
+        Ok(proposal)
+    }
+
+    /// `None` if a question has left a gap.
+    fn column_config(&self, location: Location, results: Results) -> Option<ColumnConfig> {
+        let (table, status) = (self.survey.table, self.plan.status.as_ref()?);
+        let column = |field| self.plan.columns.get(field).map(|it| it.name.clone());
+        let mut ignore = self.choices.ignore.clone();
+        ignore.retain(|name| table.column(name).is_ok());
+        Some(ColumnConfig {
+            version: 1,
+            schema: table.schema.clone(),
+            table: table.name.clone(),
+            amounts: self.plan.unit?,
+            currency: self.choices.currency.clone(),
+            payers: self.choices.payers.clone(),
+            ignore,
+            database: location,
+            columns: Columns {
+                id: column("id")?,
+                customer: column("customer")?,
+                amount: column("amount")?,
+                currency: column("currency"),
+                status: column("status")?,
+                due: column("due"),
+                provider_customer: column("provider_customer"),
+                payment_method: column("payment_method"),
+            },
+            status: StatusValues {
+                open: status.open.clone(),
+                paid: status.paid.clone()?,
+                failed: status.failed.clone(),
+            },
+            results,
+        })
+    }
+
+    /// The name of a result column, which need not exist yet. `None` if it is left out.
+    fn result(&mut self, field: &'static str) -> Result<Option<String>, Error> {
+        Ok(match self.choices.columns.get(field) {
+            Some(name) => (!name.is_empty()).then(|| name.clone()),
+            None => Some(match self.find(field)? {
+                Some(column) => column.name.clone(),
+                None => format!("billing_{field}"),
+            }),
+        })
+    }
+
+    fn required_result(&mut self, field: &'static str) -> Result<String, Error> {
+        Ok(self.result(field)?.unwrap_or(format!("billing_{field}")))
+    }
+}

@@ -1,0 +1,263 @@
+//! Proposes `billing.toml` from the names, types and values of a table. Where two readings would
+//! charge different money, it asks, and names the option that decides. Only reads the database.
+
+mod amount;
+mod constraints;
+mod doubts;
+mod draft;
+mod fields;
+mod lookups;
+mod mapping;
+mod status;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use crate::config::{Location, Unit};
+use crate::database::{Database, Dialect};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, TableSchema};
+use status::Status;
+use survey::Survey;
+
+/// The fields of `--columns` that the worker of a version 1 file writes.
+const RESULT_FIELDS: [&str; 5] = ["reference", "paid_at", "fence", "reason", "next_attempt"];
+
+/// The two formats of `billing.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileVersion {
+    /// Version 1: a mapping of columns, with the results in the user's table.
+    Columns,
+    /// Version 2: SQL statements, with the results in billingd's own tables.
+    Queries,
+}
+
+/// What the operator has decided. The proposal fills in the rest.
+#[derive(Debug, Default)]
+pub struct Choices {
+    /// `None`: version 2, unless result columns exist, are named or are to be added.
+    pub version: Option<FileVersion>,
+    pub add_columns: bool,
+    pub table: Option<String>,
+    /// Column names by field. An empty name leaves an optional field out.
+    pub columns: BTreeMap<String, String>,
+    pub amounts: Option<Unit>,
+    pub currency: Option<String>,
+    pub open: Vec<String>,
+    pub paid: Option<String>,
+    /// SQL that every owed row must satisfy. It answers the questions about the columns in it.
+    pub conditions: Vec<String>,
+    /// Columns and tables that do not change what is owed.
+    pub ignore: Vec<String>,
+    /// Relative to the folder of the file.
+    pub payers: Option<PathBuf>,
+    /// The role in the GRANTs.
+    pub role: String,
+}
+
+/// The text of a file, and the statements that prepare the database for it.
+#[derive(Debug)]
+pub struct Proposal {
+    pub version: FileVersion,
+    pub table: String,
+    /// `None` if there are questions and the version cannot hold them.
+    pub text: Option<String>,
+    pub questions: Vec<String>,
+    /// What the operator should know, but need not answer.
+    pub notes: Vec<String>,
+    /// Adds the result columns, or creates billingd's own tables.
+    pub preparation: Vec<String>,
+    pub grants: Vec<String>,
+}
+
+impl Proposal {
+    /// A relative path in `location` is relative to the folder of the file.
+    pub async fn new(
+        database: &Database,
+        location: Location,
+        choices: &Choices,
+    ) -> Result<Proposal, Error> {
+        let tables = TableSchema::list(database, "").await?;
+        let table = fields::find_table(&tables, choices.table.as_deref())?;
+        let mut proposer = Proposer {
+            survey: Survey::new(database, &tables, table).await?,
+            choices,
+            version: version(table, choices)?,
+            plan: Plan::default(),
+        };
+        proposer.check_choices().await?;
+        proposer.find_fields().await?;
+        proposer.find_status().await?;
+        proposer.find_amount().await?;
+        proposer.settle_status();
+        proposer.find_currency().await?;
+        proposer.compare_decimals().await?;
+        proposer.find_payers().await?;
+        proposer.examine_columns().await?;
+        proposer.examine_tables();
+        match proposer.version {
+            FileVersion::Columns => proposer.mapping(location),
+            FileVersion::Queries => proposer.draft(&location),
+        }
+    }
+}
+
+fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error> {
+    let is_mysql = table.dialect == Dialect::MySql;
+    let has_results = choices.add_columns
+        || table.column("billing_fence").is_ok()
+        || (RESULT_FIELDS.iter()).any(|field| choices.columns.contains_key(*field));
+    let version = choices.version.unwrap_or(match has_results && !is_mysql {
+        true => FileVersion::Columns,
+        false => FileVersion::Queries,
+    });
+    let needs_queries = !choices.conditions.is_empty()
+        || (choices.columns.get("amount_paid")).is_some_and(|name| !name.is_empty());
+    match version {
+        FileVersion::Columns if is_mysql => Err(setup_error!(
+            "MySQL and MariaDB need a version 2 file: leave out --file-version"
+        )),
+        FileVersion::Columns if needs_queries => Err(setup_error!(
+            "--where and amount_paid need a version 2 file: pass --file-version 2"
+        )),
+        FileVersion::Columns | FileVersion::Queries => Ok(version),
+    }
+}
+
+/// Each file of this module adds one step of [`Proposal::new`].
+struct Proposer<'a> {
+    survey: Survey<'a>,
+    choices: &'a Choices,
+    version: FileVersion,
+    plan: Plan<'a>,
+}
+
+/// What the steps have found so far.
+#[derive(Default)]
+struct Plan<'a> {
+    /// The table's own columns, by field of `--columns`.
+    columns: BTreeMap<&'static str, &'a Column>,
+    /// The SQL of the result columns of `owed`, where it is not just a column.
+    expressions: BTreeMap<&'static str, String>,
+    /// Columns that a step has dealt with, beside `columns`.
+    examined: BTreeSet<&'a str>,
+    unit: Option<Unit>,
+    status: Option<Status<'a>>,
+    /// SQL: the row is an invoice to collect, whether it is paid or not.
+    is_invoice: Vec<String>,
+    /// SQL: the row is not paid, apart from its status.
+    is_unpaid: Vec<String>,
+    /// SQL: the row is paid. For a table without a status.
+    is_paid: Option<String>,
+    /// SQL: a part of the row stays paid when the payment of `:amount` is returned.
+    stays_partly_paid: Option<String>,
+    /// The amount is what remains after earlier payments.
+    amount_is_open: bool,
+    changes: Vec<Change<'a>>,
+    /// What `owed` reads in other tables, as in a GRANT: `SELECT (id, code) ON currencies`.
+    reads: Vec<(&'a TableSchema, String)>,
+    questions: Vec<String>,
+    notes: Vec<String>,
+}
+
+/// The new values of a column, in SQL.
+struct Change<'a> {
+    column: &'a Column,
+    on_paid: String,
+    on_returned: String,
+}
+
+impl<'a> Proposer<'a> {
+    fn ask(&mut self, question: String) {
+        self.plan.questions.push(question);
+    }
+
+    fn change(&mut self, column: &'a Column, on_paid: &str, on_returned: &str) {
+        self.plan.changes.push(Change {
+            column,
+            on_paid: on_paid.to_owned(),
+            on_returned: on_returned.to_owned(),
+        });
+    }
+
+    fn is_ignored(&self, name: &str) -> bool {
+        self.choices.ignore.iter().any(|ignored| ignored == name)
+    }
+
+    fn is_in_condition(&self, name: &str) -> bool {
+        let mut conditions = self.choices.conditions.iter();
+        conditions.any(|sql| survey::mentions(sql, name))
+    }
+
+    /// The columns that neither a step nor `--ignore` has dealt with.
+    fn unexamined(&self) -> Vec<&'a Column> {
+        let is_new = |column: &&Column| {
+            !self.is_ignored(&column.name)
+                && !self.plan.examined.contains(&*column.name)
+                && !(self.plan.columns.values()).any(|used| used.name == column.name)
+        };
+        self.survey.table.columns.iter().filter(is_new).collect()
+    }
+
+    /// The conditions of `owed`, as far as they are known.
+    fn conditions(&self) -> Vec<String> {
+        let is_open = self.plan.status.as_ref().and_then(|it| it.is_open.clone());
+        let others = self.plan.is_invoice.iter().chain(&self.plan.is_unpaid);
+        is_open.into_iter().chain(others.cloned()).collect()
+    }
+
+    /// Counts the rows that satisfy the known conditions and `condition`.
+    async fn count_owed(&self, condition: &str) -> Result<u64, Error> {
+        let mut conditions = self.conditions();
+        conditions.push(format!("({condition})"));
+        self.survey.count(&conditions.join(" AND ")).await
+    }
+
+    /// Refuses names that the database does not have, because a typing error would answer nothing.
+    async fn check_choices(&mut self) -> Result<(), Error> {
+        fields::check_names(self.choices.columns.keys())?;
+        for name in &self.choices.ignore {
+            let is_known = self.survey.table.column(name).is_ok()
+                || self.survey.tables.iter().any(|table| table.name == *name);
+            if !is_known {
+                return Err(setup_error!(
+                    "--ignore: {name:?} is neither a table nor a column of {:?}",
+                    self.survey.table.name
+                ));
+            }
+        }
+        for sql in &self.choices.conditions {
+            let enclosed = format!("({sql})");
+            let counted = self.survey.count(&enclosed).await;
+            counted.map_err(|error| setup_error!("--where {sql:?}: {error}"))?;
+            let binds_weakly =
+                sql.contains("||") || survey::mentions(sql, "or") || survey::mentions(sql, "xor");
+            let condition = if binds_weakly { enclosed } else { sql.clone() };
+            self.plan.is_invoice.push(condition);
+        }
+        for table in self.survey.other_tables() {
+            if self.is_in_condition(&table.name) {
+                self.plan.reads.push((table, "SELECT".to_owned()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `text` as one word of a shell command.
+fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "_.,=-".contains(c);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else if text.contains(['"', '$', '`', '\\', '!']) {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    } else {
+        format!("\"{text}\"")
+    }
+}
+
+/// The option that declares a column or table irrelevant.
+fn ignore_option(name: &str) -> String {
+    format!("--ignore {}", shell_word(name))
+}

@@ -1,0 +1,245 @@
+//! Finds the column that says whether a row is paid, and what its values mean.
+
+use super::survey::{Values, names_a_time};
+use super::{FileVersion, Proposer};
+use crate::database::Dialect;
+use crate::error::Error;
+use crate::schema::Column;
+use crate::signs::{Sign, is_among};
+
+pub const UNPAID: &str = "open unpaid not_paid outstanding";
+/// Beside one of `UNPAID`, these may be a step before or after it.
+pub const ISSUED: &str = "sent issued finalized finalised posted committed viewed";
+pub const DUE: &str = "due overdue past_due";
+/// Beside any other open value, this may mean that a payment is on its way.
+const PENDING: &str = "pending";
+pub const PARTLY_PAID: &str = "partial partially_paid partly_paid part_paid";
+pub const PAID: &str = "paid fully_paid settled succeeded";
+const FAILED: &str = "failed payment_failed";
+pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
+    return credited uncollectible written_off disputed processing in_payment";
+
+pub struct Status<'a> {
+    pub column: &'a Column,
+    /// The values in the rows, and those that the column's type or a CHECK allows.
+    values: Values,
+    /// The type or a CHECK allows no others.
+    is_closed_list: bool,
+    /// The first one reopens a row.
+    pub open: Vec<String>,
+    pub paid: Option<String>,
+    pub failed: Option<String>,
+    /// SQL. `None` while no open value is known.
+    pub is_open: Option<String>,
+}
+
+impl<'a> Proposer<'a> {
+    pub(super) async fn find_status(&mut self) -> Result<(), Error> {
+        let Some(column) = self.status_column().await? else {
+            return Ok(());
+        };
+        let (mut values, is_closed_list) = self.survey.possible_values(column).await?;
+        let (mut open, mut paid) = (open_values(&values), values.among(PAID).into_iter().next());
+        let mut is_open = None;
+        if Sign::of(column) == Some(Sign::Settled)
+            && !column.is_text()
+            && values
+                .texts()
+                .all(|value| is_among(value, "0 1 false true"))
+        {
+            let has_words = !values.among("false true").is_empty()
+                || (column.is_boolean() && values.texts().next().is_none() && self.has_booleans());
+            let [no, yes] = if has_words {
+                ["false", "true"]
+            } else {
+                ["0", "1"]
+            };
+            (open, paid) = (vec![no.to_owned()], Some(yes.to_owned()));
+            if self.version == FileVersion::Queries {
+                is_open = self.survey.is_unset(column, &values);
+                values.0.retain(Option::is_some);
+            }
+        }
+        if !self.choices.open.is_empty() {
+            (open, is_open) = (self.choices.open.clone(), None);
+        }
+        let paid = self.choices.paid.clone().or(paid);
+        if self.choices.open.is_empty() {
+            open.retain(|value| Some(value) != paid.as_ref());
+        }
+        let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
+        self.plan.status = Some(Status {
+            column,
+            failed: values.among(FAILED).into_iter().find(is_free),
+            is_open: is_open.or((!open.is_empty()).then(|| self.survey.is_one_of(column, &open))),
+            values,
+            is_closed_list,
+            open,
+            paid,
+        });
+        Ok(())
+    }
+
+    pub(super) fn has_booleans(&self) -> bool {
+        self.survey.table.dialect == Dialect::Postgres
+    }
+
+    /// Prefers the column in which rows are "paid" to one that only has the more usual name.
+    async fn status_column(&mut self) -> Result<Option<&'a Column>, Error> {
+        let mut found = self.candidates("status")?;
+        if !self.is_chosen("status") {
+            found.retain(|column| Sign::of(column) != Some(Sign::PaidAmount) && !column.is_time());
+            let mut with_paid = Vec::new();
+            for column in self.unexamined() {
+                if Sign::of(column) == Some(Sign::Status)
+                    && column.readable
+                    && is_main_status(column)
+                    && !self.survey.values(column).await?.among("paid").is_empty()
+                {
+                    with_paid.push(column);
+                }
+            }
+            if with_paid.len() == 1 {
+                found = with_paid;
+            }
+        }
+        Ok(self.take("status", &found))
+    }
+
+    /// Completes the values once the amount is known, and asks about the rest.
+    pub(super) fn settle_status(&mut self) {
+        let Some(mut status) = self.plan.status.take() else {
+            return;
+        };
+        let (column, name) = (status.column, &status.column.name);
+        let mut partly_paid = status.values.among(PARTLY_PAID);
+        if self.choices.open.is_empty() && self.plan.amount_is_open && !partly_paid.is_empty() {
+            status.open.extend(partly_paid.iter().cloned());
+            status.is_open = Some(self.survey.is_one_of(column, &status.open));
+        }
+        partly_paid.retain(|value| status.open.contains(value));
+        let is_other = |value: &&Option<String>| {
+            !value
+                .as_ref()
+                .is_some_and(|text| status.open.contains(text))
+                && (value.is_none() || **value != status.paid)
+        };
+        let others = Values(status.values.0.iter().filter(is_other).cloned().collect());
+        let is_clear = |value: &Option<String>| {
+            let lists = [NOT_OWED, PAID, FAILED];
+            (value.as_ref()).is_some_and(|text| lists.iter().any(|list| is_among(text, list)))
+        };
+        let unclear = Values(
+            others
+                .0
+                .iter()
+                .filter(|it| !is_clear(it))
+                .cloned()
+                .collect(),
+        );
+        if status.paid.is_none() && unclear.0.is_empty() {
+            status.paid = self.assumed_paid(&status);
+        }
+        let values = &status.values;
+        let mut chosen = self.choices.open.iter().chain(&self.choices.paid);
+        let question = match (&status.open[..], &status.paid) {
+            ([], _) => Some(format!(
+                "which values of {name:?} mean open and paid? Pass --open and --paid; the column has {values}"
+            )),
+            (_, None) => Some(format!(
+                "which value of {name:?} means paid? Pass --paid, and --open unless just {:?} are to be charged; the column has {values}",
+                status.open
+            )),
+            (open, Some(paid)) if open.contains(paid) => Some(format!(
+                "{paid:?} cannot mean both open and paid: change --open or --paid"
+            )),
+            _ if status.is_closed_list
+                && chosen.any(|it| !values.texts().any(|text| text == it)) =>
+            {
+                Some(format!(
+                    "{name:?} allows only {values}: change --open or --paid"
+                ))
+            }
+            (open, _) => {
+                let must_ask = self.version == FileVersion::Queries && self.choices.open.is_empty();
+                (must_ask && !unclear.0.is_empty()).then(|| format!(
+                    "are rows owed whose {name:?} is {unclear}? The draft charges only {open:?}. Pass --open with all values to charge"
+                ))
+            }
+        };
+        self.plan.questions.extend(question);
+        if !others.0.is_empty() && !status.open.is_empty() {
+            let note = format!("rows whose {name:?} is {others} are not charged");
+            self.plan.notes.push(note);
+        }
+        if !partly_paid.is_empty() && !self.plan.amount_is_open && !self.is_chosen("amount") {
+            self.ask(format!(
+                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --columns amount=NAME with what remains, or leave them out of --open"
+            ));
+        }
+        if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {
+            let literal = |value| self.survey.literal(column, value);
+            let reopened = match (partly_paid.first(), &self.plan.stays_partly_paid) {
+                // The ELSE gives the CASE the column's type, which a PostgreSQL enum needs.
+                (Some(partly), Some(test)) => format!(
+                    "CASE\n      WHEN {test} THEN {}\n      WHEN {sql_name} = {} THEN {}\n      ELSE {sql_name} END",
+                    literal(partly),
+                    literal(paid),
+                    literal(open),
+                    sql_name = self.survey.name(name),
+                ),
+                _ => literal(open),
+            };
+            self.change(column, &literal(paid), &reopened);
+            // MySQL assigns from left to right, and the status depends on the old amounts.
+            self.plan.changes.rotate_right(1);
+        }
+        self.plan.status = Some(status);
+    }
+
+    /// Scripts rely on version 1 taking "paid" for a table in which no row is paid yet. That holds
+    /// only if nothing suggests that the application records payments in another way.
+    fn assumed_paid(&mut self, status: &Status<'_>) -> Option<String> {
+        let is_rival = |column: &&Column| match Sign::of(column) {
+            Some(Sign::Status) => is_main_status(column),
+            Some(Sign::Settled) => !names_a_time(column),
+            Some(_) | None => false,
+        };
+        if self.version == FileVersion::Queries
+            || status.is_closed_list
+            || !status.column.is_text()
+            || self.unexamined().iter().any(is_rival)
+        {
+            return None;
+        }
+        let capitals = status
+            .open
+            .first()?
+            .chars()
+            .take_while(|c| c.is_uppercase());
+        let paid = ["paid", "Paid", "PAID"][capitals.count().min(2)];
+        self.plan.notes.push(format!(
+            "no row is paid yet, so the file assumes the status {paid:?}: pass --paid if the application uses another"
+        ));
+        Some(paid.to_owned())
+    }
+}
+
+/// False for the status of something else, such as `email_status`.
+pub fn is_main_status(column: &Column) -> bool {
+    let names = "status state invoice_status invoice_state payment_status payment_state paid_status \
+        aasm_state workflow_state";
+    is_among(&column.name, names)
+}
+
+fn open_values(values: &Values) -> Vec<String> {
+    let mut open = values.among(UNPAID);
+    if open.is_empty() {
+        open = values.among(ISSUED);
+    }
+    open.extend(values.among(DUE));
+    if open.is_empty() {
+        open = values.among(PENDING);
+    }
+    open
+}

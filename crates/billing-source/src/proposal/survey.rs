@@ -1,0 +1,339 @@
+//! Reads the values of the invoice table and its links to other tables, and writes names and values
+//! as readable SQL.
+
+use std::collections::BTreeMap;
+
+use super::constraints::{ForeignKey, allowed_values};
+use crate::database::{Database, Dialect};
+use crate::error::Error;
+use crate::schema::{Column, TableSchema};
+use crate::signs::{folded, is_among};
+
+/// Rows or distinct values that are read to understand a column.
+pub const SAMPLE_MAX: usize = 100;
+/// Values in a question, and characters of each.
+const SHOWN_VALUES_MAX: usize = 12;
+const SHOWN_CHARS_MAX: usize = 40;
+
+pub struct Survey<'a> {
+    pub database: &'a Database,
+    pub tables: &'a [TableSchema],
+    /// The table of invoices.
+    pub table: &'a TableSchema,
+    keys: Vec<ForeignKey>,
+    /// Names that are known to need no quotes, or to need them.
+    is_plain: BTreeMap<&'a str, bool>,
+}
+
+/// The row of another table to which a column of the invoice refers.
+#[derive(Clone, Copy)]
+pub struct Link<'a> {
+    pub from: &'a Column,
+    pub table: &'a TableSchema,
+    pub key: &'a Column,
+    /// False: only the names suggest it.
+    pub is_declared: bool,
+}
+
+/// The distinct values of a column, the most frequent first. `None` is NULL.
+pub struct Values(pub Vec<Option<String>>);
+
+impl Values {
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().flatten()
+    }
+
+    pub fn among(&self, words: &str) -> Vec<String> {
+        // In the order of `words`, so that the draft does not depend on the number of rows.
+        let matches = |word| self.texts().filter(move |value| is_among(value, word));
+        words
+            .split_whitespace()
+            .flat_map(matches)
+            .cloned()
+            .collect()
+    }
+}
+
+impl std::fmt::Display for Values {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let shown = self
+            .0
+            .iter()
+            .take(SHOWN_VALUES_MAX)
+            .map(|value| match value {
+                Some(text) => format!(
+                    "{:?}",
+                    text.chars().take(SHOWN_CHARS_MAX).collect::<String>()
+                ),
+                None => "NULL".to_owned(),
+            });
+        let more = (self.0.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
+        match &shown.chain(more).collect::<Vec<_>>()[..] {
+            [] => formatter.write_str("no values yet"),
+            shown => formatter.write_str(&shown.join(", ")),
+        }
+    }
+}
+
+impl<'a> Survey<'a> {
+    pub async fn new(
+        database: &'a Database,
+        tables: &'a [TableSchema],
+        table: &'a TableSchema,
+    ) -> Result<Survey<'a>, Error> {
+        let mut survey = Survey {
+            database,
+            tables,
+            table,
+            keys: ForeignKey::list(database).await?,
+            is_plain: BTreeMap::new(),
+        };
+        survey.learn_names(table, &table.columns).await?;
+        Ok(survey)
+    }
+
+    /// Asks the database which names need quotes, because each version reserves other words.
+    pub async fn learn_names(
+        &mut self,
+        table: &'a TableSchema,
+        columns: impl IntoIterator<Item = &'a Column>,
+    ) -> Result<(), Error> {
+        let mut names = vec![&table.name];
+        names.extend(&table.schema);
+        names.extend(columns.into_iter().map(|column| &column.name));
+        for name in names {
+            let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            let is_plain = is_word && self.is_unreserved(name).await?;
+            self.is_plain.insert(name, is_plain);
+        }
+        Ok(())
+    }
+
+    async fn is_unreserved(&self, word: &str) -> Result<bool, Error> {
+        let dialect = self.table.dialect;
+        let sql = match dialect {
+            Dialect::Postgres => format!("SELECT quote_ident('{word}')"),
+            Dialect::Sqlite | Dialect::MySql => {
+                let quoted = dialect.quoted(word);
+                format!("SELECT {word} FROM (SELECT '{word}' AS {quoted}) AS {word}")
+            }
+        };
+        match self.database.values(&sql, &[]).await {
+            Ok(values) => Ok(values == [word]),
+            Err(error @ Error::Unavailable(_)) => Err(error),
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// A name in SQL, in quotes unless it is known to need none.
+    pub fn name(&self, name: &str) -> String {
+        match self.is_plain.get(name) {
+            Some(true) => name.to_owned(),
+            Some(false) | None => self.table.dialect.quoted(name),
+        }
+    }
+
+    /// With its schema, unless that is `public`: the worker's role may have another search path.
+    pub fn table_name(&self, table: &TableSchema) -> String {
+        match &table.schema {
+            Some(schema) if schema != "public" || !table.on_search_path => {
+                format!("{}.{}", self.name(schema), self.name(&table.name))
+            }
+            Some(_) | None => self.name(&table.name),
+        }
+    }
+
+    /// A value of `column` in SQL.
+    pub fn literal(&self, column: &Column, value: &str) -> String {
+        let dialect = self.table.dialect;
+        let is_bare = match value {
+            "true" | "false" => column.is_boolean() && dialect != Dialect::Sqlite,
+            _ => (column.is_number() || column.is_boolean()) && value.parse::<i64>().is_ok(),
+        };
+        match is_bare {
+            true => value.to_owned(),
+            false => self.text_literal(value),
+        }
+    }
+
+    pub fn text_literal(&self, text: &str) -> String {
+        match text.contains('\\') {
+            true => self.table.dialect.literal(text),
+            false => format!("'{}'", text.replace('\'', "''")),
+        }
+    }
+
+    /// SQL: `column` has one of `values`.
+    pub fn is_one_of(&self, column: &Column, values: &[String]) -> String {
+        let literals: Vec<_> = values.iter().map(|it| self.literal(column, it)).collect();
+        match &literals[..] {
+            [literal] => format!("{} = {literal}", self.name(&column.name)),
+            _ => format!("{} IN ({})", self.name(&column.name), literals.join(", ")),
+        }
+    }
+
+    /// SQL: the flag or time in `column` is not set. `None` if `values` follow no known convention.
+    pub fn is_unset(&self, column: &Column, values: &Values) -> Option<String> {
+        let name = self.name(&column.name);
+        let is_number = |value: &String| value.parse::<f64>().is_ok();
+        if column.is_boolean() && self.table.dialect == Dialect::Postgres {
+            Some(format!("{name} IS NOT TRUE"))
+        } else if column.is_time() || (names_a_time(column) && !column.is_number()) {
+            let is_placeholder = |value: &String| {
+                ["0", "1970-01-01", "9999"]
+                    .iter()
+                    .any(|it| value.starts_with(it))
+                    || value.is_empty()
+            };
+            (!values.texts().any(is_placeholder)).then(|| format!("{name} IS NULL"))
+        } else if column.is_number() || column.is_boolean() || column.sql_type.is_empty() {
+            (values.texts().all(is_number)).then(|| format!("coalesce({name}, 0) = 0"))
+        } else {
+            None
+        }
+    }
+
+    pub async fn count(&self, condition: &str) -> Result<u64, Error> {
+        let count = self.table.dialect.text("count(*)");
+        let sql = format!(
+            "SELECT {count} FROM {} WHERE {condition}",
+            self.table.quoted()
+        );
+        let values = self.database.values(&sql, &[]).await?;
+        Ok(values.first().and_then(|it| it.parse().ok()).unwrap_or(0))
+    }
+
+    pub async fn values(&self, column: &Column) -> Result<Values, Error> {
+        self.values_where(self.table, column, "1 = 1").await
+    }
+
+    /// The values in the rows and those that an enum or a CHECK allows, and whether there is one.
+    pub async fn possible_values(&self, column: &Column) -> Result<(Values, bool), Error> {
+        let mut values = self.values(column).await?;
+        let allowed = allowed_values(self.database, self.table, column).await?;
+        let is_closed_list = !allowed.is_empty();
+        for value in allowed.into_iter().map(Some) {
+            if !values.0.contains(&value) {
+                values.0.push(value);
+            }
+        }
+        Ok((values, is_closed_list))
+    }
+
+    pub async fn values_where(
+        &self,
+        table: &TableSchema,
+        column: &Column,
+        condition: &str,
+    ) -> Result<Values, Error> {
+        let name = table.dialect.quoted(&column.name);
+        let text = match table.dialect {
+            Dialect::MySql if column.sql_type.starts_with("bit") => format!("{name} + 0"),
+            Dialect::MySql | Dialect::Postgres | Dialect::Sqlite => table.dialect.text(&name),
+        };
+        let sql = format!(
+            "SELECT {text} FROM {} WHERE {condition} GROUP BY 1 ORDER BY count(*) DESC, 1 LIMIT {SAMPLE_MAX}",
+            table.quoted()
+        );
+        let rows = self.database.query(&sql, &[]).await?;
+        Ok(Values(rows.into_iter().flatten().collect()))
+    }
+
+    pub fn other_tables(&self) -> Vec<&'a TableSchema> {
+        let is_other = |table: &&TableSchema| {
+            table.name != self.table.name && !table.name.starts_with("billingd_")
+        };
+        self.tables.iter().filter(is_other).collect()
+    }
+
+    /// Follows a foreign key, or else a name such as `currency_id` to `currencies.id`.
+    pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
+        let declared = self.keys.iter().find(|key| key.starts_at(self.table, from));
+        let stem = folded(&from.name);
+        let stem = stem.strip_suffix("id").unwrap_or(&stem);
+        let table = self
+            .other_tables()
+            .into_iter()
+            .find(|table| match declared {
+                Some(key) => key.ends_at(table),
+                None => table.schema == self.table.schema && singular(&table.name) == stem,
+            })?;
+        let key_name = declared.map_or("id", |key| &key.target_column);
+        let mut columns = table.columns.iter();
+        let key = columns.find(|column| column.name.eq_ignore_ascii_case(key_name))?;
+        let is_comparable =
+            key.is_integer() == from.is_integer() && key.is_text() == from.is_text();
+        (key.readable && key.unique && (declared.is_some() || is_comparable)).then_some(Link {
+            from,
+            table,
+            key,
+            is_declared: declared.is_some(),
+        })
+    }
+
+    /// The column of `table` that refers to an invoice, by a foreign key or by its name.
+    pub fn reference_in(&self, table: &'a TableSchema) -> Option<&'a Column> {
+        let is_declared = |column: &&Column| {
+            let mut keys = self.keys.iter();
+            keys.any(|key| key.starts_at(table, column) && key.ends_at(self.table))
+        };
+        let names = format!(
+            "{}id invoice_id invoice_number invoice",
+            singular(&self.table.name)
+        );
+        let is_named =
+            |column: &&Column| table.schema == self.table.schema && is_among(&column.name, &names);
+        let columns = || table.columns.iter();
+        columns()
+            .find(is_declared)
+            .or_else(|| columns().find(is_named))
+    }
+
+    /// The column of the invoice to which `column` of `table` refers, if a foreign key says it.
+    pub fn referred_by(&self, table: &TableSchema, column: &Column) -> Option<&'a Column> {
+        let key = self.keys.iter().find(|key| key.starts_at(table, column))?;
+        let mut columns = self.table.columns.iter();
+        columns.find(|column| column.name.eq_ignore_ascii_case(&key.target_column))
+    }
+
+    /// A subquery over the rows of `table` whose `key` equals the invoice's column `own`. Unlike a
+    /// join, it drops no invoice and leaves the names in `--where` unambiguous.
+    pub fn subquery(&self, value: &str, table: &TableSchema, key: &Column, own: &Column) -> String {
+        format!(
+            "(SELECT {value} FROM {} WHERE {}.{} = {}.{})",
+            self.table_name(table),
+            self.name(&table.name),
+            self.name(&key.name),
+            self.name(&self.table.name),
+            self.name(&own.name),
+        )
+    }
+}
+
+/// True for `deleted_at`, `paidOn` and `date_paid`, whatever their type.
+pub fn names_a_time(column: &Column) -> bool {
+    let name = folded(&column.name);
+    name.starts_with("date")
+        || ["at", "on", "date", "time"]
+            .iter()
+            .any(|end| name.ends_with(end))
+}
+
+fn singular(name: &str) -> String {
+    let name = folded(name);
+    match name.strip_suffix("ies") {
+        Some(stem) => format!("{stem}y"),
+        None => name.strip_suffix('s').unwrap_or(&name).to_owned(),
+    }
+}
+
+/// Whether `sql` has `name` as a whole word outside its string literals.
+pub fn mentions(sql: &str, name: &str) -> bool {
+    let code = sql.split('\'').step_by(2).collect::<Vec<_>>().join(" ");
+    let (code, name) = (code.to_lowercase(), name.to_lowercase());
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    code.match_indices(&name).any(|(start, _)| {
+        !code[..start].ends_with(is_word) && !code[start + name.len()..].starts_with(is_word)
+    })
+}

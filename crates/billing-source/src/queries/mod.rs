@@ -1,0 +1,309 @@
+//! Version 2 of `billing.toml`: the user's query says what is owed, results go into billingd's own
+//! tables, and the user's statements book them in the application.
+
+mod checks;
+mod own_tables;
+mod read;
+mod statements;
+mod template;
+mod write;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use async_trait::async_trait;
+use billing_core::FencingToken;
+
+pub(crate) use self::own_tables::OwnTables;
+use self::read::{Reader, add_result};
+use self::statements::Statements;
+use self::write::Booking;
+use crate::config::QueryConfig;
+use crate::database::{Address, Cells, Database, Dialect, Session, Sql};
+use crate::doubts::DoubtColumns;
+use crate::error::{Error, setup_error};
+use crate::layout::{InvoiceResult, Layout, Written, json};
+use crate::row::{InvoiceColumns, Row, RowState};
+use crate::schema::TableSchema;
+use crate::signs::Sign;
+
+/// A database that has accepted the user's queries.
+pub(crate) struct Queries {
+    config: QueryConfig,
+    database: Database,
+    statements: Statements,
+    tables: OwnTables,
+    /// False: billingd's tables do not exist yet, or the role may not read them.
+    has_tables: AtomicBool,
+    doubts: Option<DoubtColumns>,
+}
+
+impl Queries {
+    pub async fn open(config: &QueryConfig) -> Result<Queries, Error> {
+        let mut address = Address::parse(&config.database.url()?)?;
+        if let Address::Sqlite(file) = &mut address {
+            file.quotes_are_names = true;
+        }
+        let database = Database::at(address)?;
+        let dialect = database.dialect();
+        let statements = Statements::new(config, dialect, &mut database.session().await?).await?;
+        checks::validate(&database, &checks::reads(&statements), config.row_security).await?;
+        let queries = Queries {
+            config: config.clone(),
+            doubts: doubt_columns(&database, &statements).await?,
+            tables: OwnTables::new(dialect, config.results.as_deref(), config.events.as_deref()),
+            has_tables: AtomicBool::new(false),
+            database,
+            statements,
+        };
+        queries.find_tables().await?;
+        Ok(queries)
+    }
+
+    fn has_tables(&self) -> bool {
+        self.has_tables.load(Ordering::Relaxed)
+    }
+
+    async fn find_tables(&self) -> Result<(), Error> {
+        let mut session = self.database.session().await?;
+        let mut found = true;
+        for sql in [self.tables.paid_ids(), self.tables.select_events("")] {
+            found &= match session.validate(&sql).await {
+                Err(Error::Refused(_) | Error::Denied(_)) => false,
+                valid => valid.map(|()| true)?,
+            };
+        }
+        self.has_tables.store(found, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn reader(&self) -> Reader<'_> {
+        Reader {
+            statements: &self.statements,
+            unit: self.config.amounts,
+        }
+    }
+
+    /// Adds billingd's result to each row, and the application's status where that matters.
+    async fn complete(&self, session: &mut Session<'_>, rows: &mut [Row]) -> Result<(), Error> {
+        let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
+        let mut results = match self.has_tables() {
+            true => self.tables.results(session, &ids).await?,
+            false => BTreeMap::new(),
+        };
+        for row in rows {
+            let stored = results.remove(&row.id);
+            let is_closed = stored.as_ref().is_some_and(|stored| stored.closed);
+            if row.owed && is_closed {
+                // A worker may have closed the row since it was read.
+                *row = self.reader().row(session, &row.id).await?;
+            } else if !row.owed {
+                self.reader().add_status(session, row).await?;
+            }
+            if let Some(stored) = stored {
+                add_result(row, stored);
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_one(
+        &self,
+        token: FencingToken,
+        id: &str,
+        result: &InvoiceResult,
+    ) -> Result<Written, Error> {
+        let mut session = self.database.session().await?;
+        session.begin().await?;
+        let mut booking = Booking {
+            session: &mut session,
+            reader: self.reader(),
+            tables: &self.tables,
+            id,
+            result,
+        };
+        let written = booking.write(token).await;
+        match session.end(written).await {
+            Err(Error::Locked(_)) => Ok(Written::Later),
+            Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
+                Ok(Written::Refused(error.to_string()))
+            }
+            written => written,
+        }
+    }
+}
+
+/// The columns beside the id's own that `owed` does not mention.
+async fn doubt_columns(
+    database: &Database,
+    statements: &Statements,
+) -> Result<Option<DoubtColumns>, Error> {
+    let Some(origin) = &statements.origin else {
+        return Ok(None);
+    };
+    let tables = TableSchema::list(database, &origin.table).await?;
+    let mut tables = tables.iter();
+    let Some(table) = tables.find(|table| table.schema.is_none() || table.schema == origin.schema)
+    else {
+        return Ok(None);
+    };
+    let words = &statements.owed.words;
+    // Behind a view, the text of `owed` does not show which columns it uses.
+    if !words.contains(&table.name.to_lowercase()) {
+        return Ok(None);
+    }
+    let is_mentioned = |name: &str| words.contains(&name.to_lowercase());
+    let is_balance = |sign| matches!(sign, Sign::PaidAmount | Sign::OpenAmount);
+    let mut mentioned = table
+        .columns
+        .iter()
+        .filter(|column| is_mentioned(&column.name));
+    let counts_payments = mentioned.any(|column| Sign::of(column).is_some_and(is_balance));
+    let is_ignored =
+        |name: &str, sign| !(is_mentioned(name) || counts_payments && is_balance(sign));
+    let id = (&*origin.column, statements.id_type);
+    Ok(DoubtColumns::new(table, id, is_ignored))
+}
+
+#[async_trait]
+impl Layout for Queries {
+    fn database(&self) -> &Database {
+        &self.database
+    }
+
+    fn invoice_columns(&self) -> &InvoiceColumns {
+        &self.statements.invoice
+    }
+
+    fn doubt_columns(&self) -> Option<&DoubtColumns> {
+        self.doubts.as_ref()
+    }
+
+    fn name(&self) -> String {
+        let origin = self.statements.origin.as_ref();
+        origin.map_or("owed", |origin| &origin.table).to_owned()
+    }
+
+    fn mapping(&self) -> String {
+        let config = &self.config;
+        json(&(
+            self.database.identity(),
+            config.amounts,
+            [
+                Some(&config.owed),
+                config.state.as_ref(),
+                config.lock.as_ref(),
+            ],
+            [&config.on_paid, &config.on_failed, &config.on_returned],
+            self.tables.quoted(),
+        ))
+    }
+
+    fn marks_failures(&self) -> bool {
+        true
+    }
+
+    fn due_query(&self) -> Sql {
+        self.statements.all_owed()
+    }
+
+    async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error> {
+        let mut rows = self.reader().owed_rows(rows);
+        rows.retain(|row| !row.due_later);
+        let mut session = self.database.session().await?;
+        self.complete(&mut session, &mut rows).await?;
+        rows.retain(|row| row.owed);
+        Ok(rows)
+    }
+
+    fn paid_query(&self) -> Sql {
+        match self.has_tables() {
+            true => self.tables.paid_ids(),
+            false => Sql::plain("SELECT '' WHERE false"),
+        }
+    }
+
+    async fn rows(&self, ids: &[&str]) -> Result<Vec<Row>, Error> {
+        let mut session = self.database.session().await?;
+        let mut rows = self.reader().rows(&mut session, ids).await?;
+        self.complete(&mut session, &mut rows).await?;
+        rows.retain(|row| row.state != RowState::Missing || row.fence.is_some());
+        Ok(rows)
+    }
+
+    async fn notes(&self) -> Result<Vec<String>, Error> {
+        let [results, _] = self.tables.quoted();
+        let notes = [
+            (!self.has_tables()).then(|| {
+                format!("{results} does not exist yet, or this role may not read it: no row counts as paid by billingd")
+            }),
+            self.config.on_paid.is_empty().then(|| {
+                format!("the file has no on_paid: the application sees payments only in {results}")
+            }),
+            (!self.config.on_paid.is_empty() && self.config.on_returned.is_empty()).then(|| {
+                "the file has no on_returned: the worker only reports a returned payment".to_owned()
+            }),
+        ];
+        Ok(notes.into_iter().flatten().collect())
+    }
+
+    async fn create_tables(&self) -> Result<(), Error> {
+        if self.has_tables() {
+            return Ok(());
+        }
+        let (statements, mut why) = (
+            self.tables.create(),
+            "the role may not read them".to_owned(),
+        );
+        for statement in &statements {
+            // Another worker may be creating the table at this moment.
+            if let Err(error) = self.database.session().await?.script(statement).await {
+                why = error.to_string();
+            }
+        }
+        self.find_tables().await?;
+        self.has_tables().then_some(()).ok_or_else(|| {
+            setup_error!(
+                "cannot create or read billingd's tables: {why}. Create them, and grant SELECT, INSERT and UPDATE on them to the worker's role:\n{}",
+                statements.join("\n")
+            )
+        })
+    }
+
+    async fn check_statements(&self) -> Result<(), Error> {
+        let (database, statements) = (&self.database, &self.statements);
+        checks::refuse_tables_without_transactions(database, statements, &self.tables).await?;
+        let mut all = checks::reads(statements);
+        all.extend(checks::writes(statements, self.config.amounts));
+        if self.has_tables() {
+            all.extend(checks::own_writes(&self.tables));
+        }
+        checks::validate(database, &all, self.config.row_security).await
+    }
+
+    async fn policies_allow(&self, id: &str) -> Result<bool, Error> {
+        let applies = self.config.row_security && self.database.dialect() == Dialect::Postgres;
+        // A locking read obeys the policies for UPDATE.
+        match self
+            .statements
+            .lock(Some(id), "FOR KEY SHARE")
+            .filter(|_| applies)
+        {
+            Some(lock) => Ok(self.database.session().await?.count(&lock).await? > 0),
+            None => Ok(true),
+        }
+    }
+
+    /// Each invoice has a transaction of its own, so that the application waits for one row at most.
+    async fn write(
+        &self,
+        token: FencingToken,
+        results: &[(Row, InvoiceResult)],
+    ) -> Result<Vec<Written>, Error> {
+        let mut answers = Vec::new();
+        for (row, result) in results {
+            answers.push(self.write_one(token, &row.id, result).await?);
+        }
+        Ok(answers)
+    }
+}

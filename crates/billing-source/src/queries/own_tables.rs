@@ -1,0 +1,255 @@
+//! billingd's two tables in the user's database: the newest result of each invoice with its fencing
+//! token, and each event that was handled. Users keep these tables, so their columns only grow.
+
+use std::collections::BTreeMap;
+
+use billing_core::FencingToken;
+
+use super::statements::EventKind;
+use super::template::{Template, Value};
+use crate::database::{Dialect, IdType, Session, Sql};
+use crate::error::Error;
+use crate::row::{RowState, filled, take};
+
+const RESULTS_DEFAULT: &str = "billingd_results";
+const EVENTS_DEFAULT: &str = "billingd_events";
+
+/// A row of the table of results.
+#[derive(Clone, Debug)]
+pub struct StoredResult {
+    pub fence: FencingToken,
+    /// Open, paid or failed.
+    pub state: RowState,
+    pub reference: Option<String>,
+    pub reason: Option<String>,
+    /// The application has the payment.
+    pub booked: bool,
+    /// After the last event, the application did not ask for the money.
+    pub closed: bool,
+}
+
+/// A row of the table of events.
+#[derive(Clone, Debug)]
+pub struct Event {
+    pub kind: EventKind,
+    pub reference: String,
+    /// False: the user's statements did not run, because the row did not need them.
+    pub applied: bool,
+    /// These three are the values for the user's statements.
+    pub customer: String,
+    pub amount: String,
+    pub currency: String,
+}
+
+/// The names of the two tables.
+pub struct OwnTables {
+    dialect: Dialect,
+    results: String,
+    events: String,
+}
+
+impl OwnTables {
+    /// A name is `NAME` or `SCHEMA.NAME`.
+    pub fn new(dialect: Dialect, results: Option<&str>, events: Option<&str>) -> OwnTables {
+        let quoted = |name: &str| match name.split_once('.') {
+            Some((schema, name)) => dialect.table(Some(schema), name),
+            None => dialect.table(None, name),
+        };
+        OwnTables {
+            dialect,
+            results: quoted(results.unwrap_or(RESULTS_DEFAULT)),
+            events: quoted(events.unwrap_or(EVENTS_DEFAULT)),
+        }
+    }
+
+    pub fn default_names(dialect: Dialect) -> OwnTables {
+        OwnTables::new(dialect, None, None)
+    }
+
+    pub fn quoted(&self) -> [&str; 2] {
+        [&self.results, &self.events]
+    }
+
+    /// The statements that create them, each on one line.
+    pub fn create(&self) -> Vec<String> {
+        let (id, time, options) = match self.dialect {
+            Dialect::Postgres => ("text", "timestamptz", ""),
+            // The default collation would take `a` and `A` for one id.
+            Dialect::MySql => (
+                "varchar(128) COLLATE utf8mb4_bin",
+                "datetime",
+                " ENGINE=InnoDB CHARSET=utf8mb4",
+            ),
+            Dialect::Sqlite => ("text", "text", ""),
+        };
+        let OwnTables {
+            results, events, ..
+        } = self;
+        vec![
+            format!(
+                "CREATE TABLE IF NOT EXISTS {results} (invoice_id {id} NOT NULL PRIMARY KEY, \
+                fence bigint NOT NULL, status varchar(16) NOT NULL, reference text, reason text, \
+                paid_at {time}, next_attempt {time}, booked smallint NOT NULL DEFAULT 0, \
+                closed smallint NOT NULL DEFAULT 0){options};"
+            ),
+            format!(
+                "CREATE TABLE IF NOT EXISTS {events} (invoice_id {id} NOT NULL, \
+                reference {id} NOT NULL, kind varchar(16) NOT NULL, applied smallint NOT NULL, \
+                customer text NOT NULL, amount varchar(32) NOT NULL, currency varchar(3) NOT NULL, \
+                handled_at {time} NOT NULL, PRIMARY KEY (invoice_id, reference, kind)){options};"
+            ),
+        ]
+    }
+
+    /// The results of these invoices, by id.
+    pub async fn results(
+        &self,
+        session: &mut Session<'_>,
+        ids: &[&str],
+    ) -> Result<BTreeMap<String, StoredResult>, Error> {
+        let mut sql = Sql::default();
+        let Some(list) = sql.bind_ids(self.dialect, IdType::Text, ids.iter().copied()) else {
+            return Ok(BTreeMap::new());
+        };
+        let [fence, booked, closed] = ["fence", "booked", "closed"].map(|n| self.dialect.text(n));
+        sql.text = format!(
+            "SELECT invoice_id, {fence}, status, reference, reason, {booked}, {closed}
+            FROM {} WHERE invoice_id IN {list}",
+            self.results
+        );
+        let rows = session.rows(&sql).await?.into_iter().map(|cells| {
+            let [id, fence, status, reference, reason, booked, closed] =
+                take(&mut cells.into_iter());
+            let stored = StoredResult {
+                fence: FencingToken(fence.parse().unwrap_or_default()),
+                state: match status.as_str() {
+                    "paid" => RowState::Paid,
+                    "failed" => RowState::Failed,
+                    _ => RowState::Open,
+                },
+                reference: filled(reference),
+                reason: filled(reason),
+                booked: booked == "1",
+                closed: closed == "1",
+            };
+            (id, stored)
+        });
+        Ok(rows.collect())
+    }
+
+    pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
+        let rows = session.rows(&self.select_events(id)).await?;
+        let events = rows.into_iter().filter_map(|cells| {
+            let [kind, reference, applied, customer, amount, currency] =
+                take(&mut cells.into_iter());
+            Some(Event {
+                kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
+                reference,
+                applied: applied == "1",
+                customer,
+                amount,
+                currency,
+            })
+        });
+        Ok(events.collect())
+    }
+
+    pub fn select_events(&self, id: &str) -> Sql {
+        let (applied, events) = (self.dialect.text("applied"), &self.events);
+        let text = format!(
+            "SELECT kind, reference, {applied}, customer, amount, currency FROM {events}
+            WHERE invoice_id = :id"
+        );
+        self.bind(&text, &[("id", Value::Text(Some(id)))])
+    }
+
+    pub fn paid_ids(&self) -> Sql {
+        let results = &self.results;
+        Sql::plain(format!(
+            "SELECT invoice_id FROM {results} WHERE status = 'paid'"
+        ))
+    }
+
+    /// Two statements that lock the invoice's result and raise its fence. The second one matches no
+    /// row if the fence has this token or a higher one.
+    pub fn raise_fence(&self, id: &str, token: FencingToken) -> [Sql; 2] {
+        let (results, token) = (&self.results, token.0.to_string());
+        let keep_existing = match self.dialect {
+            Dialect::Postgres | Dialect::Sqlite => "ON CONFLICT (invoice_id) DO NOTHING",
+            Dialect::MySql => "ON DUPLICATE KEY UPDATE fence = fence",
+        };
+        let values = [
+            ("id", Value::Text(Some(id))),
+            ("token", Value::Integer(&token)),
+        ];
+        [
+            format!(
+                "INSERT INTO {results} (invoice_id, fence, status) VALUES (:id, 0, 'open') {keep_existing}"
+            ),
+            format!("UPDATE {results} SET fence = :token WHERE invoice_id = :id AND fence < :token"),
+        ]
+        .map(|text| self.bind(&text, &values))
+    }
+
+    /// The times are unix seconds. A booked payment keeps its date if `paid_at_s` is `None`.
+    pub fn store(
+        &self,
+        id: &str,
+        result: &StoredResult,
+        paid_at_s: Option<i64>,
+        next_attempt_s: Option<u64>,
+    ) -> Sql {
+        let (status, paid_at) = match result.state {
+            RowState::Paid => ("paid", "coalesce(:paid_at, paid_at)"),
+            RowState::Failed => ("failed", "NULL"),
+            RowState::Open | RowState::Other | RowState::Missing => ("open", "NULL"),
+        };
+        let (booked, closed) = (u8::from(result.booked), u8::from(result.closed));
+        let text = format!(
+            "UPDATE {} SET status = '{status}', reference = :reference, reason = :reason,
+                paid_at = {paid_at}, next_attempt = :next_attempt, booked = {booked},
+                closed = {closed}
+            WHERE invoice_id = :id",
+            self.results
+        );
+        let paid_at_s = paid_at_s.map(|seconds| seconds.to_string());
+        let next_attempt_s = next_attempt_s.map(|seconds| seconds.to_string());
+        let values = [
+            ("id", Value::Text(Some(id))),
+            ("reference", Value::Text(result.reference.as_deref())),
+            ("reason", Value::Text(result.reason.as_deref())),
+            ("paid_at", Value::Time(paid_at_s.as_deref())),
+            ("next_attempt", Value::Time(next_attempt_s.as_deref())),
+        ];
+        self.bind(&text, &values)
+    }
+
+    /// Breaks the primary key if the event was handled before.
+    pub fn insert_event(&self, id: &str, event: &Event) -> Sql {
+        let (kind, applied) = (event.kind.name(), u8::from(event.applied));
+        let text = format!(
+            "INSERT INTO {} (invoice_id, reference, kind, applied, customer, amount, currency,
+                handled_at)
+            VALUES (:id, :reference, '{kind}', {applied}, :customer, :amount, :currency,
+                current_timestamp)",
+            self.events
+        );
+        let values = [
+            ("id", id),
+            ("reference", &event.reference),
+            ("customer", &event.customer),
+            ("amount", &event.amount),
+            ("currency", &event.currency),
+        ];
+        self.bind(
+            &text,
+            &values.map(|(name, text)| (name, Value::Text(Some(text)))),
+        )
+    }
+
+    fn bind(&self, text: &str, values: &[(&str, Value<'_>)]) -> Sql {
+        let template = Template::parse(text, self.dialect);
+        let template = template.expect("our statements close each quote, also around a name");
+        template.bind(values)
+    }
+}

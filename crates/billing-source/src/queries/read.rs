@@ -1,0 +1,118 @@
+//! Puts a row together from `owed`, `state` and billingd's table of results.
+
+use std::collections::BTreeMap;
+
+use super::own_tables::StoredResult;
+use super::statements::Statements;
+use crate::database::{Cells, Session};
+use crate::error::Error;
+use crate::row::{Row, RowState, Unit, filled, take};
+
+/// Reads the user's tables.
+pub struct Reader<'a> {
+    pub statements: &'a Statements,
+    pub unit: Unit,
+}
+
+impl Reader<'_> {
+    /// The rows in a result of `owed`, one for each id.
+    pub fn owed_rows(&self, rows: Vec<Cells>) -> Vec<Row> {
+        let rows = rows.into_iter().map(|cells| {
+            let mut cells = cells.into_iter();
+            let mut row = Row::read(&mut cells, self.unit);
+            let [count] = take(&mut cells);
+            if count != "1" && !row.id.is_empty() {
+                row.debt = Err(format!("the query `owed` returns this id {count} times"));
+                row.due_later = false;
+            }
+            row
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.dedup_by(|a, b| a.id == b.id);
+        rows
+    }
+
+    /// A row for each id, whether or not it is owed. None has a result or a status yet.
+    pub async fn rows(&self, session: &mut Session<'_>, ids: &[&str]) -> Result<Vec<Row>, Error> {
+        let cells = match self.statements.owed_by_ids(ids) {
+            Some(sql) => session.rows(&sql).await.map_err(|error| error.of("owed"))?,
+            None => Vec::new(),
+        };
+        let owed = self.owed_rows(cells).into_iter();
+        let mut owed: BTreeMap<_, _> = owed.map(|row| (row.id.clone(), row)).collect();
+        // The database takes 007 for 7. In the ledger they are two invoices.
+        let row = |id: &&str| {
+            owed.remove(*id)
+                .unwrap_or_else(|| Row::not_owed((*id).to_owned()))
+        };
+        Ok(ids.iter().map(row).collect())
+    }
+
+    /// One row with its status.
+    pub async fn row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
+        let row = self.rows(session, &[id]).await?.pop();
+        let mut row = row.unwrap_or_else(|| Row::not_owed(id.to_owned()));
+        self.add_status(session, &mut row).await?;
+        Ok(row)
+    }
+
+    /// Asks the application about the row. For a row that is not owed, that decides its state.
+    pub async fn add_status(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
+        let Statements {
+            state,
+            find_row,
+            id_type,
+            ..
+        } = self.statements;
+        let exists = match (state, find_row) {
+            _ if !id_type.accepts(&row.id) => false,
+            (Some(state), _) => {
+                let found = session.rows(&state.bind_id(Some(&row.id))).await;
+                let found = found.map_err(|error| error.of("state"))?;
+                let exists = !found.is_empty();
+                let [status, reference] = take(&mut found.into_iter().flatten()).map(filled);
+                row.status = status.map(|status| status.to_lowercase());
+                row.reference = reference;
+                exists
+            }
+            (None, Some(find_row)) if !row.owed => {
+                let exists = find_row.clone().wrapped("SELECT '' WHERE EXISTS (", ")");
+                let found = session.rows(&exists.bind_id(Some(&row.id))).await;
+                !found.map_err(|error| error.of("lock"))?.is_empty()
+            }
+            (None, _) => true,
+        };
+        if !row.owed {
+            row.state = match row.status.as_deref() {
+                _ if !exists => RowState::Missing,
+                Some("paid") => RowState::Paid,
+                Some(_) | None => RowState::Other,
+            };
+        }
+        Ok(())
+    }
+}
+
+/// Whether the application expects no further attempt.
+pub fn is_closed(row: &Row) -> bool {
+    !row.owed || row.status.as_deref() == Some("failed")
+}
+
+/// Lets the row show billingd's result.
+pub fn add_result(row: &mut Row, stored: StoredResult) {
+    let is_unbooked = stored.state == RowState::Paid && !stored.booked;
+    row.fence = Some(stored.fence);
+    row.is_recognised = !is_unbooked;
+    row.reopened = stored.closed && !is_closed(row);
+    match stored.state {
+        RowState::Paid if is_unbooked => row.hold = stored.reason,
+        RowState::Paid => {
+            row.reference = stored.reference;
+            if row.state != RowState::Missing {
+                row.state = RowState::Paid;
+            }
+        }
+        RowState::Failed if row.owed && !row.reopened => row.state = RowState::Failed,
+        RowState::Failed | RowState::Open | RowState::Other | RowState::Missing => {}
+    }
+}

@@ -1,0 +1,294 @@
+//! Parses the user's statements, and builds the queries around `owed`.
+
+use super::template::Template;
+use crate::config::QueryConfig;
+use crate::database::{Dialect, IdType, Origin, ResultColumn, Session, Sql};
+use crate::error::{Error, setup_error};
+use crate::row::InvoiceColumns;
+
+const OWED_COLUMNS: [&str; 7] = [
+    "id",
+    "customer",
+    "amount",
+    "currency",
+    "due",
+    "provider_customer",
+    "payment_method",
+];
+const STATE_COLUMNS: [&str; 2] = ["state", "reference"];
+const QUERY_VERBS: &[&str] = &["select", "with"];
+/// No statement with one of these verbs ends the transaction.
+const EVENT_VERBS: &[&str] = &[
+    "update", "insert", "delete", "replace", "merge", "select", "with",
+];
+const EVENT_PARAMETERS: [&str; 5] = ["id", "customer", "amount", "currency", "reference"];
+
+/// What has happened to an invoice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventKind {
+    Paid,
+    Failed,
+    Returned,
+}
+
+impl EventKind {
+    pub const ALL: [EventKind; 3] = [EventKind::Paid, EventKind::Failed, EventKind::Returned];
+
+    /// As in the table of events.
+    pub fn name(self) -> &'static str {
+        match self {
+            EventKind::Paid => "paid",
+            EventKind::Failed => "failed",
+            EventKind::Returned => "returned",
+        }
+    }
+}
+
+/// The statements of a file. The database has accepted `owed` and `state`.
+pub struct Statements {
+    dialect: Dialect,
+    pub owed: Template,
+    pub invoice: InvoiceColumns,
+    pub id_type: IdType,
+    /// The table from which `owed` takes its ids.
+    pub origin: Option<Origin>,
+    /// Returns state and reference as text.
+    pub state: Option<Template>,
+    /// Finds the row to lock. `None`: neither the file nor `owed` says which one that is.
+    pub find_row: Option<Template>,
+    /// In the order of [`EventKind::ALL`].
+    on_event: [Vec<Template>; 3],
+}
+
+impl Statements {
+    pub async fn new(
+        config: &QueryConfig,
+        dialect: Dialect,
+        session: &mut Session<'_>,
+    ) -> Result<Statements, Error> {
+        let owed = parse("owed", &config.owed, dialect, QUERY_VERBS, &[])?;
+        let columns = result_columns("owed", &owed, &OWED_COLUMNS, session).await?;
+        let id = required("owed", &columns, "id")?;
+        let id_type = IdType::named(dialect, &id.sql_type).ok_or_else(|| {
+            setup_error!("owed: id must be an integer, a uuid or text; convert it with CAST")
+        })?;
+        let state = match &config.state {
+            Some(text) => Some(state_query(text, dialect, session).await?),
+            None => None,
+        };
+        let find_row = match (&config.lock, &id.origin) {
+            (Some(text), _) => Some(by_id("lock", text, dialect)?),
+            (None, Some(origin)) => find_in(origin, dialect, session).await?,
+            (None, None) => None,
+        };
+        // A procedure of MySQL may commit. One of PostgreSQL cannot, inside a transaction.
+        let mut verbs = EVENT_VERBS.to_vec();
+        verbs.extend((dialect == Dialect::Postgres).then_some("call"));
+        let on_event = |name, texts: &[String], extra| {
+            let parameters = [&EVENT_PARAMETERS[..], &[extra]].concat();
+            let parse = |text: &String| parse(name, text, dialect, &verbs, &parameters);
+            texts.iter().map(parse).collect::<Result<Vec<_>, _>>()
+        };
+        let statements = Statements {
+            dialect,
+            invoice: invoice_columns(&columns, dialect)?,
+            id_type,
+            origin: id.origin.clone(),
+            owed,
+            state,
+            find_row,
+            on_event: [
+                on_event("on_paid", &config.on_paid, "paid_at")?,
+                on_event("on_failed", &config.on_failed, "reason")?,
+                on_event("on_returned", &config.on_returned, "reason")?,
+            ],
+        };
+        if statements.needs_lock() && statements.find_row.is_none() {
+            return Err(setup_error!(
+                "owed takes its id from no table, so billingd cannot tell which row to lock: add a statement such as lock = \"SELECT 1 FROM invoices WHERE id = :id\""
+            ));
+        }
+        Ok(statements)
+    }
+
+    pub fn on(&self, kind: EventKind) -> &[Template] {
+        &self.on_event[kind as usize]
+    }
+
+    /// A transaction of SQLite locks the whole file.
+    fn needs_lock(&self) -> bool {
+        self.dialect != Dialect::Sqlite && self.on_event.iter().any(|list| !list.is_empty())
+    }
+
+    /// Locks the invoice's row with `clause`. `None`: no statement needs a lock.
+    pub fn lock(&self, id: Option<&str>, clause: &str) -> Option<Sql> {
+        let mut sql = self.find_row.as_ref()?.bind_id(id);
+        sql.text = format!("{} {clause}", sql.text);
+        self.needs_lock().then_some(sql)
+    }
+
+    /// Includes the rows that are due later, because they may repeat the id of a due one.
+    pub fn all_owed(&self) -> Sql {
+        let (select, id) = (self.select(), &self.invoice.id);
+        Sql::plain(format!("{select} ORDER BY {id}"))
+    }
+
+    /// `None`: no row can have one of these ids.
+    pub fn owed_by_ids(&self, ids: &[&str]) -> Option<Sql> {
+        let mut sql = Sql::default();
+        let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
+        sql.text = format!("{} WHERE {} IN {list}", self.select(), self.invoice.id);
+        Some(sql)
+    }
+
+    /// The last cell counts the rows with an equal id. The database compares them, as it does in
+    /// the user's statements: for MySQL, `a` and `A` may be one id.
+    fn select(&self) -> String {
+        let count = format!("count(*) OVER (PARTITION BY {})", self.invoice.id);
+        format!(
+            "SELECT {}, {} FROM ({}) AS o",
+            self.invoice.select(self.dialect),
+            self.dialect.text(&count),
+            self.owed.bind(&[]).text
+        )
+    }
+}
+
+fn parse(
+    name: &str,
+    text: &str,
+    dialect: Dialect,
+    verbs: &[&str],
+    parameters: &[&str],
+) -> Result<Template, Error> {
+    let template = Template::parse(text, dialect).map_err(|why| setup_error!("{name}: {why}"))?;
+    if !verbs.contains(&template.verb.as_str()) {
+        let verbs = verbs.join(", ").to_uppercase();
+        return Err(setup_error!("{name} must begin with one of {verbs}"));
+    }
+    if let Some(unknown) = template
+        .parameters()
+        .find(|used| !parameters.contains(used))
+    {
+        return Err(match parameters {
+            [] => setup_error!("{name} has no parameters, so :{unknown} has no value"),
+            _ => setup_error!(
+                "{name} knows no :{unknown}, only :{}",
+                parameters.join(", :")
+            ),
+        });
+    }
+    Ok(template)
+}
+
+/// A query about one invoice.
+fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
+    let query = parse(name, text, dialect, QUERY_VERBS, &["id"])?;
+    if query.parameters().next().is_none() {
+        return Err(setup_error!("{name} must select one invoice by :id"));
+    }
+    Ok(query)
+}
+
+/// Refuses other columns: a query that returns `due_date` for `due` would charge too early.
+async fn result_columns(
+    name: &str,
+    query: &Template,
+    known: &[&str],
+    session: &mut Session<'_>,
+) -> Result<Vec<ResultColumn>, Error> {
+    let columns = session.describe(&query.bind_id(None)).await;
+    let columns = columns.map_err(|error| error.of(name))?;
+    for (position, column) in columns.iter().enumerate() {
+        let own = column.name.to_lowercase();
+        if !known.contains(&&*own) {
+            let known = known.join(", ");
+            return Err(setup_error!(
+                "{name} returns the column {own:?}: name it with AS as one of {known}"
+            ));
+        }
+        if find(&columns[..position], &own).is_some() {
+            return Err(setup_error!("{name} returns two columns {own:?}"));
+        }
+    }
+    Ok(columns)
+}
+
+fn find<'a>(columns: &'a [ResultColumn], name: &str) -> Option<&'a ResultColumn> {
+    let mut columns = columns.iter();
+    columns.find(|column| column.name.eq_ignore_ascii_case(name))
+}
+
+fn required<'a>(
+    query: &str,
+    columns: &'a [ResultColumn],
+    name: &str,
+) -> Result<&'a ResultColumn, Error> {
+    find(columns, name).ok_or_else(|| setup_error!("{query} must return a column {name:?}"))
+}
+
+fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<InvoiceColumns, Error> {
+    let cell = |column: &ResultColumn| format!("o.{}", dialect.quoted(&column.name));
+    let required = |name| required("owed", columns, name);
+    let (amount, due) = (required("amount")?, find(columns, "due"));
+    if amount.sql_type == "real" {
+        return Err(setup_error!(
+            "owed: amount is a float with only six exact digits; convert it with CAST(... AS decimal(15, 2))"
+        ));
+    }
+    // MySQL would compare a number or a string with the time, and find it due.
+    let is_time = |name: &str| name == "date" || name.starts_with("timestamp");
+    if dialect != Dialect::Sqlite && due.is_some_and(|due| !is_time(&due.sql_type)) {
+        return Err(setup_error!("owed: due must be a date or a timestamp"));
+    }
+    Ok(InvoiceColumns {
+        id: cell(required("id")?),
+        customer: cell(required("customer")?),
+        amount: (cell(amount), amount.sql_type.clone()),
+        currency: cell(required("currency")?),
+        due: due.map(cell),
+        provider_customer: find(columns, "provider_customer").map(cell),
+        payment_method: find(columns, "payment_method").map(cell),
+    })
+}
+
+async fn state_query(
+    text: &str,
+    dialect: Dialect,
+    session: &mut Session<'_>,
+) -> Result<Template, Error> {
+    let query = by_id("state", text, dialect)?;
+    let columns = result_columns("state", &query, &STATE_COLUMNS, session).await?;
+    let cell = |column: &ResultColumn| dialect.text(&format!("s.{}", dialect.quoted(&column.name)));
+    let state = cell(required("state", &columns, "state")?);
+    let reference = find(&columns, "reference").map_or(dialect.text("NULL"), cell);
+    Ok(query.wrapped(&format!("SELECT {state}, {reference} FROM ("), ") AS s"))
+}
+
+/// `None`: the database has named a subquery, or a view whose rows it cannot lock.
+async fn find_in(
+    origin: &Origin,
+    dialect: Dialect,
+    session: &mut Session<'_>,
+) -> Result<Option<Template>, Error> {
+    if dialect == Dialect::MySql {
+        // MySQL accepts FOR UPDATE on a view of sums, and locks nothing.
+        let fixed_view = Sql {
+            text: "SELECT 1 FROM information_schema.views
+                WHERE table_schema = ? AND table_name = ? AND is_updatable = 'NO'"
+                .to_owned(),
+            parameters: vec![origin.schema.clone(), Some(origin.table.clone())],
+        };
+        if session.count(&fixed_view).await? > 0 {
+            return Ok(None);
+        }
+    }
+    let table = dialect.table(origin.schema.as_deref(), &origin.table);
+    let column = dialect.quoted(&origin.column);
+    let text = format!("SELECT 1 FROM {table} WHERE {column} = :id");
+    let query = by_id("lock", &text, dialect)?;
+    match session.validate(&query.bind_id(None)).await {
+        Err(Error::Refused(_) | Error::Denied(_)) => Ok(None),
+        valid => valid.map(|()| Some(query)),
+    }
+}

@@ -1,0 +1,154 @@
+//! The user's database as a source of invoices, whichever version of `billing.toml` describes it.
+
+use std::path::Path;
+
+use billing_core::FencingToken;
+
+use crate::columns::ResultColumns;
+use crate::config::Config;
+use crate::doubts::Reviewer;
+use crate::error::Error;
+use crate::layout::{InvoiceResult, Layout, Written};
+use crate::queries::Queries;
+use crate::row::Row;
+use crate::spool::Spool;
+
+/// A database that fits its configuration.
+pub struct Source {
+    config: Config,
+    layout: Box<dyn Layout>,
+}
+
+/// The rows of one query, in batches.
+pub struct Batches<'a> {
+    layout: &'a dyn Layout,
+    spool: Spool,
+    only_ids: bool,
+}
+
+impl Source {
+    /// Checks all that reads. Needs only read access.
+    pub async fn open(config: Config) -> Result<Source, Error> {
+        let layout: Box<dyn Layout> = match &config {
+            Config::Columns(config) => Box::new(ResultColumns::open(config).await?),
+            Config::Queries(config) => Box::new(Queries::open(config).await?),
+        };
+        Ok(Source { config, layout })
+    }
+
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The table with the invoices, as far as it is known.
+    pub fn name(&self) -> String {
+        self.layout.name()
+    }
+
+    /// A text that changes with the database, and with all that decides what is charged or written.
+    pub fn mapping(&self) -> String {
+        self.layout.mapping()
+    }
+
+    /// Whether rows can say how their customers pay.
+    pub fn has_payer_columns(&self) -> bool {
+        self.layout.invoice_columns().has_payer()
+    }
+
+    pub fn has_due_dates(&self) -> bool {
+        self.layout.invoice_columns().due.is_some()
+    }
+
+    /// Whether a row stops being open after its last attempt.
+    pub fn marks_failures(&self) -> bool {
+        self.layout.marks_failures()
+    }
+
+    /// What the user should know before the first charge.
+    pub async fn notes(&self) -> Result<Vec<String>, Error> {
+        self.layout.notes().await
+    }
+
+    /// Creates billingd's own tables if they are needed and missing.
+    pub async fn create_tables(&self) -> Result<(), Error> {
+        self.layout.create_tables().await
+    }
+
+    /// Fails if the database would refuse results. Changes nothing.
+    pub async fn check_writable(&self) -> Result<(), Error> {
+        self.check_server().await?;
+        self.layout.check_statements().await
+    }
+
+    /// Reads a row just before its charge. Fails if the database accepts no writes.
+    pub async fn row_to_charge(&self, id: &str) -> Result<Option<Row>, Error> {
+        self.check_server().await?;
+        let mut row = self.rows(&[id]).await?.pop();
+        if let Some(row) = row.as_mut().filter(|row| row.owed)
+            && !self.layout.policies_allow(id).await?
+        {
+            let why = "row-level security does not let the worker's role write its result";
+            row.hold = Some(why.to_owned());
+        }
+        Ok(row)
+    }
+
+    /// All rows that are owed and due. A large result waits in a temporary file in `folder`.
+    pub async fn due_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
+        let layout = &*self.layout;
+        Ok(Batches {
+            layout,
+            spool: Spool::fill(layout.database(), &layout.due_query(), folder).await?,
+            only_ids: false,
+        })
+    }
+
+    /// All rows that a worker has marked as paid.
+    pub async fn paid_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
+        let layout = &*self.layout;
+        Ok(Batches {
+            layout,
+            spool: Spool::fill(layout.database(), &layout.paid_query(), folder).await?,
+            only_ids: true,
+        })
+    }
+
+    /// The rows with these ids, in any order. Leaves out ids of which the database has no trace.
+    pub async fn rows(&self, ids: &[&str]) -> Result<Vec<Row>, Error> {
+        self.layout.rows(ids).await
+    }
+
+    /// Writes results that were read under the lease with this token. Answers in their order.
+    pub async fn write(
+        &self,
+        token: FencingToken,
+        results: &[(Row, InvoiceResult)],
+    ) -> Result<Vec<Written>, Error> {
+        self.layout.write(token, results).await
+    }
+
+    pub(crate) fn reviewer(&self) -> Option<Reviewer<'_>> {
+        let columns = self.layout.doubt_columns()?;
+        Some(Reviewer::new(columns, self.layout.database()))
+    }
+
+    async fn check_server(&self) -> Result<(), Error> {
+        let mut session = self.layout.database().session().await?;
+        session.check_writable().await
+    }
+}
+
+impl Batches<'_> {
+    /// `None` after the last batch.
+    pub async fn next(&mut self) -> Result<Option<Vec<Row>>, Error> {
+        let cells = self.spool.next_batch()?;
+        if cells.is_empty() {
+            return Ok(None);
+        }
+        if !self.only_ids {
+            return self.layout.read_due(cells).await.map(Some);
+        }
+        let ids: Vec<_> = cells.iter().flatten().flatten().map(|id| &**id).collect();
+        self.layout.rows(&ids).await.map(Some)
+    }
+}

@@ -1,0 +1,172 @@
+//! Compares the user's database with the ledger, as the third side beside the provider. Only reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use billing_client::Client;
+use billing_client::v1::InvoiceStatus;
+use billing_core::InvoiceId;
+use billing_gate::Gate;
+use billing_source::{BATCH_ROWS, Row, RowState, Source};
+
+use super::report::{Finding, FindingKind};
+use super::steps::Steps;
+use crate::source::ledger::Recorded;
+
+/// How often a row that lacks its result is read during `--wait`.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// Compares the invoices in `paid`, all due rows, and all rows that a worker has marked as paid.
+/// Workers get `wait` to write the results that are missing.
+pub async fn compare_rows(
+    (client, gate, source): (&Client, &Gate, &Source),
+    mut paid: BTreeSet<String>,
+    wait: Duration,
+    steps: &Steps,
+) -> anyhow::Result<Vec<Finding>> {
+    steps.begin("comparing rows", None);
+    let (folder, mut differing) = (std::env::temp_dir(), BTreeSet::new());
+    for mut batches in [
+        source.due_rows(&folder).await?,
+        source.paid_rows(&folder).await?,
+    ] {
+        while let Some(rows) = batches.next().await? {
+            let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
+            let valid: Vec<_> = ids
+                .into_iter()
+                .filter(|id| InvoiceId::new(id).is_ok())
+                .collect();
+            for finding in findings(client, gate, &valid, &rows).await? {
+                differing.extend(finding.invoice_id.map(|id| id.to_string()));
+            }
+            for row in &rows {
+                paid.remove(&row.id);
+                steps.advance();
+            }
+        }
+    }
+    // The rows were read before the ledger, so each difference is read again.
+    differing.append(&mut paid);
+    let ids: Vec<_> = differing.iter().map(String::as_str).collect();
+    let clock = &client.env().clock;
+    let began = clock.monotonic();
+    loop {
+        let mut found = Vec::new();
+        for ids in ids.chunks(BATCH_ROWS) {
+            found.extend(findings(client, gate, ids, &source.rows(ids).await?).await?);
+        }
+        let may_follow = found.iter().any(|finding| {
+            matches!(
+                finding.kind,
+                FindingKind::NotBooked | FindingKind::BookedOnly
+            )
+        });
+        if !may_follow || clock.monotonic().since(began) >= wait {
+            return Ok(found);
+        }
+        clock.sleep(POLL_EVERY).await;
+    }
+}
+
+async fn findings(
+    client: &Client,
+    gate: &Gate,
+    ids: &[&str],
+    rows: &[Row],
+) -> anyhow::Result<Vec<Finding>> {
+    let rows: BTreeMap<_, _> = rows.iter().map(|row| (&*row.id, row)).collect();
+    let all_recorded = Recorded::read_all(client, ids).await?;
+    let findings = ids.iter().zip(all_recorded).filter_map(|(id, recorded)| {
+        let row = rows.get(id).copied();
+        let paid = recorded
+            .as_ref()
+            .filter(|recorded| !recorded.payments().is_empty());
+        let (references, (kind, detail)) = match paid {
+            Some(paid) => (
+                paid.payments().to_vec(),
+                of_paid(row, paid, gate.is_live())?,
+            ),
+            None => (
+                Vec::from_iter(row?.reference.clone()),
+                of_unpaid(row?, recorded.as_ref(), gate)?,
+            ),
+        };
+        Some(Finding {
+            kind,
+            invoice_id: InvoiceId::new(id).ok(),
+            references,
+            detail,
+        })
+    });
+    Ok(findings.collect())
+}
+
+/// The difference about an invoice for which the ledger has a payment.
+fn of_paid(row: Option<&Row>, recorded: &Recorded, live: bool) -> Option<(FindingKind, String)> {
+    let received = |why: &str| format!("received {}, but {why}", recorded.debt);
+    let Some(row) = row.filter(|row| row.state != RowState::Missing) else {
+        return Some((
+            FindingKind::RowLost,
+            received("the database has no such row"),
+        ));
+    };
+    let shows_payment = row.names_any(recorded.payments());
+    if shows_payment && recorded.rehearsal(live).is_some() {
+        return Some((
+            FindingKind::BookedOnly,
+            "the row shows a test payment".to_owned(),
+        ));
+    }
+    if let Some(why) = other_invoice(row, recorded) {
+        return Some((FindingKind::ReusedId, why));
+    }
+    // Without an attempt, an operator has recorded a payment that the application knows too.
+    let is_known = recorded.invoice.attempts == 0 && row.state == RowState::Paid;
+    let why = match row.status.as_deref() {
+        _ if row.is_reopened_after(recorded.payments()) => {
+            "the row is not paid any more".to_owned()
+        }
+        Some(status) if status != "paid" && !row.owed => format!("the row is {status}"),
+        _ if shows_payment || is_known => return None,
+        _ if row.owed => "the row is open".to_owned(),
+        _ => "the row was closed without this payment".to_owned(),
+    };
+    Some((FindingKind::NotBooked, received(&why)))
+}
+
+/// The difference about a row for which the ledger has no payment.
+fn of_unpaid(row: &Row, recorded: Option<&Recorded>, gate: &Gate) -> Option<(FindingKind, String)> {
+    let booked = row
+        .reference
+        .as_ref()
+        .filter(|_| row.state == RowState::Paid && row.fence.is_some());
+    let Some(reference) = booked else {
+        return other_invoice(row, recorded?).map(|why| (FindingKind::ReusedId, why));
+    };
+    let why = match recorded {
+        None => "the ledger does not know the invoice",
+        Some(recorded) if row.names_any(&recorded.invoice.struck_references) => {
+            "its payment was returned"
+        }
+        // The application may have written a reference of its own.
+        Some(recorded) if recorded.status() == InvoiceStatus::Cancelled => return None,
+        Some(_) if !gate.is_payment_id(reference) => return None,
+        Some(_) => "the ledger has no payment",
+    };
+    Some((
+        FindingKind::BookedOnly,
+        format!("the row is paid, but {why}"),
+    ))
+}
+
+fn other_invoice(row: &Row, recorded: &Recorded) -> Option<String> {
+    let debt = row.debt.as_ref().ok().filter(|_| row.owed)?;
+    let is_fixed = recorded.invoice.attempts > 0 || !recorded.payments().is_empty();
+    match is_fixed && *debt != recorded.debt {
+        true => Some(format!(
+            "the row says {debt}, but the ledger {}",
+            recorded.debt
+        )),
+        false => recorded.reused_id(row),
+    }
+}

@@ -1,0 +1,96 @@
+//! Whether the source works, and which rows need an operator. Charges, `/readyz` and the metrics
+//! read it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// A problem is logged once. Beyond this many in one scan, further ones are not logged.
+const PROBLEMS_MAX: usize = 10_000;
+
+/// The worker's recurring jobs in the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Job {
+    Scan,
+    WriteBack,
+}
+
+impl Job {
+    pub fn failure(self) -> &'static str {
+        match self {
+            Job::Scan => "cannot submit the due rows",
+            Job::WriteBack => "cannot write the results",
+        }
+    }
+}
+
+/// The state of a source.
+#[derive(Default)]
+pub struct Health(Mutex<Facts>);
+
+#[derive(Default)]
+struct Facts {
+    failing: BTreeSet<Job>,
+    /// Each line, and whether its problem has come up during this scan.
+    logged: BTreeMap<String, bool>,
+    has_reported: bool,
+    reports_in_this_scan: u64,
+    reports_in_last_scan: u64,
+    failed_rows: u64,
+}
+
+impl Health {
+    fn facts(&self) -> MutexGuard<'_, Facts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails while the last try of a job has failed.
+    pub fn check(&self) -> Result<(), &'static str> {
+        self.facts()
+            .failing
+            .first()
+            .map_or(Ok(()), |job| Err(job.failure()))
+    }
+
+    /// The problems that the worker met from the end of one scan to the end of the next.
+    pub fn problems(&self) -> u64 {
+        self.facts().reports_in_last_scan
+    }
+
+    pub(super) fn record(&self, job: Job, succeeded: bool) {
+        let mut facts = self.facts();
+        if !succeeded {
+            facts.failing.insert(job);
+            return;
+        }
+        facts.failing.remove(&job);
+        if job == Job::Scan {
+            facts.reports_in_last_scan = std::mem::take(&mut facts.reports_in_this_scan);
+            let has_room = facts.logged.len() < PROBLEMS_MAX;
+            facts
+                .logged
+                .retain(|_, is_recent| std::mem::take(is_recent) || has_room);
+        }
+    }
+
+    /// Logs a problem with one row, once.
+    pub(super) fn report(&self, id: &str, problem: &str) {
+        let (mut facts, line) = (self.facts(), format!("row {id:?}: {problem}"));
+        facts.reports_in_this_scan += 1;
+        facts.has_reported = true;
+        if let Some(is_recent) = facts.logged.get_mut(&line) {
+            *is_recent = true;
+        } else if facts.logged.len() < PROBLEMS_MAX {
+            tracing::warn!("{line}");
+            facts.logged.insert(line, true);
+        }
+    }
+
+    /// Stores the number of due rows whose invoice is FAILED. Returns whether it has grown.
+    pub(super) fn count_failed(&self, rows: u64) -> bool {
+        std::mem::replace(&mut self.facts().failed_rows, rows) < rows
+    }
+
+    pub(super) fn has_reported(&self) -> bool {
+        self.facts().has_reported
+    }
+}
