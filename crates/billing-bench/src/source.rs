@@ -3,12 +3,11 @@
 
 use std::{
     fs,
-    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Output, Postgres, Process, binary};
+use billing_testkit::harness::{Output, Postgres, Process};
 
 use crate::{
     Common,
@@ -20,27 +19,57 @@ use crate::{
 
 const READ_MEMORY_EVERY: Duration = Duration::from_millis(20);
 
+/// Sending more straight to the sandbox would only make the run longer.
+const DIRECT_INVOICES_MAX: u32 = 100_000;
+const CONFIG: &str = r#"version = 2
+amounts = "decimal"
+owed = """SELECT id, customer_id AS customer, total - paid AS amount, currency, due_date AS due,
+    stripe_customer_id AS provider_customer, payment_method FROM invoices WHERE total > paid"""
+on_paid = "UPDATE invoices SET paid = paid + :amount WHERE id = :id"
+database.url_env = "DATABASE_URL"
+"#;
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Rows in the table, each for a customer of its own
-    #[arg(long, default_value_t = 100_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    invoices: u32,
+    /// Rows in the table, each for a customer of its own. One run for each number
+    #[arg(long, value_delimiter = ',', default_values_t = [100_000], value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
+    invoices: Vec<u32>,
     /// Charges in flight
     #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     in_flight: u16,
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let mut cluster = BenchCluster::start(common).await?;
-    let direct = directly(&cluster, args).await?;
-    let (through, peak_bytes) = through_worker(&cluster, args).await?;
-    cluster.nodes.all_running()?;
-    cluster.stop().await?;
-    let invoices = f64::from(args.invoices);
-    let [direct, through] = [direct, through].map(|took| invoices / took.as_secs_f64());
-    let mut report = Report::default();
+    let (mut report, mut rows, mut first_peak) = (Report::default(), Vec::new(), None);
+    for &invoices in &args.invoices {
+        eprintln!("charging {invoices} invoices");
+        let mut cluster = BenchCluster::start(common).await?;
+        let sent = invoices.min(DIRECT_INVOICES_MAX);
+        let direct = f64::from(sent) / directly(&cluster, sent, args).await?.as_secs_f64();
+        let (took, peak_bytes) = through_worker(&cluster, invoices, args).await?;
+        cluster.nodes.all_running()?;
+        cluster.stop().await?;
+        let (through, peak) = (f64::from(invoices) / took.as_secs_f64(), peak_bytes as f64);
+        if first_peak.is_none() {
+            report.fact("invoices", invoices);
+            report.fact("direct_per_second", direct);
+            report.fact("through_per_second", through);
+            report.fact("ratio", through / direct);
+            report.fact("worker_peak_bytes", peak_bytes);
+        }
+        let growth = peak / *first_peak.get_or_insert(peak);
+        let row = [
+            invoices.into(),
+            direct,
+            through,
+            through / direct,
+            peak / 1e6,
+            growth,
+        ];
+        rows.push(row.map(number).to_vec());
+    }
     report.line(format!(
-        "invoices from PostgreSQL through the sandbox and back, and the same requests sent directly; one run, {} in flight",
+        "invoices from PostgreSQL through the sandbox and back, and the same requests sent directly; one run, {} in flight, no rate limit",
         args.in_flight
     ));
     let head = [
@@ -49,34 +78,23 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         "from the table/s",
         "ratio",
         "worker's peak MB",
+        "times the first",
     ];
-    let row = [
-        invoices,
-        direct,
-        through,
-        through / direct,
-        peak_bytes as f64 / 1e6,
-    ];
-    report.table(&head, &[row.map(number).to_vec()]);
-    report.fact("invoices", args.invoices);
-    report.fact("direct_per_second", direct);
-    report.fact("through_per_second", through);
-    report.fact("ratio", through / direct);
-    report.fact("worker_peak_bytes", peak_bytes);
+    report.table(&head, &rows);
     Ok(report)
 }
 
 /// Each side gets a new sandbox, so that neither meets the other's payments.
-async fn open_shop(cluster: &BenchCluster, side: &str, args: &Args) -> Result<(Shop, Vec<String>)> {
+async fn open_shop(cluster: &BenchCluster, side: &str, count: u32) -> Result<(Shop, Vec<String>)> {
     let folder = cluster.folder().join(side);
     fs::create_dir(&folder)?;
     let shop = Shop::open(&folder).await?;
-    let customers = shop.direct.customers(args.invoices as usize).await?;
+    let customers = shop.direct.customers(count as usize).await?;
     Ok((shop, customers))
 }
 
-async fn directly(cluster: &BenchCluster, args: &Args) -> Result<Duration> {
-    let (shop, customers) = open_shop(cluster, "direct", args).await?;
+async fn directly(cluster: &BenchCluster, invoices: u32, args: &Args) -> Result<Duration> {
+    let (shop, customers) = open_shop(cluster, "direct", invoices).await?;
     let began = Instant::now();
     shop.direct
         .charge_all(&customers, args.in_flight.into())
@@ -85,28 +103,24 @@ async fn directly(cluster: &BenchCluster, args: &Args) -> Result<Duration> {
 }
 
 /// Returns the worker's time and its peak memory in bytes.
-async fn through_worker(cluster: &BenchCluster, args: &Args) -> Result<(Duration, u64)> {
+async fn through_worker(
+    cluster: &BenchCluster,
+    invoices: u32,
+    args: &Args,
+) -> Result<(Duration, u64)> {
     let postgres = Postgres::start(None)
         .await?
         .context("PostgreSQL is not installed")?;
-    let (shop, customers) = open_shop(cluster, "through", args).await?;
+    let (shop, customers) = open_shop(cluster, "through", invoices).await?;
     fill(&postgres, &customers)?;
     let file = cluster.folder().join("billing.toml");
-    let mut init = Command::new(binary("billingctl")?);
-    init.args([
-        "source",
-        "init",
-        &postgres.url("admin"),
-        "--add-columns",
-        "--file",
-    ])
-    .arg(&file);
-    billing_testkit::harness::run(&mut init)?.expect(0, &[])?;
+    fs::write(&file, CONFIG)?;
 
     let mut command = shop.worker(cluster, args.in_flight)?;
     command
         .args(["--yes", "--until-empty", "--source"])
-        .arg(&file);
+        .arg(&file)
+        .env("DATABASE_URL", postgres.url("admin"));
     let began = Instant::now();
     let mut worker = Process::start(
         "worker",
@@ -121,20 +135,16 @@ async fn through_worker(cluster: &BenchCluster, args: &Args) -> Result<(Duration
     }
     let took = began.elapsed();
     worker.expect_exit(0, &[]).await?;
-    let paid = postgres
-        .psql("SELECT count(DISTINCT billing_reference) FROM invoices WHERE status = 'paid'")?;
-    ensure!(
-        paid.trim().parse() == Ok(args.invoices),
-        "paid rows: {paid}"
-    );
+    let paid = postgres.psql("SELECT count(*) FROM invoices WHERE paid = total")?;
+    ensure!(paid.trim().parse() == Ok(invoices), "paid rows: {paid}");
     Ok((took, peak_bytes))
 }
 
 fn fill(postgres: &Postgres, customers: &[String]) -> Result<()> {
     postgres.psql(
         "CREATE TABLE invoices (id bigserial PRIMARY KEY, customer_id bigserial,
-            amount numeric(12,2) DEFAULT 19.99, currency text DEFAULT 'EUR',
-            status text DEFAULT 'open', due_date date DEFAULT current_date,
+            total numeric(12,2) DEFAULT 19.99, paid numeric(12,2) DEFAULT 0,
+            currency text DEFAULT 'EUR', due_date date DEFAULT current_date,
             stripe_customer_id text, payment_method text DEFAULT 'pm_card_visa')",
     )?;
     // The statement is one argument of psql, which Linux limits to 128 KiB.
