@@ -23,7 +23,8 @@ INSERT INTO ak_documents (id, company_id, type, status, amount, deleted_at) VALU
   (8, 1, 'invoice-recurring', 'sent', 800, NULL),
   (9, 2, 'invoice', 'sent', 900, NULL),
   (10, 1, 'invoice', 'partial', 1000, NULL);
-INSERT INTO ak_transactions (company_id, type, document_id, amount, currency_code, deleted_at) VALUES
+INSERT INTO ak_transactions (company_id, type, document_id, amount, currency_code, deleted_at)
+VALUES
   (1, 'income', 1, 100.10, 'EUR', '2024-02-01'),
   (1, 'income', 2, 100.10, 'EUR', NULL),
   (1, 'income', 2, 50.10, 'EUR', NULL),

@@ -18,8 +18,8 @@ CREATE TABLE invoices (id int unsigned PRIMARY KEY, company_id int unsigned NOT 
   due_date datetime DEFAULT '2024-01-01', deleted_at timestamp(6) NULL);
 CREATE TABLE payments (id int unsigned AUTO_INCREMENT PRIMARY KEY, company_id int unsigned NOT NULL,
   client_id int unsigned NOT NULL, status_id int unsigned NOT NULL, amount decimal(20,6) NOT NULL,
-  applied decimal(20,6) NOT NULL, currency_id int unsigned NOT NULL, user_id int unsigned, date date,
-  transaction_reference varchar(191), is_deleted tinyint(1) NOT NULL DEFAULT 0,
+  applied decimal(20,6) NOT NULL, currency_id int unsigned NOT NULL, user_id int unsigned,
+  date date, transaction_reference varchar(191), is_deleted tinyint(1) NOT NULL DEFAULT 0,
   deleted_at timestamp(6) NULL);
 CREATE TABLE paymentables (id int unsigned AUTO_INCREMENT PRIMARY KEY,
   payment_id int unsigned NOT NULL, paymentable_type varchar(191) NOT NULL,

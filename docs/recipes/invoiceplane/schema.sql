@@ -21,7 +21,8 @@ INSERT INTO ip_invoices VALUES
   (5, 2, 2, '2024-01-01', NULL),
   (6, 2, 2, '2024-01-01', 5),
   (7, 2, 2, '2999-01-01', NULL);
-INSERT INTO ip_invoice_amounts (invoice_id, invoice_sign, invoice_total, invoice_paid, invoice_balance)
+INSERT INTO ip_invoice_amounts
+  (invoice_id, invoice_sign, invoice_total, invoice_paid, invoice_balance)
 VALUES
   (1, '1', 100, 0, 100), (2, '1', 200, 150, 50), (3, '1', 300, 0, 300), (4, '1', 400, 400, 0),
   (5, '1', 500, 0, 500), (6, '-1', -500, 0, -500), (7, '1', 700, 0, 700);

@@ -8,7 +8,8 @@ CREATE TABLE payments (id integer PRIMARY KEY, company_id int, customer_id int, 
   currency_id int, amount int, payment_number varchar, payment_date date);
 
 INSERT INTO currencies VALUES (1, 'USD'), (3, 'EUR'), (4, 'JPY');
-INSERT INTO invoices (id, company_id, customer_id, status, paid_status, sub_total, total, due_amount)
+INSERT INTO invoices
+  (id, company_id, customer_id, status, paid_status, sub_total, total, due_amount)
 VALUES
   (1, 1, 1, 'SENT', 'UNPAID', 8000, 10000, 10000),
   (2, 1, 1, 'SENT', 'PARTIALLY_PAID', 16000, 20000, 5000),

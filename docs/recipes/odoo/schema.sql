@@ -1,6 +1,6 @@
 -- PostgreSQL. Reduced from Odoo. Company 1 is owed 1 (100.00 EUR), 2 (50.00 of 200.00 EUR) and
--- 8 (800.00 USD). Not owed: 3 draft, 4 cancelled, 5 paid, 6 credit note, 7 vendor bill, 9 of another
--- company.
+-- 8 (800.00 USD). Not owed: 3 draft, 4 cancelled, 5 paid, 6 credit note, 7 vendor bill, 9 of
+-- another company.
 CREATE TABLE res_currency (id int PRIMARY KEY, name varchar);
 CREATE TABLE account_move (id int PRIMARY KEY, move_type varchar, state varchar,
   payment_state varchar, amount_total numeric, amount_residual numeric,
