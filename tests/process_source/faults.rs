@@ -16,11 +16,15 @@ on_both_databases!(
     columns_report_a_reopened_failure,
     ignored_columns_hold_a_row_until_the_user_decides,
     columns_get_no_test_payment,
+    columns_allow_an_application_to_remove_paid_rows,
 );
 on_all_databases!(
     queries_survive_a_restore,
     queries_report_a_reopened_failure,
     queries_get_no_test_payment,
+    a_deposit_is_neither_taken_for_the_payment_nor_charged_again,
+    an_id_of_two_rows_and_an_update_that_misses_book_nothing,
+    a_return_that_nothing_takes_back_stays_a_finding,
     a_migration_stops_the_charges_and_shows_in_the_probes,
     refused_payments_stop_the_charges,
 );
@@ -97,9 +101,9 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     .await?;
     add(shop, "(35, 'fay')").await?;
     let differences = [
-        "2  received 10.00 EUR from customer ben, but the row is open",
+        "2  paid as an invoice of 10.00 EUR from customer ben, but the row is open",
         "3  it is due at 2020-02-2",
-        "4  received 10.00 EUR from customer dan, but the database has no such row",
+        "4  paid as an invoice of 10.00 EUR from customer dan, but the database has no such row",
         "4 differing in the database",
     ];
     billing
@@ -116,6 +120,15 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
         billing.charges().await?,
         "1:1000 2:1000 3:1000 35:1000 4:1000 5:1000"
     );
+    assert_eq!(shop.sql(STATUSES).await?, "paid paid open open open paid");
+
+    // A new state file reads all payments again, and still proves nothing about row 5.
+    let state = shop.folder.path().join("other.state");
+    let flags = format!(
+        "--source billing.toml --yes --until-empty --source-state {}",
+        state.display()
+    );
+    billing.worker(&flags)?.expect_exit(1, &reports).await?;
     assert_eq!(shop.sql(STATUSES).await?, "paid paid open open open paid");
 
     // The operator knows that row 5 is the old invoice, and that row 34 is a new one.
@@ -244,6 +257,113 @@ async fn check_rehearsal(shop: &Shop, config: &str, forget: &str) -> Result<()> 
     worker.expect_exit(1, &reports).await?;
     assert_eq!(shop.sql(STATUSES).await?, "open open");
     Ok(())
+}
+
+async fn columns_allow_an_application_to_remove_paid_rows(shop: Shop) -> Result<()> {
+    open_shop(&shop, COLUMNS, "(1, 'ana')").await?;
+    let billing = Billing::start(&shop).await?;
+    for id in 2..=4 {
+        billing.charge_all(0, &["charged=1 "]).await?;
+        shop.sql("DELETE FROM invoices WHERE status = 'paid'")
+            .await?;
+        add(&shop, &format!("({id}, 'ana')")).await?;
+    }
+    assert_eq!(billing.charges().await?, "1:1000 2:1000 3:1000");
+    Ok(())
+}
+
+async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop) -> Result<()> {
+    let config = QUERIES.replace("card AS", "'cus_ana' AS provider_customer, card AS");
+    open_shop(&shop, &config, "(1, 'ana')").await?;
+    let billing = Billing::start(&shop).await?;
+    let post = |path: &str, form: &str| -> Result<serde_json::Value> {
+        let url = format!("http://{}{path}", billing.provider.address());
+        let arguments = [
+            "--silent",
+            "--noproxy",
+            "*",
+            "--user",
+            "sk_test_x:",
+            "--data",
+            form,
+            &url,
+        ];
+        Ok(serde_json::from_str(
+            &run(Command::new("curl").args(arguments))?.expect(0, &[])?,
+        )?)
+    };
+    post("/_config/customers", "id=cus_ana")?;
+    let deposit = "amount=1000&currency=eur&customer=cus_ana&payment_method=pm_card_mastercard\
+        &confirm=true&metadata[invoice_id]=1";
+    let deposit = post("/v1/payment_intents", deposit)?["id"]
+        .to_string()
+        .replace('"', "'");
+
+    let mut worker = billing.worker("--source billing.toml --yes")?;
+    worker
+        .wait_for_words("row \"1\": its amount may or may not count")
+        .await?;
+    worker.signal(Signal::TERM)?;
+    worker.expect_exit(0, &["charged=0 "]).await?;
+    billing
+        .worker(&format!("{RECONCILE} --fix"))?
+        .expect_exit(1, &["1 not PAID"])
+        .await?;
+    assert_eq!(shop.sql(STATUSES).await?, "open");
+
+    let payments = format!("SELECT {deposit} AS reference FROM invoices WHERE id = :id");
+    shop.write_config(&format!("payments = \"{payments}\"\n{config}"))?;
+    let mut worker = billing.worker("--source billing.toml --yes")?;
+    billing.operator("invoice retry 1").await?;
+    shop.wait_for_row(&format!("status = 'paid' AND reference <> {deposit}"))
+        .await?;
+    worker.kill()?;
+    assert_eq!(billing.charges().await?, "1:1000 1:1000");
+    billing
+        .worker(RECONCILE)?
+        .expect_exit(0, &["1 charged, 0 twice"])
+        .await
+}
+
+async fn an_id_of_two_rows_and_an_update_that_misses_book_nothing(shop: Shop) -> Result<()> {
+    shop.sql(
+        "CREATE TABLE invoices (id integer, tenant integer, status varchar(10));
+        CREATE TABLE payments (id integer);
+        INSERT INTO invoices VALUES (1, 1, 'open'), (1, 2, 'open'), (2, 1, 'open')",
+    )
+    .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = """SELECT id, 'ana' AS customer, 500 AS amount, 'EUR' AS currency FROM invoices
+            WHERE status = 'open' AND tenant = 1"""
+        on_paid = ["UPDATE invoices SET status = 'paid' WHERE status = 'sent'",
+            "INSERT INTO payments VALUES (:id)"]"#,
+    )?;
+    shop.source(&["check"])?
+        .expect(2, &["add a condition with :id"])?;
+    shop.edit_mapping("'sent'", "'sent' AND id = :id")?;
+    let billing = Billing::start(&shop).await?;
+    let reports = [
+        "row \"1\": its table has several rows",
+        "on_paid has found no row",
+    ];
+    billing.charge_all(1, &reports).await?;
+    assert_eq!(billing.charges().await?, "2:500");
+    assert_eq!(shop.sql("SELECT 'booked' FROM payments").await?, "");
+    Ok(())
+}
+
+async fn a_return_that_nothing_takes_back_stays_a_finding(shop: Shop) -> Result<()> {
+    let state = "state = \"SELECT status AS state FROM invoices WHERE id = :id\"";
+    open_shop(&shop, &format!("{state}\n{QUERIES}"), "(1, 'ana')").await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    billing.strike("1").await?;
+    billing.charge_all(1, &["has taken nothing back"]).await?;
+    billing
+        .worker(RECONCILE)?
+        .expect_exit(1, &["the row is paid, but pi_"])
+        .await
 }
 
 async fn wait_for_page(address: &str, path: &str, words: &str) -> Result<()> {

@@ -24,6 +24,7 @@ use billing_env::{BootTime, Env};
 use billing_proto::Failure;
 use http::header::HeaderMap;
 
+pub use self::earlier::UNCOUNTED_PAYMENT;
 use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, terms};
 use crate::http::Connections;
@@ -129,6 +130,8 @@ struct ChargeJob<'a, L, H> {
     params: &'a ChargeParams,
     /// The provider's id of the customer, if the payer has one.
     customer: Option<&'a str>,
+    /// As in [`Gate::charge_remainder`].
+    counted: Option<&'a [String]>,
     attempt: &'a Attempt,
     send_until: BootTime,
 }
@@ -148,6 +151,7 @@ impl<'a, L, H> ChargeJob<'a, L, H> {
             bill,
             params,
             customer: None,
+            counted: None,
             attempt,
             send_until: BootTime::default(),
         }
@@ -293,6 +297,23 @@ impl Gate {
         open_attempt: Option<&Attempt>,
         payer: PayerChoice,
     ) -> Outcome {
+        self.charge_remainder(ledger, lease, bill, open_attempt, payer, None)
+            .await
+    }
+
+    /// As [`Gate::charge_payer`], for a bill that may be what remains after other payments.
+    /// `counted` names the payments that its amount already takes into account, and the gate passes
+    /// over them. Any other payment by another program holds the charge back, because it may be a
+    /// deposit. `None`: the bill is the whole invoice.
+    pub async fn charge_remainder<L: LedgerPort, H: HeldLease>(
+        &self,
+        ledger: &L,
+        lease: &H,
+        bill: &Bill,
+        open_attempt: Option<&Attempt>,
+        payer: PayerChoice,
+        counted: Option<&[String]>,
+    ) -> Outcome {
         self.env.pauses.reach("before_begin").await;
         if !lease.is_valid() {
             return Outcome::LeaseLost;
@@ -368,6 +389,7 @@ impl Gate {
             bill,
             params: &params,
             customer: payer.provider_customer.as_deref(),
+            counted,
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };

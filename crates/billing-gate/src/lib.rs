@@ -29,7 +29,7 @@ pub use client::bill_of;
 pub use config::{GateConfig, GateError};
 pub use endpoint::{BadUrl, Endpoint};
 pub use gate::events::{EventError, EventRecorder, Receipt};
-pub use gate::{Gate, ProviderProblem};
+pub use gate::{Gate, ProviderProblem, UNCOUNTED_PAYMENT};
 pub use http::{ANSWER_BYTES_MAX, CONNECTIONS_MAX};
 pub use metrics::{GateMetrics, KindCounts};
 pub use outcome::Outcome;

@@ -64,6 +64,9 @@ impl InvoiceResult {
     }
 }
 
+pub(crate) const POLICIES_REFUSE: &str =
+    "row-level security does not let the worker's role write its result";
+
 /// How invoices and results lie in a database. `Source` documents most methods.
 #[async_trait]
 pub(crate) trait Layout: Send + Sync {
@@ -96,8 +99,12 @@ pub(crate) trait Layout: Send + Sync {
     /// Checks the statements that write, and the privileges for them.
     async fn check_statements(&self) -> Result<(), Error>;
 
-    /// Whether row-level security lets the role write this row.
-    async fn policies_allow(&self, id: &str) -> Result<bool, Error>;
+    /// Says why a result would miss this owed row, or hit others. `None`: it would not.
+    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error>;
+
+    async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error>;
+
+    async fn announce_charge(&self, row: &Row) -> Result<(), Error>;
 
     async fn write(
         &self,

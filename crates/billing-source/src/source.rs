@@ -85,12 +85,23 @@ impl Source {
         self.check_server().await?;
         let mut row = self.rows(&[id]).await?.pop();
         if let Some(row) = row.as_mut().filter(|row| row.owed)
-            && !self.layout.policies_allow(id).await?
+            && let Some(why) = self.layout.obstacle(id).await?
         {
-            let why = "row-level security does not let the worker's role write its result";
             row.hold = Some(why.to_owned());
         }
         Ok(row)
+    }
+
+    /// The references of the payments that the row's amount takes into account, as far as the file
+    /// lists them. `None`: the amount is the invoice's total.
+    pub async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error> {
+        self.layout.counted_payments(id).await
+    }
+
+    /// Leaves a trace in billingd's own table, if there is one. It later proves that the row is the
+    /// one that was charged.
+    pub async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
+        self.layout.announce_charge(row).await
     }
 
     /// All rows that are owed and due. A large result waits in a temporary file in `folder`.

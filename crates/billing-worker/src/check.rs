@@ -5,6 +5,20 @@ use billing_core::Bill;
 use billing_gate::PayerChoice;
 use futures::future::BoxFuture;
 
+/// What the source says about a charge.
+pub struct Clearance {
+    pub payer: PayerChoice,
+    /// As in `Gate::charge_remainder`.
+    pub counted: Option<Vec<String>>,
+}
+
+impl From<PayerChoice> for Clearance {
+    fn from(payer: PayerChoice) -> Clearance {
+        let counted = None;
+        Clearance { payer, counted }
+    }
+}
+
 /// Compares a claimed invoice with its source, which may have changed since the submission.
 pub trait ChargeCheck: Send + Sync {
     /// `None`: the run sends nothing and releases the lease.
@@ -12,5 +26,5 @@ pub trait ChargeCheck: Send + Sync {
         &'a self,
         bill: &'a Bill,
         lease: &'a LeaseGuard,
-    ) -> BoxFuture<'a, Option<PayerChoice>>;
+    ) -> BoxFuture<'a, Option<Clearance>>;
 }

@@ -8,7 +8,7 @@ mod tally;
 mod webhooks;
 mod without_payer;
 
-pub use check::ChargeCheck;
+pub use check::{ChargeCheck, Clearance};
 pub use run::{Ending, Run, RunOptions};
 pub use stop::{StopSignal, Stopper};
 pub use tally::{RunPhase, Tally, Totals};

@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
-use crate::check::ChargeCheck;
+use crate::check::{ChargeCheck, Clearance};
 use crate::stop::StopSignal;
 use crate::tally::{RunPhase, Tally};
 use crate::without_payer::InvoicesWithoutPayer;
@@ -606,11 +606,11 @@ async fn charge(
             return unreadable(guard);
         }
     };
-    let payer = match check {
+    let clearance = match check {
         Some(check) => check.check(&bill, &guard).await,
-        None => Some(PayerChoice::Configured),
+        None => Some(PayerChoice::Configured.into()),
     };
-    let Some(payer) = payer else {
+    let Some(Clearance { payer, counted }) = clearance else {
         let why = "the source does not allow the charge".to_owned();
         return FinishedCharge {
             outcome: Some(Outcome::Postponed { why }),
@@ -620,8 +620,15 @@ async fn charge(
     let open_attempt = guard.open_attempt().map(Attempt::try_from);
     let outcome = match open_attempt.transpose() {
         Ok(attempt) => {
-            gate.charge_payer(&client, &guard, &bill, attempt.as_ref(), payer)
-                .await
+            gate.charge_remainder(
+                &client,
+                &guard,
+                &bill,
+                attempt.as_ref(),
+                payer,
+                counted.as_deref(),
+            )
+            .await
         }
         Err(error) => {
             tracing::error!(invoice = %invoice.invoice_id, %error, "this version cannot read the invoice's charge attempt");

@@ -26,6 +26,8 @@ const PAGE_SIZES: [u32; 3] = [100, 25, 5];
 /// For this long after its creation, a payment that waits for 3-D Secure delays the charge. Later
 /// it counts like any other open payment page.
 const CUSTOMER_PRESENT_S: u64 = 3_600;
+/// Begins the reason of an invoice whose remainder waits for a decision about another payment.
+pub const UNCOUNTED_PAYMENT: &str = "its amount may or may not count the payment";
 
 impl Gate {
     /// Fails if another payment of the invoice succeeded or is being processed. `ours` is this
@@ -71,6 +73,15 @@ impl Gate {
                         && self.is_lost_in_full(job, charge).await?
                     {
                         continue;
+                    }
+                    if let Some(counted) = job.counted.filter(|_| !other.by_billingd) {
+                        let names = [other.id.as_str(), charged.reference.as_str()];
+                        if counted.iter().any(|known| names.contains(&known.as_str())) {
+                            continue;
+                        }
+                        let why = format!("{UNCOUNTED_PAYMENT} {} of another program", other.id);
+                        tracing::warn!(%invoice, "not charged: {why}");
+                        return Err(self.try_later(job, why));
                     }
                     tracing::warn!(%invoice, reference = %charged.reference, "the invoice was charged outside this ledger; recording that payment");
                     return Err(Finding::ChargedEarlier(charged));

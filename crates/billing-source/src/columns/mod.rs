@@ -18,9 +18,10 @@ pub(crate) use crate::database::IdType;
 use crate::database::{Cells, Database, Dialect, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
-use crate::layout::{InvoiceResult, Layout, Written, json};
+use crate::layout::{InvoiceResult, Layout, POLICIES_REFUSE, Written, json};
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
 use crate::schema::TableSchema;
+use crate::signs::Sign;
 
 /// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
 /// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
@@ -37,6 +38,8 @@ pub(crate) struct ResultColumns {
     /// The table's name for statements.
     table: String,
     statements: Statements,
+    /// The amount column's name says that it is what remains after payments.
+    amount_is_open: bool,
     doubts: Option<DoubtColumns>,
 }
 
@@ -70,6 +73,8 @@ impl ResultColumns {
             config: config.clone(),
             database,
             table: schema.quoted(),
+            amount_is_open: Sign::of(schema.column(&config.columns.amount)?)
+                == Some(Sign::OpenAmount),
             doubts: DoubtColumns::new(schema, id, is_ignored),
             statements,
         };
@@ -241,11 +246,20 @@ impl Layout for ResultColumns {
         self.database.session().await?.validate(&update).await
     }
 
-    async fn policies_allow(&self, id: &str) -> Result<bool, Error> {
+    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
         let Some(sql) = &self.statements.policies_refuse else {
-            return Ok(true);
+            return Ok(None);
         };
-        Ok(self.database.query(sql, &[id]).await?.is_empty())
+        let refused = self.database.query(sql, &[id]).await?;
+        Ok(refused.first().map(|_| POLICIES_REFUSE))
+    }
+
+    async fn counted_payments(&self, _: &str) -> Result<Option<Vec<String>>, Error> {
+        Ok(self.amount_is_open.then(Vec::new))
+    }
+
+    async fn announce_charge(&self, _: &Row) -> Result<(), Error> {
+        Ok(())
     }
 
     async fn write(

@@ -102,9 +102,14 @@ fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
         let words = error.message().split(' ');
         let words: Vec<_> = words.filter(|word| !word.contains("://")).collect();
         // TOML puts a key below a heading into that table.
-        let advice = match error.message().contains("more than 1 element") {
-            true => "; [database] has one key, and all other keys stand above it",
-            false => "",
+        let advice = match error.message() {
+            text if text.contains("more than 1 element") => {
+                "; [database] has one key, and all other keys stand above it"
+            }
+            text if text.contains("missing field") => {
+                "; `billingctl source init` drafts a whole file"
+            }
+            _ => "",
         };
         setup_error!("line {line}: {}{advice}", words.join(" "))
     })

@@ -20,6 +20,7 @@ pub struct QueryConfig {
     pub questions: Vec<String>,
     pub owed: String,
     pub state: Option<String>,
+    pub payments: Option<String>,
     pub lock: Option<String>,
     #[serde(default, deserialize_with = "statements")]
     pub on_paid: Vec<String>,

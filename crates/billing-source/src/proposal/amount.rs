@@ -137,7 +137,7 @@ impl<'a> Proposer<'a> {
                 .status
                 .as_ref()
                 .is_some_and(|it| it.is_open.is_some());
-        if (misfits > 0 || kept > 0 || is_unused) && !self.is_chosen("amount") {
+        if (misfits > 0 || kept > 0 || is_unused) && !self.is_confirmed(name) {
             let finding = match (misfits, kept) {
                 (0, 0) => "it is 0 in every open row".to_owned(),
                 (0, _) => format!("it is not 0 in {kept} of the paid rows"),
@@ -147,8 +147,8 @@ impl<'a> Proposer<'a> {
                 ),
             };
             self.ask(format!(
-                "is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass --columns {} if it is, or else {}",
-                shell_word(&format!("amount={name}")),
+                "is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass --confirm {} if it is, or else {}",
+                shell_word(name),
                 ignore_option(name)
             ));
         }
@@ -251,7 +251,7 @@ impl<'a> Proposer<'a> {
         };
         if self.version == FileVersion::Columns
             || self.plan.unit == Some(Unit::Decimal)
-            || self.is_chosen("amount")
+            || self.is_confirmed(&amount.name)
             || folded(&amount.name).ends_with("minor")
         {
             return Ok(());
@@ -269,9 +269,9 @@ impl<'a> Proposer<'a> {
         codes.retain(|code| Currency::new(code).is_ok_and(|currency| decimals(currency) != 2));
         if !codes.is_empty() {
             self.ask(format!(
-                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass --columns {} if that is right, or else edit the amounts in the statements",
+                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass --confirm {} if that is right, or else edit the amounts in the statements",
                 amount.name,
-                shell_word(&format!("amount={}", amount.name))
+                shell_word(&amount.name)
             ));
         }
         Ok(())

@@ -19,6 +19,10 @@ const QUESTIONS: &str = "\
 const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
 const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
 const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
+const OWN_TABLES: &str = "# billingd's own tables.";
+const PAYMENTS: &str = "\
+# The PaymentIntents that the amount counts, such as deposits. Any other holds the charge back.
+# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\"";
 const ON_PAID: &str = "# Runs once for each payment, while the row still owes that amount.";
 const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
 const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
@@ -67,6 +71,7 @@ impl<'a> Proposer<'a> {
             self.state()
                 .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
         );
+        parts.extend(self.plan.amount_is_open.then(|| PAYMENTS.to_owned()));
         let changes = |value: for<'c> fn(&'c Change<'a>) -> &'c String| -> Vec<_> {
             let changes = self.plan.changes.iter();
             changes.map(|it| (it.column, value(it).clone())).collect()
@@ -87,11 +92,27 @@ impl<'a> Proposer<'a> {
                 None => format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]"),
             });
         }
+        // The search path may differ between roles, and must not lead to a second pair of tables.
+        let schema = self.survey.table.schema.as_deref();
+        let names = schema
+            .filter(|name| !name.contains('.'))
+            .map(OwnTables::names_in);
+        let (results, events) = names
+            .as_ref()
+            .map(|[results, events]| (&**results, &**events))
+            .unzip();
+        parts.extend(results.zip(events).map(|(results, events)| {
+            format!(
+                "{OWN_TABLES}\nresults = {}\nevents = {}",
+                string(results),
+                string(events)
+            )
+        }));
         let location = toml::to_string(location).map_err(|error| setup_error!("{error}"))?;
         parts.push(format!("[database]\n{location}"));
         let text = parts.join("\n\n");
         Config::parse(&text)?;
-        let own_tables = OwnTables::default_names(self.survey.table.dialect);
+        let own_tables = OwnTables::new(self.survey.table.dialect, results, events);
         Ok(Proposal {
             version: FileVersion::Queries,
             table: self.survey.table.name.clone(),

@@ -50,6 +50,8 @@ pub struct Choices {
     pub conditions: Vec<String>,
     /// Columns and tables that do not change what is owed.
     pub ignore: Vec<String>,
+    /// Amount columns that the draft reads correctly, although it has a doubt.
+    pub confirm: Vec<String>,
     /// Relative to the folder of the file.
     pub payers: Option<PathBuf>,
     /// The role in the GRANTs.
@@ -185,6 +187,13 @@ impl<'a> Proposer<'a> {
         self.choices.ignore.iter().any(|ignored| ignored == name)
     }
 
+    fn is_confirmed(&self, name: &str) -> bool {
+        self.choices
+            .confirm
+            .iter()
+            .any(|confirmed| confirmed == name)
+    }
+
     fn is_in_condition(&self, name: &str) -> bool {
         let mut conditions = self.choices.conditions.iter();
         conditions.any(|sql| survey::mentions(sql, name))
@@ -217,6 +226,9 @@ impl<'a> Proposer<'a> {
     /// Refuses names that the database does not have, because a typing error would answer nothing.
     async fn check_choices(&mut self) -> Result<(), Error> {
         fields::check_names(self.choices.columns.keys())?;
+        for name in &self.choices.confirm {
+            self.survey.table.column(name)?;
+        }
         for name in &self.choices.ignore {
             let is_known = self.survey.table.column(name).is_ok()
                 || self.survey.tables.iter().any(|table| table.name == *name);

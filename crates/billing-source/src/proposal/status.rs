@@ -172,9 +172,11 @@ impl<'a> Proposer<'a> {
             let note = format!("rows whose {name:?} is {others} are not charged");
             self.plan.notes.push(note);
         }
-        if !partly_paid.is_empty() && !self.plan.amount_is_open && !self.is_chosen("amount") {
+        let is_confirmed =
+            (self.plan.columns.get("amount")).is_some_and(|it| self.is_confirmed(&it.name));
+        if !partly_paid.is_empty() && !self.plan.amount_is_open && !is_confirmed {
             self.ask(format!(
-                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --columns amount=NAME with what remains, or leave them out of --open"
+                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
             ));
         }
         if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {

@@ -30,11 +30,18 @@ const DEFINITIONS: &str = "
 pub type Named = Vec<(String, Sql)>;
 
 pub fn reads(statements: &Statements) -> Named {
-    let state = statements.state.iter().map(|state| state.bind_id(None));
-    let state = state.map(|sql| ("state".to_owned(), sql));
-    state
-        .chain([("owed".to_owned(), statements.all_owed())])
-        .collect()
+    let mut named = vec![("owed".to_owned(), statements.all_owed())];
+    for (name, query) in [
+        ("state", &statements.state),
+        ("payments", &statements.payments),
+    ] {
+        named.extend(
+            query
+                .iter()
+                .map(|query| (name.to_owned(), query.bind_id(None))),
+        );
+    }
+    named
 }
 
 /// The user's statements that write or lock.

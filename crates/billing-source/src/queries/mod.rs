@@ -22,7 +22,7 @@ use crate::config::QueryConfig;
 use crate::database::{Address, Cells, Database, Dialect, Session, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
-use crate::layout::{InvoiceResult, Layout, Written, json};
+use crate::layout::{InvoiceResult, Layout, POLICIES_REFUSE, Written, json};
 use crate::row::{InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
 use crate::signs::Sign;
@@ -192,6 +192,7 @@ impl Layout for Queries {
             [
                 Some(&config.owed),
                 config.state.as_ref(),
+                config.payments.as_ref(),
                 config.lock.as_ref(),
             ],
             [&config.on_paid, &config.on_failed, &config.on_returned],
@@ -281,17 +282,51 @@ impl Layout for Queries {
         checks::validate(database, &all, self.config.row_security).await
     }
 
-    async fn policies_allow(&self, id: &str) -> Result<bool, Error> {
+    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+        let statements = &self.statements;
+        let Some(find_row) = statements
+            .find_row
+            .as_ref()
+            .filter(|_| statements.has_statements())
+        else {
+            return Ok(None);
+        };
+        let mut session = self.database.session().await?;
+        match session.count(&find_row.bind_id(Some(id))).await? {
+            0 => {
+                return Ok(Some(
+                    "`owed` returns it, but a search for :id does not find it, so the statements would miss it",
+                ));
+            }
+            2.. if self.config.lock.is_none() => {
+                return Ok(Some(
+                    "its table has several rows with this id, so the statements could change another one: use a unique column as id, or say in `lock` which row is meant",
+                ));
+            }
+            _ => {}
+        }
         let applies = self.config.row_security && self.database.dialect() == Dialect::Postgres;
         // A locking read obeys the policies for UPDATE.
-        match self
-            .statements
+        match statements
             .lock(Some(id), "FOR KEY SHARE")
             .filter(|_| applies)
         {
-            Some(lock) => Ok(self.database.session().await?.count(&lock).await? > 0),
-            None => Ok(true),
+            Some(lock) => Ok((session.count(&lock).await? == 0).then_some(POLICIES_REFUSE)),
+            None => Ok(None),
         }
+    }
+
+    async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error> {
+        let mut session = self.database.session().await?;
+        self.reader().payments(&mut session, id).await.map(Some)
+    }
+
+    async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
+        if row.fence.is_none() {
+            let [insert, _] = self.tables.raise_fence(&row.id, FencingToken(0));
+            self.database.session().await?.execute(&insert).await?;
+        }
+        Ok(())
     }
 
     /// Each invoice has a transaction of its own, so that the application waits for one row at most.

@@ -62,8 +62,9 @@ impl OwnTables {
         }
     }
 
-    pub fn default_names(dialect: Dialect) -> OwnTables {
-        OwnTables::new(dialect, None, None)
+    /// The default names, in this schema.
+    pub fn names_in(schema: &str) -> [String; 2] {
+        [RESULTS_DEFAULT, EVENTS_DEFAULT].map(|name| format!("{schema}.{name}"))
     }
 
     pub fn quoted(&self) -> [&str; 2] {
@@ -163,10 +164,12 @@ impl OwnTables {
         self.bind(&text, &[("id", Value::Text(Some(id)))])
     }
 
+    /// Includes the invoices whose returned payment may still stand in the application.
     pub fn paid_ids(&self) -> Sql {
-        let results = &self.results;
+        let [results, events] = self.quoted();
         Sql::plain(format!(
-            "SELECT invoice_id FROM {results} WHERE status = 'paid'"
+            "SELECT invoice_id FROM {results} WHERE status = 'paid'
+            UNION SELECT invoice_id FROM {events} WHERE kind = 'returned' AND applied = 0"
         ))
     }
 

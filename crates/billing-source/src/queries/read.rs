@@ -48,6 +48,25 @@ impl Reader<'_> {
         Ok(ids.iter().map(row).collect())
     }
 
+    /// The references that the query `payments` lists.
+    pub async fn payments(
+        &self,
+        session: &mut Session<'_>,
+        id: &str,
+    ) -> Result<Vec<String>, Error> {
+        let statements = self.statements;
+        let Some(query) = statements
+            .payments
+            .as_ref()
+            .filter(|_| statements.id_type.accepts(id))
+        else {
+            return Ok(Vec::new());
+        };
+        let rows = session.rows(&query.bind_id(Some(id))).await;
+        let rows = rows.map_err(|error| error.of("payments"))?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+
     /// One row with its status.
     pub async fn row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
         let row = self.rows(session, &[id]).await?.pop();

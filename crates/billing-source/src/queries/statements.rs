@@ -54,6 +54,8 @@ pub struct Statements {
     pub origin: Option<Origin>,
     /// Returns state and reference as text.
     pub state: Option<Template>,
+    /// Returns references as text.
+    pub payments: Option<Template>,
     /// Finds the row to lock. `None`: neither the file nor `owed` says which one that is.
     pub find_row: Option<Template>,
     /// In the order of [`EventKind::ALL`].
@@ -72,10 +74,22 @@ impl Statements {
         let id_type = IdType::named(dialect, &id.sql_type).ok_or_else(|| {
             setup_error!("owed: id must be an integer, a uuid or text; convert it with CAST")
         })?;
-        let state = match &config.state {
-            Some(text) => Some(state_query(text, dialect, session).await?),
-            None => None,
-        };
+        let state = text_query(
+            "state",
+            config.state.as_deref(),
+            &STATE_COLUMNS,
+            dialect,
+            session,
+        )
+        .await?;
+        let payments = text_query(
+            "payments",
+            config.payments.as_deref(),
+            &["reference"],
+            dialect,
+            session,
+        )
+        .await?;
         let find_row = match (&config.lock, &id.origin) {
             (Some(text), _) => Some(by_id("lock", text, dialect)?),
             (None, Some(origin)) => find_in(origin, dialect, session).await?,
@@ -96,6 +110,7 @@ impl Statements {
             origin: id.origin.clone(),
             owed,
             state,
+            payments,
             find_row,
             on_event: [
                 on_event("on_paid", &config.on_paid, "paid_at")?,
@@ -108,7 +123,26 @@ impl Statements {
                 "owed takes its id from no table, so billingd cannot tell which row to lock: add a statement such as lock = \"SELECT 1 FROM invoices WHERE id = :id\""
             ));
         }
-        Ok(statements)
+        let table = statements
+            .origin
+            .as_ref()
+            .map(|origin| origin.table.to_lowercase());
+        let changes_all = |statement: &&Template| {
+            matches!(&*statement.verb, "update" | "delete")
+                && table.iter().any(|table| statement.words.contains(table))
+                && statement.parameters().all(|name| name != "id")
+        };
+        match statements.on_event.iter().flatten().find(changes_all) {
+            Some(statement) => Err(setup_error!(
+                "an {} would change every invoice: add a condition with :id",
+                statement.verb.to_uppercase()
+            )),
+            None => Ok(statements),
+        }
+    }
+
+    pub fn has_statements(&self) -> bool {
+        self.on_event.iter().any(|list| !list.is_empty())
     }
 
     pub fn on(&self, kind: EventKind) -> &[Template] {
@@ -117,7 +151,7 @@ impl Statements {
 
     /// A transaction of SQLite locks the whole file.
     fn needs_lock(&self) -> bool {
-        self.dialect != Dialect::Sqlite && self.on_event.iter().any(|list| !list.is_empty())
+        self.dialect != Dialect::Sqlite && self.has_statements()
     }
 
     /// Locks the invoice's row with `clause`. `None`: no statement needs a lock.
@@ -252,17 +286,28 @@ fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<Invoice
     })
 }
 
-async fn state_query(
-    text: &str,
+/// A query by id that returns `names` as text. Only the first of them is required.
+async fn text_query(
+    name: &str,
+    text: Option<&str>,
+    names: &[&str],
     dialect: Dialect,
     session: &mut Session<'_>,
-) -> Result<Template, Error> {
-    let query = by_id("state", text, dialect)?;
-    let columns = result_columns("state", &query, &STATE_COLUMNS, session).await?;
-    let cell = |column: &ResultColumn| dialect.text(&format!("s.{}", dialect.quoted(&column.name)));
-    let state = cell(required("state", &columns, "state")?);
-    let reference = find(&columns, "reference").map_or(dialect.text("NULL"), cell);
-    Ok(query.wrapped(&format!("SELECT {state}, {reference} FROM ("), ") AS s"))
+) -> Result<Option<Template>, Error> {
+    let Some(text) = text else {
+        return Ok(None);
+    };
+    let query = by_id(name, text, dialect)?;
+    let columns = result_columns(name, &query, names, session).await?;
+    required(name, &columns, names[0])?;
+    let cells = names.iter().map(|name| match find(&columns, name) {
+        Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
+        None => dialect.text("NULL"),
+    });
+    let cells = Vec::from_iter(cells).join(", ");
+    Ok(Some(
+        query.wrapped(&format!("SELECT {cells} FROM ("), ") AS s"),
+    ))
 }
 
 /// `None`: the database has named a subquery, or a view whose rows it cannot lock.

@@ -36,7 +36,9 @@ impl Booking<'_, '_> {
             return Ok(Written::Later);
         }
         let stored = self.tables.results(self.session, &[id]).await?.remove(id);
-        let stored = stored.ok_or_else(|| Error::Refused("its result is hidden".to_owned()))?;
+        let stored = stored.ok_or_else(|| {
+            Error::Refused("a policy hides its row in the table of results".to_owned())
+        })?;
         let mut events = self.tables.events(self.session, id).await?;
         let known_events = events.len();
 
@@ -54,9 +56,10 @@ impl Booking<'_, '_> {
         match (standing, result.payment()) {
             (Some(paid), payment) => {
                 let reference = &paid.reference;
-                next.booked = paid.applied
-                    || stored.booked
-                    || self.read_row().await?.reference.as_ref() == Some(reference);
+                next.booked = paid.applied || stored.booked || {
+                    let row = self.read_row().await?;
+                    self.shows(&row, reference).await?
+                };
                 let mismatch = match payment {
                     Some(other) if other != reference => {
                         Some(result.unbooked(&format!("{reference} has paid it before")))
@@ -122,6 +125,21 @@ impl Booking<'_, '_> {
             event.applied = event.applied && self.run_statements(&event).await?;
             self.record(event, events).await?;
         }
+        // The shop or a worker of version 1 may have booked a payment that has no event.
+        let is_new =
+            |reference: &&String| events.iter().all(|event| event.reference != **reference);
+        if let Some(reference) = result
+            .struck
+            .last()
+            .filter(is_new)
+            .filter(|_| result.payments.is_empty())
+        {
+            let row = self.read_row().await?;
+            if !row.owed && row.status.as_deref().is_none_or(|word| word == "paid") {
+                let event = self.event(EventKind::Returned, reference, &row, false);
+                self.record(event, events).await?;
+            }
+        }
         Ok(())
     }
 
@@ -136,11 +154,13 @@ impl Booking<'_, '_> {
             return Ok(Some(result.unbooked("this payment was returned before")));
         }
         let row = self.locked_row().await?;
-        let shown = row.reference.as_deref() == Some(reference);
+        let shown = self.shows(&row, reference).await?;
         let owes = !shown && row.debt.as_ref() == Ok(&result.debt);
         let event = self.event(EventKind::Paid, reference, &row, owes);
         if owes && !self.run_statements(&event).await? {
-            return Err(Error::Refused("on_paid has changed no row".to_owned()));
+            return Err(Error::Refused(
+                "on_paid has found no row to change".to_owned(),
+            ));
         }
         // Without an attempt, an operator has recorded a payment that the application knows too.
         let is_known = shown || (!row.owed && result.attempts == 0 && row.state == RowState::Paid);
@@ -150,7 +170,7 @@ impl Booking<'_, '_> {
         let why = match (row.state, &row.status) {
             _ if row.owed => "the row has another amount or customer".to_owned(),
             (RowState::Missing, _) => "the row is gone".to_owned(),
-            (_, Some(status)) => format!("the row is {status} without this payment"),
+            (_, Some(status)) => format!("the row became {status} before billingd booked it"),
             (_, None) => "`owed` no longer returns the row".to_owned(),
         };
         // A later write may book the payment only if the application has not. Otherwise the payment
@@ -161,6 +181,15 @@ impl Booking<'_, '_> {
         self.record(event, events).await?;
         let advice = "billingd will not book it; make sure that the application has it";
         Ok(Some(result.unbooked(&format!("{why}: {advice}"))))
+    }
+
+    /// Whether the application names this payment for the row.
+    async fn shows(&mut self, row: &Row, reference: &str) -> Result<bool, Error> {
+        let listed = self.reader.payments(self.session, self.id).await?;
+        Ok(listed
+            .iter()
+            .chain(&row.reference)
+            .any(|known| known == reference))
     }
 
     async fn book_failure(&mut self, events: &mut Vec<Event>) -> Result<(), Error> {
@@ -198,7 +227,7 @@ impl Booking<'_, '_> {
         self.session.execute(&insert).await.map(drop)
     }
 
-    /// Returns false if the statements are known to have changed no row.
+    /// Returns false if the statements are known to have missed the invoice.
     async fn run_statements(&mut self, event: &Event) -> Result<bool, Error> {
         let statements = self.reader.statements.on(event.kind);
         let paid_at_s = self.result.paid_at_s.map(|seconds| seconds.to_string());
@@ -209,11 +238,16 @@ impl Booking<'_, '_> {
             self.result.reason.as_deref(),
             paid_at_s.as_deref(),
         );
-        let mut changed = statements.is_empty();
+        let (mut changed, mut missed) = (statements.is_empty(), false);
         for statement in statements {
             let rows = self.session.execute(&statement.bind(&values)).await;
             let rows = rows.map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
             changed |= rows > 0 || VERBS_WITHOUT_COUNT.contains(&statement.verb.as_str());
+            missed |= rows == 0 && statement.verb == "update";
+        }
+        // An INSERT that has succeeded must not hide an UPDATE that has found no row.
+        if missed && event.kind == EventKind::Paid {
+            return Ok(changed && self.read_row().await?.debt.as_ref() != Ok(&self.result.debt));
         }
         Ok(changed)
     }

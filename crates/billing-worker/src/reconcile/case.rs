@@ -3,7 +3,7 @@
 
 use billing_client::v1::{self, InvoiceStatus};
 use billing_core::{Currency, InvoiceId};
-use billing_gate::{ChargeState, ProviderCharge};
+use billing_gate::{ChargeState, ProviderCharge, UNCOUNTED_PAYMENT};
 use billing_sheets::Money;
 
 use super::report::{Finding, FindingKind};
@@ -189,6 +189,7 @@ impl Case {
         let proved = matches!(&self.findings()[..], [only] if only.kind == FindingKind::NotPaid)
             && (ours || charge.idempotency_key.is_none())
             && (live || terms.map_or(ours, |terms| !terms.live))
+            && !self.ledger.reason.contains(UNCOUNTED_PAYMENT)
             && charge.refunded_minor == 0
             && charge.has_certain_unit()
             && charge
@@ -229,7 +230,7 @@ fn is_of_ledger(charge: &ProviderCharge, ledger_id: &str) -> bool {
     key.is_some_and(|key| key.split('.').next() == Some(ledger_id))
 }
 
-fn names(references: &[String], charge: &ProviderCharge) -> bool {
+pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
     references
         .iter()
         .any(|reference| charge.has_reference(reference))

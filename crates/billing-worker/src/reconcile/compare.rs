@@ -10,10 +10,11 @@ use billing_client::{Client, Failure, Rejection};
 use billing_core::InvoiceId;
 use billing_env::MonoTime;
 use billing_gate::{Gate, ProviderCharge};
+use billing_source::Source;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::RecordedPayments;
-use super::case::{Case, Fix, Unmatched};
+use super::case::{Case, Fix, Unmatched, names};
 use super::report::{Compared, Payment, Scope, account_name};
 use super::steps::Steps;
 
@@ -53,6 +54,7 @@ pub struct CompareArgs {
 pub async fn compare(
     client: &Client,
     gate: &Gate,
+    source: Option<&Source>,
     scope: &Scope,
     args: &CompareArgs,
     steps: &Steps,
@@ -90,6 +92,7 @@ pub async fn compare(
     let comparison = Comparison {
         client,
         gate,
+        source,
         scope,
         args,
         recorded: &recorded,
@@ -129,6 +132,7 @@ pub async fn compare(
 struct Comparison<'a> {
     client: &'a Client,
     gate: &'a Gate,
+    source: Option<&'a Source>,
     scope: &'a Scope,
     args: &'a CompareArgs,
     recorded: &'a RecordedPayments,
@@ -230,6 +234,17 @@ impl Comparison<'_> {
         ledger: v1::GetInvoiceResponse,
         mut charges: Vec<ProviderCharge>,
     ) -> anyhow::Result<Case> {
+        // A deposit that the database has subtracted is no payment of the ledger's invoice.
+        let is_outside = |charge: &ProviderCharge| {
+            charge.idempotency_key.is_none() && !names(&ledger.charge_references, charge)
+        };
+        if let Some(source) = self.source.filter(|_| charges.iter().any(is_outside)) {
+            let counted = source
+                .counted_payments(id.as_str())
+                .await?
+                .unwrap_or_default();
+            charges.retain(|charge| !(is_outside(charge) && names(&counted, charge)));
+        }
         let mut unmatched = Vec::new();
         for reference in &ledger.charge_references {
             if charges.iter().any(|charge| charge.has_reference(reference)) {

@@ -171,15 +171,23 @@ impl ReconcileArgs {
             Ok(())
         };
         let mut paid = BTreeSet::new();
-        compare(client, gate, &scope, &self.compare, steps, |compared| {
-            let payments = compared.payments.iter().filter(|_| source.is_some());
-            paid.extend(
-                payments
-                    .flat_map(|payment| &payment.invoice_id)
-                    .map(ToString::to_string),
-            );
-            add(compared)
-        })
+        compare(
+            client,
+            gate,
+            source.as_ref(),
+            &scope,
+            &self.compare,
+            steps,
+            |compared| {
+                let payments = compared.payments.iter().filter(|_| source.is_some());
+                paid.extend(
+                    payments
+                        .flat_map(|payment| &payment.invoice_id)
+                        .map(ToString::to_string),
+                );
+                add(compared)
+            },
+        )
         .await?;
         if let Some(source) = &source {
             let findings =

@@ -147,7 +147,7 @@ impl FindingKind {
                 "Paid, and missing in the database. Restore the row with its id, or refund the payment"
             }
             FindingKind::ReusedId => {
-                "The row is not the ledger's invoice. Change it back, or give it a new id"
+                "The row is not the invoice that was charged. Change it back, or bill what is still owed under a new id"
             }
             FindingKind::NotBooked => {
                 "Paid, and not booked in the database. Run a worker with --source and read its log"

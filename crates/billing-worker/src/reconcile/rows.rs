@@ -103,7 +103,7 @@ async fn findings(
 
 /// The difference about an invoice for which the ledger has a payment.
 fn of_paid(row: Option<&Row>, recorded: &Recorded, live: bool) -> Option<(FindingKind, String)> {
-    let received = |why: &str| format!("received {}, but {why}", recorded.debt);
+    let received = |why: &str| format!("paid as an invoice of {}, but {why}", recorded.debt);
     let Some(row) = row.filter(|row| row.state != RowState::Missing) else {
         return Some((
             FindingKind::RowLost,
@@ -136,6 +136,11 @@ fn of_paid(row: Option<&Row>, recorded: &Recorded, live: bool) -> Option<(Findin
 
 /// The difference about a row for which the ledger has no payment.
 fn of_unpaid(row: &Row, recorded: Option<&Recorded>, gate: &Gate) -> Option<(FindingKind, String)> {
+    let struck = recorded.map_or(&[][..], |recorded| &recorded.invoice.struck_references);
+    if row.state == RowState::Paid && row.reference.is_none() && !struck.is_empty() {
+        let why = format!("the row is paid, but {} was returned", struck.join(", "));
+        return Some((FindingKind::BookedOnly, why));
+    }
     let booked = row
         .reference
         .as_ref()
@@ -145,9 +150,7 @@ fn of_unpaid(row: &Row, recorded: Option<&Recorded>, gate: &Gate) -> Option<(Fin
     };
     let why = match recorded {
         None => "the ledger does not know the invoice",
-        Some(recorded) if row.names_any(&recorded.invoice.struck_references) => {
-            "its payment was returned"
-        }
+        Some(_) if row.names_any(struck) => "its payment was returned",
         // The application may have written a reference of its own.
         Some(recorded) if recorded.status() == InvoiceStatus::Cancelled => return None,
         Some(_) if !gate.is_payment_id(reference) => return None,

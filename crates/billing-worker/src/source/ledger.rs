@@ -65,8 +65,20 @@ impl Recorded {
         let known = &self.debt;
         let is_fixed = self.invoice.attempts > 0 || known.customer != debt.customer;
         (known != debt && is_fixed).then(|| {
-            format!("the row says {debt}, but the ledger has fixed {known}: change the row back, or close it and add a new one")
+            let advice = self.advice("change the row back, or close it and add a new one");
+            format!("the row says {debt}, but the invoice was submitted as {known} and cannot change any more: {advice}")
         })
+    }
+
+    /// `if_unpaid`, unless obeying it would collect the money again.
+    fn advice(&self, if_unpaid: &str) -> String {
+        match self.payments() {
+            [] => if_unpaid.to_owned(),
+            payments => format!(
+                "the customer has paid with {}; book that, and bill only the rest under a new id",
+                payments.join(", ")
+            ),
+        }
     }
 
     /// Says why the row may be another invoice with the same id, as after a restore of the
@@ -80,7 +92,9 @@ impl Recorded {
         let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
         (own != known && row.owed && !is_known && !is_untouched).then(|| {
             let (own, known) = (time(own), time(known));
-            format!("it is due at {own}, but the ledger has charged this id as due at {known}. If it is another invoice, give it a new id. If it is the same, run a worker with --trust-row-ids")
+            let payments = self.payments().join(", ");
+            let paid = if payments.is_empty() { "attempted".to_owned() } else { format!("paid with {payments}") };
+            format!("it is due at {own}, but the invoice with this id was due at {known} and was {paid}. If the row is that invoice, run a worker with --trust-row-ids. Only if it is another debt, give it a new id")
         })
     }
 

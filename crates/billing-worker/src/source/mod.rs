@@ -133,8 +133,9 @@ impl Source {
         Ok(Some(Arc::new(source)))
     }
 
-    fn mapping(&self) -> String {
-        format!("live={} {}", self.gate.is_live(), self.database.mapping())
+    fn read_state(&self) -> Result<State> {
+        let mapping = format!("live={} {}", self.gate.is_live(), self.database.mapping());
+        State::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
     }
 
     /// For temporary files. A container may have no other writable folder.
@@ -143,7 +144,7 @@ impl Source {
     }
 
     async fn confirm(&self, yes: bool) -> Result<()> {
-        let mut state = State::read(&self.state_file, self.mapping())?;
+        let mut state = self.read_state()?;
         if state.confirmed {
             return Ok(());
         }
@@ -185,7 +186,7 @@ impl Source {
     /// Runs the charges beside the scans and the write-back, and then writes the last results.
     pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> Result<Ending> {
         let run = run.with_check(Arc::new(RowCheck::new(self.clone(), stop.clone())));
-        let write_back = WriteBack::new(self, State::read(&self.state_file, self.mapping())?);
+        let write_back = WriteBack::new(self, self.read_state()?);
         let patience = self.options.until_empty.then_some(self.options.patience);
         let scan = || self.retry(Job::Scan, patience, || self.scan(&write_back));
         let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());

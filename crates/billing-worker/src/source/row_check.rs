@@ -10,7 +10,7 @@ use billing_client::LeaseGuard;
 use billing_core::Bill;
 use billing_gate::{Payer, PayerChoice};
 use billing_source::{Debt, Row, RowState};
-use billing_worker::{ChargeCheck, StopSignal};
+use billing_worker::{ChargeCheck, Clearance, StopSignal};
 use futures::future::BoxFuture;
 
 use super::ledger::{Recorded, submission, submitted_due_s};
@@ -32,13 +32,13 @@ impl ChargeCheck for RowCheck {
         &'a self,
         bill: &'a Bill,
         lease: &'a LeaseGuard,
-    ) -> BoxFuture<'a, Option<PayerChoice>> {
+    ) -> BoxFuture<'a, Option<Clearance>> {
         Box::pin(async move {
             let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
             let mut logged = false;
-            let row = loop {
+            let (counted, row) = loop {
                 match self.read_row(lease.invoice_id()).await {
-                    Ok(row) => break row,
+                    Ok(read) => break read,
                     Err(_) if logged => {}
                     Err(error) => {
                         tracing::warn!(invoice = %bill.invoice, %error, "the charge waits for the database")
@@ -52,11 +52,13 @@ impl ChargeCheck for RowCheck {
                 }
             };
             let choice = self.decide(row, bill, lease).await;
-            choice.unwrap_or_else(|error| {
+            let withheld = |error| {
                 Some(PayerChoice::Withheld(format!(
-                    "its row has changed: {error}"
+                    "its row cannot be checked: {error}"
                 )))
-            })
+            };
+            let payer = choice.unwrap_or_else(withheld)?;
+            Some(Clearance { payer, counted })
         })
     }
 }
@@ -66,9 +68,14 @@ impl RowCheck {
         RowCheck { source, stop }
     }
 
-    async fn read_row(&self, id: &str) -> Result<Option<Row>> {
+    /// Reads the payments first, so that the row's amount counts each of them.
+    async fn read_row(&self, id: &str) -> Result<(Option<Vec<String>>, Option<Row>)> {
         self.source.health.check().map_err(anyhow::Error::msg)?;
-        Ok(self.source.database.row_to_charge(id).await?)
+        let database = &self.source.database;
+        Ok((
+            database.counted_payments(id).await?,
+            database.row_to_charge(id).await?,
+        ))
     }
 
     async fn decide(
@@ -119,7 +126,7 @@ impl RowCheck {
             .zip(due_s)
             .is_some_and(|(own, known)| own != known);
         if *debt == Debt::from(bill) && !is_postponed {
-            return Ok(Some(self.payer(&row, debt)));
+            return self.clear(&row, debt).await;
         }
         let recorded = recorded().await?;
         let conflict = recorded.conflict(debt);
@@ -128,7 +135,7 @@ impl RowCheck {
         }
         if recorded.invoice.attempts > 0 {
             // Only the due date differs, and the ledger has fixed it.
-            return Ok(Some(self.payer(&row, debt)));
+            return self.clear(&row, debt).await;
         }
         let reason = format!("its row was corrected to {debt}");
         tracing::info!(invoice = id, "{reason}");
@@ -140,6 +147,11 @@ impl RowCheck {
             .submit_invoices([submission(&row, debt)], |_| {})
             .await?;
         Ok(None)
+    }
+
+    async fn clear(&self, row: &Row, debt: &Debt) -> Result<Option<PayerChoice>> {
+        self.source.database.announce_charge(row).await?;
+        Ok(Some(self.payer(row, debt)))
     }
 
     fn payer(&self, row: &Row, debt: &Debt) -> PayerChoice {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::Failure;
 use billing_client::v1::InvoiceStatus;
+use billing_gate::UNCOUNTED_PAYMENT;
 use billing_sheets::grouped;
 use billing_source::{Debt, Row, RowState};
 
 use super::ledger::{Recorded, history, submission};
-use super::lost::LostPayments;
+use super::lost::{LostPayments, REPEAT_REASON, repeat_report};
 use super::write_back::WriteBack;
 use super::{CANCEL_REASON, Source};
 
@@ -41,6 +42,11 @@ impl Source {
                 failed += u64::from(status == Some(InvoiceStatus::Failed));
                 let chargeable = match &recorded {
                     Some(recorded) => self.compare(row, debt, recorded, write_back).await?,
+                    None if row.state == RowState::Failed => {
+                        let why = "its attempts were used up under another ledger; to charge it again, delete its row from billingd's table of results";
+                        self.health.report(&row.id, why);
+                        false
+                    }
                     None => self.may_charge(row),
                 };
                 let is_new = recorded.iter().all(|known| known.invoice.attempts == 0);
@@ -111,15 +117,17 @@ impl Source {
             self.health.report(&row.id, &problem);
             return Ok(false);
         }
+        let reason = &recorded.invoice.reason;
+        if status == InvoiceStatus::Pending && reason.contains(UNCOUNTED_PAYMENT) {
+            let advice = "If the amount is what remains after it, let `payments` in billing.toml list it, and run `billingctl invoice retry`. If it pays the invoice, book it in the application";
+            self.health.report(&row.id, &format!("{reason}. {advice}"));
+        }
         let is_unwritten = recorded.invoice.attempts > 0 && row.fence.is_none();
         match status {
             InvoiceStatus::Paid if row.names_any(recorded.payments()) => {}
             InvoiceStatus::Paid => write_back.suspect(&row.id),
-            InvoiceStatus::Failed if self.database.marks_failures() => {
-                if row.state != RowState::Failed {
-                    write_back.suspect(&row.id);
-                }
-            }
+            InvoiceStatus::Failed if row.state == RowState::Failed => {}
+            InvoiceStatus::Failed if self.database.marks_failures() => write_back.suspect(&row.id),
             // The audit log is about to bring the result.
             InvoiceStatus::Processing | InvoiceStatus::Charging => {}
             _ if is_unwritten || row.names_any(&recorded.invoice.struck_references) => {
@@ -149,6 +157,9 @@ impl Source {
         let request = since_requeue
             .filter(|record| matches!(&*record.what, "cancelled" | "withdrawal asked"))
             .last();
+        if let Some(record) = request.filter(|record| record.detail.starts_with(REPEAT_REASON)) {
+            self.health.report(id, &repeat_report(&record.detail));
+        }
         if request.is_none_or(|record| record.detail != CANCEL_REASON) {
             return Ok(false);
         }

@@ -34,11 +34,18 @@ pub struct State {
     /// Paid invoices whose rows the database has lost.
     #[serde(default)]
     pub lost: BTreeSet<String>,
+    /// The application removes paid rows, so a missing row is no sign of a restore.
+    #[serde(default)]
+    pub archives_paid_rows: bool,
+    /// When a worker began this state, in unix milliseconds. It does not know which older results
+    /// were written.
+    #[serde(default)]
+    pub since_ms: i64,
 }
 
 impl State {
     /// Starts anew if the file is missing, empty, or about another mapping.
-    pub fn read(path: &Path, mapping: String) -> Result<State> {
+    pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<State> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error) if error.kind() == ErrorKind::NotFound => 0,
@@ -50,8 +57,11 @@ impl State {
                 "{} is not a worker's state: delete it, or name another file with --source-state",
                 path.display()
             ),
-            Ok(_) | Err(_) => State {
+            earlier => State {
                 version: VERSION,
+                since_ms: now_ms.cast_signed(),
+                // Each scan checks these against the database.
+                lost: earlier.map(|state| state.lost).unwrap_or_default(),
                 mapping,
                 ..State::default()
             },

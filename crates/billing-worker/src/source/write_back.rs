@@ -40,7 +40,7 @@ const WITHOUT_RESULT: [&str; 7] = [
     "released",
 ];
 
-/// The unix seconds at which the ledger recorded payments, by invoice and reference.
+/// The unix milliseconds at which the ledger recorded payments, by invoice and reference.
 type PaymentTimes = BTreeMap<(String, String), i64>;
 
 /// Why the worker writes a result.
@@ -60,17 +60,12 @@ pub struct WriteBack<'a> {
     /// Rows that lacked their payment or failure in a scan.
     suspects: RefCell<BTreeSet<String>>,
     retry_due: Cell<bool>,
-    /// In unix seconds. Without a position in the audit log, the worker also reads payments for rows
-    /// that the application has archived long ago.
-    expects_rows_since_s: i64,
 }
 
 impl<'a> WriteBack<'a> {
     pub fn new(source: &'a Source, state: State) -> Self {
-        let now_s = (source.client.env().clock.wall_ms() / 1_000).cast_signed();
         WriteBack {
             source,
-            expects_rows_since_s: if state.audit_index == 0 { now_s } else { 0 },
             state: RefCell::new(state),
             suspects: RefCell::default(),
             retry_due: Cell::new(false),
@@ -207,11 +202,13 @@ impl<'a> WriteBack<'a> {
     }
 
     fn report_payments_without_row(&self, ids: &[&str], rows: &[Row], times: &PaymentTimes) {
+        let state = self.state.borrow();
         let found: BTreeSet<_> = rows.iter().map(|row| &*row.id).collect();
         for id in ids.iter().filter(|id| !found.contains(*id)) {
             let payments = times.range(((*id).to_owned(), String::new())..);
-            for ((_, reference), paid_at_s) in payments.take_while(|((own, _), _)| own == id) {
-                if *paid_at_s >= self.expects_rows_since_s {
+            for ((_, reference), paid_at_ms) in payments.take_while(|((own, _), _)| own == id) {
+                // The application may have archived the row of an older payment.
+                if *paid_at_ms >= state.since_ms && !state.archives_paid_rows {
                     let problem = format!("received {reference}, but the row is gone");
                     self.source.health.report(id, &problem);
                 }
@@ -237,18 +234,23 @@ impl<'a> WriteBack<'a> {
                 // The scan has read the row before its result was written.
                 continue;
             }
-            if let Some(why) = self.objection(&row, &recorded, token, cause) {
-                source.health.report(&row.id, &why);
-            } else if let Some(mut result) = recorded.result(now_ms) {
-                let new_payment = result
-                    .payment()
-                    .filter(|_| !row.names_any(&result.payments));
-                if let Some(reference) = new_payment {
-                    result.paid_at_s = self
-                        .paid_at((row.id.clone(), reference.to_owned()), times)
-                        .await?;
-                }
-                results.push((row, result));
+            let Some(mut result) = recorded.result(now_ms) else {
+                continue;
+            };
+            let mut is_written_before = cause == Cause::Vanished;
+            if let Some(reference) = result
+                .payment()
+                .filter(|_| !row.names_any(&result.payments))
+            {
+                let paid_at_ms = self
+                    .paid_at((row.id.clone(), reference.to_owned()), times)
+                    .await?;
+                is_written_before |= paid_at_ms.unwrap_or_default() < self.state.borrow().since_ms;
+                result.paid_at_s = paid_at_ms.map(|ms| ms / 1_000);
+            }
+            match self.objection(&row, &recorded, token, is_written_before) {
+                Some(why) => source.health.report(&row.id, &why),
+                None => results.push((row, result)),
             }
         }
         let answers = source.database.write(token, &results).await?;
@@ -280,13 +282,14 @@ impl<'a> WriteBack<'a> {
         Ok(missed)
     }
 
-    /// Says why this row must not get the ledger's result. `None`: it may.
+    /// Says why this row must not get the ledger's result. `None`: it may. `is_written_before`: the
+    /// database has had this result, or may have had it.
     fn objection(
         &self,
         row: &Row,
         recorded: &Recorded,
         token: FencingToken,
-        cause: Cause,
+        is_written_before: bool,
     ) -> Option<String> {
         let source = self.source;
         let is_unproved = !recorded.has_due_date_of(row) && !source.trust_row_ids;
@@ -298,12 +301,12 @@ impl<'a> WriteBack<'a> {
             );
         }
         let vanished = match recorded.status() {
-            _ if cause != Cause::Vanished || !row.owed => None,
+            _ if !is_written_before || !row.owed => None,
             InvoiceStatus::Failed if row.reopened && source.database.marks_failures() => {
                 Some("it is open again, but its attempts are used up; `billingctl invoice retry` charges it".to_owned())
             }
             InvoiceStatus::Paid if row.fence.is_none() && is_unproved => Some(format!(
-                "the database has lost its payment {}, and no due date proves that it is the same invoice. If it is another, give it a new id. If it is the same, run a worker with --trust-row-ids",
+                "the database has lost its payment {}, and no due date proves that the row is still that invoice. If it is, run a worker with --trust-row-ids. Only if it is another debt, give it a new id",
                 recorded.invoice.charge_reference
             )),
             _ => None,
@@ -368,6 +371,6 @@ fn payment_time(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
     let time = record.wall_time.filter(|_| is_payment(record))?;
     Some((
         (record.invoice_id.clone(), record.detail.clone()),
-        time.seconds,
+        time.seconds * 1_000 + i64::from(time.nanos / 1_000_000),
     ))
 }

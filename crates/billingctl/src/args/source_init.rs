@@ -52,6 +52,9 @@ pub struct SourceInit {
     /// Columns and tables that do not change what is owed.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub ignore: Vec<String>,
+    /// Amount columns that the draft reads correctly, although it asks about them.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub confirm: Vec<String>,
     /// How customers pay whose rows do not say it, as for `billing-worker --payers`.
     #[arg(long, value_name = "FILE|stripe")]
     pub payers: Option<PathBuf>,

@@ -94,6 +94,7 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         paid: args.paid.clone(),
         conditions: args.conditions.clone(),
         ignore: args.ignore.clone(),
+        confirm: args.confirm.clone(),
         payers,
         role: args.role.clone(),
     })
