@@ -293,18 +293,16 @@ async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop
         )?)
     };
     post("/_config/customers", "id=cus_ana")?;
-    let deposit = "amount=1000&currency=eur&customer=cus_ana&payment_method=pm_card_mastercard\
+    let form = "amount=1000&currency=eur&customer=cus_ana&payment_method=pm_card_mastercard\
         &confirm=true&metadata[invoice_id]=1";
-    let deposit = post("/v1/payment_intents", deposit)?["id"]
+    let deposit = post("/v1/payment_intents", form)?["id"]
         .to_string()
         .replace('"', "'");
 
-    let mut worker = billing.worker("--source billing.toml --yes")?;
+    let mut worker = billing.worker("--source billing.toml --yes --until-empty --patience 0s")?;
     worker
-        .wait_for_words("row \"1\": its amount may or may not count")
+        .expect_exit(1, &["row \"1\": ", "may or may not count", "charged=0 "])
         .await?;
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &["charged=0 "]).await?;
     billing
         .worker(&format!("{RECONCILE} --fix"))?
         .expect_exit(1, &["1 not PAID"])
@@ -322,7 +320,21 @@ async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop
     billing
         .worker(RECONCILE)?
         .expect_exit(0, &["1 charged, 0 twice"])
-        .await
+        .await?;
+
+    // Without --source, --fix cannot know that the ledger's amount is a remainder.
+    add(&shop, "(2, 'ana')").await?;
+    shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclined'")
+        .await?;
+    billing.charge_all(0, &["declined=1"]).await?;
+    post("/v1/payment_intents", &form.replace("]=1", "]=2"))?;
+    billing
+        .worker("reconcile --since yesterday --fix")?
+        .expect_exit(1, &["fixed 2"])
+        .await?;
+    billing.charge_all(1, &["may be a deposit"]).await?;
+    assert_eq!(shop.sql(STATUSES).await?, "paid open");
+    Ok(())
 }
 
 async fn an_id_of_two_rows_and_an_update_that_misses_book_nothing(shop: Shop) -> Result<()> {
@@ -342,6 +354,8 @@ async fn an_id_of_two_rows_and_an_update_that_misses_book_nothing(shop: Shop) ->
     shop.source(&["check"])?
         .expect(2, &["add a condition with :id"])?;
     shop.edit_mapping("'sent'", "'sent' AND id = :id")?;
+    let lock = "lock = 'SELECT 1 FROM invoices WHERE id = :id AND tenant = 1'";
+    shop.edit_mapping("version = 2", &format!("version = 2\n{lock}"))?;
     let billing = Billing::start(&shop).await?;
     let reports = [
         "row \"1\": its table has several rows",
@@ -577,6 +591,40 @@ async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
     let mut worker = billing.worker("--source billing.toml --until-empty")?;
     worker.expect_exit(0, &["charged=12 "]).await?;
     assert_eq!(shop.count("status = 'paid'").await?, 40);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restore_under_another_name_is_noticed() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, QUERIES, "(1, 'ana')").await?;
+    let restored = shop.folder.path().join("restored.db").display().to_string();
+    shop.sql(&format!("VACUUM INTO '{restored}'")).await?;
+    let insert = "INSERT INTO invoices (id, customer) VALUES (3, 'ben')";
+    billing_source::Database::open(&restored)?
+        .query(insert, &[])
+        .await?;
+    add(&shop, "(2, 'ben')").await?;
+    let Billing {
+        cluster, provider, ..
+    } = Billing::start(&shop).await?;
+    for (url, code) in [(shop.url.clone(), 0), (restored, 1)] {
+        let file = shop
+            .folder
+            .path()
+            .join("billing.toml")
+            .display()
+            .to_string();
+        shop.write_config(
+            &QUERIES.replace("url_env = \"DATABASE_URL\"", &format!("sqlite = '{url}'")),
+        )?;
+        let flags = ["--source", &file, "--yes", "--until-empty"];
+        provider
+            .worker("worker", &cluster.endpoints(), &flags)?
+            .expect_exit(code, &[])
+            .await?;
+        assert_eq!(provider.charged().await?, 2);
+    }
     Ok(())
 }
 

@@ -20,6 +20,7 @@ async fn write(table: &Source, row: &Row, token: u64, stage: Stage) -> Result<bo
         payments: Vec::from_iter((stage == Stage::Paid).then(|| "pi_1".to_owned())),
         struck: Vec::new(),
         attempts: 1,
+        is_outside_payment: false,
         reason: None,
         paid_at_s: Some(1_800_014_400),
         next_attempt_s: None,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Output, Postgres, Process};
+use billing_testkit::harness::{Output, Postgres, Process, Signal};
 
 use crate::{
     Common,
@@ -19,6 +19,7 @@ use crate::{
 
 const READ_MEMORY_EVERY: Duration = Duration::from_millis(20);
 
+const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// Sending more straight to the sandbox would only make the run longer.
 const DIRECT_INVOICES_MAX: u32 = 100_000;
 const CONFIG: &str = r#"version = 2
@@ -34,6 +35,9 @@ pub struct Args {
     /// Rows in the table, each for a customer of its own. One run for each number
     #[arg(long, value_delimiter = ',', default_values_t = [100_000], value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
     invoices: Vec<u32>,
+    /// Stop the worker when it has submitted all rows and booked this many [default: all]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    charges: Option<u32>,
     /// Charges in flight
     #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     in_flight: u16,
@@ -44,12 +48,13 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     for &invoices in &args.invoices {
         eprintln!("charging {invoices} invoices");
         let mut cluster = BenchCluster::start(common).await?;
-        let sent = invoices.min(DIRECT_INVOICES_MAX);
+        let wanted = invoices.min(args.charges.unwrap_or(invoices));
+        let sent = wanted.min(DIRECT_INVOICES_MAX);
         let direct = f64::from(sent) / directly(&cluster, sent, args).await?.as_secs_f64();
-        let (took, peak_bytes) = through_worker(&cluster, invoices, args).await?;
+        let (paid, took, peak_bytes) = through_worker(&cluster, invoices, wanted, args).await?;
         cluster.nodes.all_running()?;
         cluster.stop().await?;
-        let (through, peak) = (f64::from(invoices) / took.as_secs_f64(), peak_bytes as f64);
+        let (through, peak) = (f64::from(paid) / took.as_secs_f64(), peak_bytes as f64);
         if first_peak.is_none() {
             report.fact("invoices", invoices);
             report.fact("direct_per_second", direct);
@@ -60,6 +65,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         let growth = peak / *first_peak.get_or_insert(peak);
         let row = [
             invoices.into(),
+            paid.into(),
             direct,
             through,
             through / direct,
@@ -73,7 +79,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         args.in_flight
     ));
     let head = [
-        "invoices",
+        "rows",
+        "charged",
         "directly/s",
         "from the table/s",
         "ratio",
@@ -102,17 +109,18 @@ async fn directly(cluster: &BenchCluster, invoices: u32, args: &Args) -> Result<
     Ok(began.elapsed())
 }
 
-/// Returns the worker's time and its peak memory in bytes.
+/// Returns the paid rows, the worker's time and its peak memory in bytes.
 async fn through_worker(
     cluster: &BenchCluster,
     invoices: u32,
+    wanted: u32,
     args: &Args,
-) -> Result<(Duration, u64)> {
+) -> Result<(u32, Duration, u64)> {
     let postgres = Postgres::start(None)
         .await?
         .context("PostgreSQL is not installed")?;
-    let (shop, customers) = open_shop(cluster, "through", invoices).await?;
-    fill(&postgres, &customers)?;
+    let (shop, customers) = open_shop(cluster, "through", wanted).await?;
+    fill(&postgres, &customers, invoices)?;
     let file = cluster.folder().join("billing.toml");
     fs::write(&file, CONFIG)?;
 
@@ -127,20 +135,33 @@ async fn through_worker(
         command,
         &Output::File(cluster.folder().join("worker.log")),
     )?;
-    let mut peak_bytes = 0;
+    let paid = || -> Result<u32> {
+        Ok(postgres
+            .psql("SELECT count(*) FROM invoices WHERE paid = total")?
+            .trim()
+            .parse()?)
+    };
+    let (mut peak_bytes, mut next_count) = (0, (wanted < invoices).then_some(began));
     while worker.exited()?.is_none() {
+        if next_count.is_some_and(|due| due <= Instant::now()) {
+            next_count = (paid()? < wanted).then(|| Instant::now() + COUNT_EVERY);
+            if next_count.is_none() {
+                worker.signal(Signal::TERM)?;
+            }
+        }
         // Fails if the worker has just ended.
         peak_bytes = cpu::resident_peak(worker.pid()).unwrap_or(peak_bytes);
         tokio::time::sleep(READ_MEMORY_EVERY).await;
     }
     let took = began.elapsed();
     worker.expect_exit(0, &[]).await?;
-    let paid = postgres.psql("SELECT count(*) FROM invoices WHERE paid = total")?;
-    ensure!(paid.trim().parse() == Ok(invoices), "paid rows: {paid}");
-    Ok((took, peak_bytes))
+    let paid = paid()?;
+    ensure!(paid >= wanted, "paid rows: {paid}");
+    Ok((paid, took, peak_bytes))
 }
 
-fn fill(postgres: &Postgres, customers: &[String]) -> Result<()> {
+/// The rows beyond `customers` pay with the test card, and are charged last.
+fn fill(postgres: &Postgres, customers: &[String], invoices: u32) -> Result<()> {
     postgres.psql(
         "CREATE TABLE invoices (id bigserial PRIMARY KEY, customer_id bigserial,
             total numeric(12,2) DEFAULT 19.99, paid numeric(12,2) DEFAULT 0,
@@ -154,5 +175,9 @@ fn fill(postgres: &Postgres, customers: &[String]) -> Result<()> {
             "INSERT INTO invoices (stripe_customer_id) VALUES ('{values}')"
         ))?;
     }
+    postgres.psql(&format!(
+        "INSERT INTO invoices (paid) SELECT 0 FROM generate_series({}, {invoices})",
+        customers.len() + 1
+    ))?;
     postgres.psql("ANALYZE invoices").map(drop)
 }

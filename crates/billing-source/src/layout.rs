@@ -19,6 +19,8 @@ pub struct InvoiceResult {
     pub struck: Vec<String>,
     /// Zero for a paid invoice: an operator has recorded the payment.
     pub attempts: u32,
+    /// Another program has made the payment at the provider, so it may be a deposit.
+    pub is_outside_payment: bool,
     /// Why the invoice is not paid.
     pub reason: Option<String>,
     pub paid_at_s: Option<i64>,
@@ -64,6 +66,7 @@ impl InvoiceResult {
     }
 }
 
+pub(crate) const MAY_BE_DEPOSIT: &str = "another program has made it, and it may be a deposit that the amount already counts: book it in the application if it is not, or else bill the rest under a new id";
 pub(crate) const POLICIES_REFUSE: &str =
     "row-level security does not let the worker's role write its result";
 

@@ -98,8 +98,8 @@ impl Source {
         self.layout.counted_payments(id).await
     }
 
-    /// Leaves a trace in billingd's own table, if there is one. It later proves that the row is the
-    /// one that was charged.
+    /// Gives a row without a result the fence 0. That later proves that it is the row that was
+    /// charged.
     pub async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
         self.layout.announce_charge(row).await
     }

@@ -4,7 +4,7 @@
 use billing_core::FencingToken;
 use serde::Serialize;
 
-use crate::layout::{InvoiceResult, Stage, Written};
+use crate::layout::{InvoiceResult, MAY_BE_DEPOSIT, Stage, Written};
 use crate::row::{Row, RowState};
 
 /// The values for the UPDATE of one row. Times are unix seconds.
@@ -28,6 +28,7 @@ pub fn decide<'a>(
     row: &'a Row,
     result: &'a InvoiceResult,
     token: FencingToken,
+    amount_is_open: bool,
 ) -> Option<(RowChange<'a>, Written)> {
     let unchanged = RowChange {
         id: &row.id,
@@ -50,6 +51,7 @@ pub fn decide<'a>(
         true if row.debt.as_ref() != Ok(&result.debt) => {
             Some("the row has another amount or customer")
         }
+        true if amount_is_open && result.is_outside_payment => Some(MAY_BE_DEPOSIT),
         // Without an attempt, an operator has recorded a payment that the application knows too.
         false if result.attempts > 0 => Some("the row was closed without this payment"),
         true | false => None,

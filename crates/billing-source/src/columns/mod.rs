@@ -258,7 +258,12 @@ impl Layout for ResultColumns {
         Ok(self.amount_is_open.then(Vec::new))
     }
 
-    async fn announce_charge(&self, _: &Row) -> Result<(), Error> {
+    async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
+        if row.fence.is_none() {
+            self.database
+                .query(&self.statements.announce, &[&row.id])
+                .await?;
+        }
         Ok(())
     }
 
@@ -269,7 +274,7 @@ impl Layout for ResultColumns {
     ) -> Result<Vec<Written>, Error> {
         let (mut changes, mut answers) = (Vec::new(), Vec::new());
         for (row, result) in results {
-            let (change, answer) = decide(row, result, token).unzip();
+            let (change, answer) = decide(row, result, token, self.amount_is_open).unzip();
             changes.extend(change);
             answers.push(answer);
         }

@@ -18,6 +18,8 @@ pub struct Statements {
     pub paid_ids: String,
     /// `$1`: an id. Returns a row if row-level security forbids its update. `None` for SQLite.
     pub policies_refuse: Option<String>,
+    /// `$1`: an id. Sets the fence of a row that has none to 0.
+    pub announce: String,
     /// `$1`: a list of `RowChange`. Returns the ids of the changed rows.
     pub update: String,
 }
@@ -84,6 +86,11 @@ impl Statements {
                 sql.state()
             ),
             policies_refuse: (dialect == Dialect::Postgres).then_some(policies_refuse),
+            announce: format!(
+                "UPDATE {name} AS t SET {} = 0 WHERE {id} = {} AND {fence} IS NULL",
+                quoted(&config.results.fence),
+                id_type.convert("$1")
+            ),
             update: sql.update()?,
             invoice,
         })

@@ -186,18 +186,19 @@ impl Layout for Queries {
 
     fn mapping(&self) -> String {
         let config = &self.config;
-        json(&(
-            self.database.identity(),
-            config.amounts,
-            [
-                Some(&config.owed),
-                config.state.as_ref(),
-                config.payments.as_ref(),
-                config.lock.as_ref(),
-            ],
-            [&config.on_paid, &config.on_failed, &config.on_returned],
-            self.tables.quoted(),
-        ))
+        "version=2 ".to_owned()
+            + &json(&(
+                self.database.identity(),
+                config.amounts,
+                [
+                    Some(&config.owed),
+                    config.state.as_ref(),
+                    config.payments.as_ref(),
+                    config.lock.as_ref(),
+                ],
+                [&config.on_paid, &config.on_failed, &config.on_returned],
+                self.tables.quoted(),
+            ))
     }
 
     fn marks_failures(&self) -> bool {
@@ -292,18 +293,17 @@ impl Layout for Queries {
             return Ok(None);
         };
         let mut session = self.database.session().await?;
-        match session.count(&find_row.bind_id(Some(id))).await? {
-            0 => {
-                return Ok(Some(
-                    "`owed` returns it, but a search for :id does not find it, so the statements would miss it",
-                ));
-            }
-            2.. if self.config.lock.is_none() => {
-                return Ok(Some(
-                    "its table has several rows with this id, so the statements could change another one: use a unique column as id, or say in `lock` which row is meant",
-                ));
-            }
-            _ => {}
+        if session.count(&find_row.bind_id(Some(id))).await? == 0 {
+            return Ok(Some(
+                "`owed` returns it, but a search for :id does not find it, so the statements would miss it",
+            ));
+        }
+        if let Some(changed) = statements.find_changed_rows(id)
+            && session.count(&changed).await? > 1
+        {
+            return Ok(Some(
+                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id",
+            ));
         }
         let applies = self.config.row_security && self.database.dialect() == Dialect::Postgres;
         // A locking read obeys the policies for UPDATE.

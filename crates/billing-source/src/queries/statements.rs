@@ -58,6 +58,8 @@ pub struct Statements {
     pub payments: Option<Template>,
     /// Finds the row to lock. `None`: neither the file nor `owed` says which one that is.
     pub find_row: Option<Template>,
+    /// Finds the rows with an id in `origin`.
+    find_in_origin: Option<Template>,
     /// In the order of [`EventKind::ALL`].
     on_event: [Vec<Template>; 3],
 }
@@ -90,10 +92,13 @@ impl Statements {
             session,
         )
         .await?;
-        let find_row = match (&config.lock, &id.origin) {
-            (Some(text), _) => Some(by_id("lock", text, dialect)?),
-            (None, Some(origin)) => find_in(origin, dialect, session).await?,
-            (None, None) => None,
+        let find_in_origin = match &id.origin {
+            Some(origin) => find_in(origin, dialect, session).await?,
+            None => None,
+        };
+        let find_row = match &config.lock {
+            Some(text) => Some(by_id("lock", text, dialect)?),
+            None => find_in_origin.clone(),
         };
         // A procedure of MySQL may commit. One of PostgreSQL cannot, inside a transaction.
         let mut verbs = EVENT_VERBS.to_vec();
@@ -112,6 +117,7 @@ impl Statements {
             state,
             payments,
             find_row,
+            find_in_origin,
             on_event: [
                 on_event("on_paid", &config.on_paid, "paid_at")?,
                 on_event("on_failed", &config.on_failed, "reason")?,
@@ -123,22 +129,38 @@ impl Statements {
                 "owed takes its id from no table, so billingd cannot tell which row to lock: add a statement such as lock = \"SELECT 1 FROM invoices WHERE id = :id\""
             ));
         }
-        let table = statements
-            .origin
-            .as_ref()
-            .map(|origin| origin.table.to_lowercase());
         let changes_all = |statement: &&Template| {
-            matches!(&*statement.verb, "update" | "delete")
-                && table.iter().any(|table| statement.words.contains(table))
-                && statement.parameters().all(|name| name != "id")
+            let names = |name: &str| statement.parameters().any(|own| own == name);
+            match statements.changes_origin(statement) {
+                true => !names("id"),
+                false => !statement.targets.is_empty() && !statement.words.contains("where"),
+            }
         };
         match statements.on_event.iter().flatten().find(changes_all) {
             Some(statement) => Err(setup_error!(
-                "an {} would change every invoice: add a condition with :id",
+                "one {} would change every row: add a condition with :id",
                 statement.verb.to_uppercase()
             )),
             None => Ok(statements),
         }
+    }
+
+    fn changes_origin(&self, statement: &Template) -> bool {
+        let mut origin = self.origin.iter();
+        origin.any(|origin| statement.targets.contains(&origin.table.to_lowercase()))
+    }
+
+    /// Finds the rows that the statements may change by this id. `None`: they change none in the
+    /// table from which `owed` takes its ids.
+    pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
+        let mut statements = self.on_event.iter().flatten();
+        let is_changed = statements.any(|statement| self.changes_origin(statement));
+        Some(
+            self.find_in_origin
+                .as_ref()
+                .filter(|_| is_changed)?
+                .bind_id(Some(id)),
+        )
     }
 
     pub fn has_statements(&self) -> bool {

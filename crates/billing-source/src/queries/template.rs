@@ -26,6 +26,8 @@ pub struct Template {
     pub verb: String,
     /// All keywords and names, in lower case.
     pub words: BTreeSet<String>,
+    /// For an UPDATE or a DELETE, those before its SET or WHERE. They name the table that changes.
+    pub targets: BTreeSet<String>,
 }
 
 impl Template {
@@ -37,6 +39,7 @@ impl Template {
             tail: String::new(),
             verb: String::new(),
             words: BTreeSet::new(),
+            targets: BTreeSet::new(),
         };
         let (mut rest, mut ended) = (text, false);
         while !rest.is_empty() {
@@ -62,6 +65,11 @@ impl Template {
                     let word = token.trim_matches(['"', '`', '[', ']']).to_lowercase();
                     if template.verb.is_empty() {
                         template.verb.clone_from(&word);
+                    }
+                    let in_head =
+                        !template.words.contains("set") && !template.words.contains("where");
+                    if in_head && matches!(&*template.verb, "update" | "delete") {
+                        template.targets.insert(word.clone());
                     }
                     template.words.insert(word);
                     template.tail.push_str(token);

@@ -9,7 +9,7 @@ use super::statements::EventKind;
 use super::template::Value;
 use crate::database::Session;
 use crate::error::Error;
-use crate::layout::{InvoiceResult, Stage, Written};
+use crate::layout::{InvoiceResult, MAY_BE_DEPOSIT, Stage, Written};
 use crate::row::{Row, RowState, Unit};
 
 /// Waiting for the application's lock could deadlock with it.
@@ -154,6 +154,9 @@ impl Booking<'_, '_> {
             return Ok(Some(result.unbooked("this payment was returned before")));
         }
         let row = self.locked_row().await?;
+        if row.owed && result.is_outside_payment {
+            return Ok(Some(result.unbooked(MAY_BE_DEPOSIT)));
+        }
         let shown = self.shows(&row, reference).await?;
         let owes = !shown && row.debt.as_ref() == Ok(&result.debt);
         let event = self.event(EventKind::Paid, reference, &row, owes);

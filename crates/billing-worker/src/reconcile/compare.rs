@@ -315,6 +315,12 @@ impl Comparison<'_> {
             return Ok(false);
         };
         let (invoice, reference) = (id.as_str(), charge.reference());
+        // The amount is a remainder, so another program's payment may be a deposit.
+        if let Some(source) = self.source.filter(|_| charge.idempotency_key.is_none())
+            && source.counted_payments(invoice).await?.is_some()
+        {
+            return Ok(false);
+        }
         let recorded = match fix {
             Fix::MarkPaid => self.client.mark_invoice_paid(invoice, reference).await,
             Fix::Resolve(key) => {

@@ -153,7 +153,7 @@ impl FindingKind {
                 "Paid, and not booked in the database. Run a worker with --source and read its log"
             }
             FindingKind::BookedOnly => {
-                "Booked in the database without a payment in the ledger. Try --fix, or open the row again"
+                "Booked in the database without a payment in the ledger. Try --fix; `billingctl invoice paid` records a transfer; else open the row again"
             }
         }
     }

@@ -137,7 +137,9 @@ fn of_paid(row: Option<&Row>, recorded: &Recorded, live: bool) -> Option<(Findin
 /// The difference about a row for which the ledger has no payment.
 fn of_unpaid(row: &Row, recorded: Option<&Recorded>, gate: &Gate) -> Option<(FindingKind, String)> {
     let struck = recorded.map_or(&[][..], |recorded| &recorded.invoice.struck_references);
-    if row.state == RowState::Paid && row.reference.is_none() && !struck.is_empty() {
+    let is_cancelled = recorded.is_some_and(|known| known.status() == InvoiceStatus::Cancelled);
+    if row.state == RowState::Paid && row.reference.is_none() && !struck.is_empty() && !is_cancelled
+    {
         let why = format!("the row is paid, but {} was returned", struck.join(", "));
         return Some((FindingKind::BookedOnly, why));
     }
@@ -152,7 +154,7 @@ fn of_unpaid(row: &Row, recorded: Option<&Recorded>, gate: &Gate) -> Option<(Fin
         None => "the ledger does not know the invoice",
         Some(_) if row.names_any(struck) => "its payment was returned",
         // The application may have written a reference of its own.
-        Some(recorded) if recorded.status() == InvoiceStatus::Cancelled => return None,
+        Some(_) if is_cancelled => return None,
         Some(_) if !gate.is_payment_id(reference) => return None,
         Some(_) => "the ledger has no payment",
     };

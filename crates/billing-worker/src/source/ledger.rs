@@ -3,6 +3,7 @@
 
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{Client, Failure, Rejection};
+use billing_gate::UNCOUNTED_PAYMENT;
 use billing_source::{Debt, InvoiceResult, Row, RowState, Stage};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
@@ -65,8 +66,16 @@ impl Recorded {
         let known = &self.debt;
         let is_fixed = self.invoice.attempts > 0 || known.customer != debt.customer;
         (known != debt && is_fixed).then(|| {
-            let advice = self.advice("change the row back, or close it and add a new one");
+            let advice = self.advice("if the row is right, cancel the invoice and bill what is owed under a new id");
             format!("the row says {debt}, but the invoice was submitted as {known} and cannot change any more: {advice}")
+        })
+    }
+
+    /// Says what to do if the gate waits because of a payment that may be a deposit.
+    pub fn uncounted_payment(&self) -> Option<String> {
+        let reason = &self.invoice.reason;
+        (self.status() == InvoiceStatus::Pending && reason.contains(UNCOUNTED_PAYMENT)).then(|| {
+            format!("{reason}. If it pays the invoice, book it in the application. If the amount is what remains after it, list it with `payments` in a billing.toml of version 2, and run `billingctl invoice retry`")
         })
     }
 
@@ -122,6 +131,7 @@ impl Recorded {
             payments: invoice.charge_references.clone(),
             struck: invoice.struck_references.clone(),
             attempts: invoice.attempts,
+            is_outside_payment: false,
             reason: (!parts.is_empty()).then(|| parts.join("; ")),
             paid_at_s: None,
             next_attempt_s: (wait_ms > 0).then(|| now_ms.saturating_add(wait_ms) / 1_000),

@@ -110,7 +110,7 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
     if is_archived || row.iter().any(|row| row.fence >= Some(FencingToken(token))) {
         return Ok(());
     }
-    let audit_index = state.borrow().audit_index;
+    let audit_index = (state.borrow().audit_index).max(state.borrow().audit_index_before);
     let (lost, has_paid_rows) = search_backwards(source, audit_index).await?;
     let mut state = state.borrow_mut();
     // Result columns leave the table with their row. billingd's own tables keep theirs.
@@ -160,7 +160,10 @@ async fn search_backwards(
             let rows = source.database.rows(ids).await?;
             let mut oldest = rows.iter().filter(|row| nth == 0 && row.id == ids[0]);
             has_survived |= oldest.any(|row| row.fence.is_some() && row.reference.is_some());
-            has_paid_rows |= !rows.is_empty();
+            // A row whose payment was struck has a fence and no reference.
+            has_paid_rows |= rows
+                .iter()
+                .any(|row| row.reference.is_some() || row.fence.is_none());
             lost.append(&mut lost_among(source, ids, &rows).await?);
         }
         if has_survived || records.first().is_none_or(|record| record.index > first) {

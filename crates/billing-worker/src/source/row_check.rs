@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use billing_client::LeaseGuard;
 use billing_core::Bill;
 use billing_gate::{Payer, PayerChoice};
-use billing_source::{Debt, Row, RowState};
+use billing_source::{Debt, Error, Row, RowState};
 use billing_worker::{ChargeCheck, Clearance, StopSignal};
 use futures::future::BoxFuture;
 
@@ -126,7 +126,7 @@ impl RowCheck {
             .zip(due_s)
             .is_some_and(|(own, known)| own != known);
         if *debt == Debt::from(bill) && !is_postponed {
-            return self.clear(&row, debt).await;
+            return self.clear(&row, debt, lease).await;
         }
         let recorded = recorded().await?;
         let conflict = recorded.conflict(debt);
@@ -135,7 +135,7 @@ impl RowCheck {
         }
         if recorded.invoice.attempts > 0 {
             // Only the due date differs, and the ledger has fixed it.
-            return self.clear(&row, debt).await;
+            return self.clear(&row, debt, lease).await;
         }
         let reason = format!("its row was corrected to {debt}");
         tracing::info!(invoice = id, "{reason}");
@@ -149,9 +149,26 @@ impl RowCheck {
         Ok(None)
     }
 
-    async fn clear(&self, row: &Row, debt: &Debt) -> Result<Option<PayerChoice>> {
-        self.source.database.announce_charge(row).await?;
-        Ok(Some(self.payer(row, debt)))
+    /// The last step before a charge.
+    async fn clear(
+        &self,
+        row: &Row,
+        debt: &Debt,
+        lease: &LeaseGuard,
+    ) -> Result<Option<PayerChoice>> {
+        match self.source.database.announce_charge(row).await {
+            Ok(()) => Ok(Some(self.payer(row, debt))),
+            Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
+                self.hold(lease, &format!("cannot write its fence: {error}"))
+                    .await
+            }
+            // The next lease holder reads the row again.
+            Err(error) => {
+                tracing::warn!(invoice = row.id, %error, "the charge waits for the database");
+                self.source.client.env().clock.sleep(FAILED_PAUSE).await;
+                Ok(None)
+            }
+        }
     }
 
     fn payer(&self, row: &Row, debt: &Debt) -> PayerChoice {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::Failure;
 use billing_client::v1::InvoiceStatus;
-use billing_gate::UNCOUNTED_PAYMENT;
 use billing_sheets::grouped;
 use billing_source::{Debt, Row, RowState};
 
@@ -117,10 +116,8 @@ impl Source {
             self.health.report(&row.id, &problem);
             return Ok(false);
         }
-        let reason = &recorded.invoice.reason;
-        if status == InvoiceStatus::Pending && reason.contains(UNCOUNTED_PAYMENT) {
-            let advice = "If the amount is what remains after it, let `payments` in billing.toml list it, and run `billingctl invoice retry`. If it pays the invoice, book it in the application";
-            self.health.report(&row.id, &format!("{reason}. {advice}"));
+        if let Some(why) = recorded.uncounted_payment() {
+            self.health.report(&row.id, &why);
         }
         let is_unwritten = recorded.invoice.attempts > 0 && row.fence.is_none();
         match status {

@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct State {
     version: u32,
-    /// The other fields hold only for this mapping.
+    /// The confirmation and the position hold only for this mapping.
     mapping: String,
     pub confirmed: bool,
     /// Each result up to this audit record is in the table, or its invoice is in `unwritten`.
@@ -34,8 +34,12 @@ pub struct State {
     /// Paid invoices whose rows the database has lost.
     #[serde(default)]
     pub lost: BTreeSet<String>,
-    /// The application removes paid rows, so a missing row is no sign of a restore.
+    /// How far the worker had read the audit log under earlier mappings.
     #[serde(default)]
+    pub audit_index_before: u64,
+    /// The application removes paid rows, so a missing row is no sign of a restore. Each run finds
+    /// that out anew.
+    #[serde(skip)]
     pub archives_paid_rows: bool,
     /// When a worker began this state, in unix milliseconds. It does not know which older results
     /// were written.
@@ -57,14 +61,22 @@ impl State {
                 "{} is not a worker's state: delete it, or name another file with --source-state",
                 path.display()
             ),
-            earlier => State {
-                version: VERSION,
-                since_ms: now_ms.cast_signed(),
-                // Each scan checks these against the database.
-                lost: earlier.map(|state| state.lost).unwrap_or_default(),
-                mapping,
-                ..State::default()
-            },
+            earlier => {
+                // The database may have been restored under another name.
+                let earlier = earlier
+                    .ok()
+                    .filter(|earlier| kind(&earlier.mapping) == kind(&mapping));
+                let earlier = earlier.unwrap_or_default();
+                State {
+                    version: VERSION,
+                    mapping,
+                    since_ms: now_ms.cast_signed(),
+                    witness: earlier.witness,
+                    audit_index_before: earlier.audit_index.max(earlier.audit_index_before),
+                    lost: earlier.lost,
+                    ..State::default()
+                }
+            }
         })
     }
 
@@ -83,4 +95,9 @@ impl State {
             )
         })
     }
+}
+
+/// The mode and the version of billing.toml. They stand before the mapping's JSON.
+fn kind(mapping: &str) -> Option<&str> {
+    mapping.split('[').next()
 }

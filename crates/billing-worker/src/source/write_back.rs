@@ -40,8 +40,17 @@ const WITHOUT_RESULT: [&str; 7] = [
     "released",
 ];
 
-/// The unix milliseconds at which the ledger recorded payments, by invoice and reference.
-type PaymentTimes = BTreeMap<(String, String), i64>;
+/// What the audit log says about a payment.
+#[derive(Clone, Copy)]
+struct PaymentRecord {
+    /// When the ledger recorded it, in unix milliseconds.
+    at_ms: i64,
+    /// An operator or `reconcile --fix` recorded it.
+    by_hand: bool,
+}
+
+/// By invoice and reference.
+type Payments = BTreeMap<(String, String), PaymentRecord>;
 
 /// Why the worker writes a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,7 +122,7 @@ impl<'a> WriteBack<'a> {
         while self.unwritten() < UNWRITTEN_MAX && self.follow_audit_log().await? {}
         let unwritten = self.state.borrow().unwritten.clone();
         if self.retry_due.get() {
-            self.write(&unwritten, Cause::Unwritten, PaymentTimes::new())
+            self.write(&unwritten, Cause::Unwritten, Payments::new())
                 .await?;
             self.retry_due.set(false);
         }
@@ -121,12 +130,8 @@ impl<'a> WriteBack<'a> {
             unwritten.len().max(self.unwritten()) < UNWRITTEN_MAX,
             "{UNWRITTEN_MAX} rows are locked or refuse their results"
         );
-        self.write(
-            &(&suspects - &unwritten),
-            Cause::Vanished,
-            PaymentTimes::new(),
-        )
-        .await?;
+        self.write(&(&suspects - &unwritten), Cause::Vanished, Payments::new())
+            .await?;
         self.suspects
             .borrow_mut()
             .retain(|id| !suspects.contains(id));
@@ -156,9 +161,9 @@ impl<'a> WriteBack<'a> {
                 return Ok(true);
             }
         }
-        let (mut ids, mut times, mut last) = (BTreeSet::new(), PaymentTimes::new(), None);
+        let (mut ids, mut payments, mut last) = (BTreeSet::new(), Payments::new(), None);
         while let Some(record) = records.try_next().await? {
-            times.extend(payment_time(&record));
+            payments.extend(payment_of(&record));
             if !WITHOUT_RESULT.contains(&&*record.what)
                 && !["", LEASE_ID].contains(&&*record.invoice_id)
             {
@@ -169,7 +174,7 @@ impl<'a> WriteBack<'a> {
         let Some((index, hash)) = last else {
             return Ok(false);
         };
-        self.write(&ids, Cause::Changed, times).await?;
+        self.write(&ids, Cause::Changed, payments).await?;
         let mut state = self.state.borrow_mut();
         (state.audit_index, state.audit_hash) = (index, hash);
         state.write(&self.source.state_file)?;
@@ -180,16 +185,16 @@ impl<'a> WriteBack<'a> {
         &self,
         ids: &BTreeSet<String>,
         cause: Cause,
-        mut times: PaymentTimes,
+        mut payments: Payments,
     ) -> Result<()> {
         let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
         for ids in ids.chunks(BATCH_ROWS) {
             let rows = source.database.rows(ids).await?;
             notice_restore(source, &self.state).await?;
-            self.report_payments_without_row(ids, &rows, &times);
+            self.report_payments_without_row(ids, &rows, &payments);
             let missed = match rows.is_empty() {
                 true => Vec::new(),
-                false => self.write_rows(rows, cause, &mut times).await?,
+                false => self.write_rows(rows, cause, &mut payments).await?,
             };
             let unwritten = &mut self.state.borrow_mut().unwritten;
             unwritten.retain(|id| ids.binary_search(&id.as_str()).is_err());
@@ -201,14 +206,14 @@ impl<'a> WriteBack<'a> {
         }
     }
 
-    fn report_payments_without_row(&self, ids: &[&str], rows: &[Row], times: &PaymentTimes) {
+    fn report_payments_without_row(&self, ids: &[&str], rows: &[Row], payments: &Payments) {
         let state = self.state.borrow();
         let found: BTreeSet<_> = rows.iter().map(|row| &*row.id).collect();
         for id in ids.iter().filter(|id| !found.contains(*id)) {
-            let payments = times.range(((*id).to_owned(), String::new())..);
-            for ((_, reference), paid_at_ms) in payments.take_while(|((own, _), _)| own == id) {
+            let own_payments = payments.range(((*id).to_owned(), String::new())..);
+            for ((_, reference), record) in own_payments.take_while(|((own, _), _)| own == id) {
                 // The application may have archived the row of an older payment.
-                if *paid_at_ms >= state.since_ms && !state.archives_paid_rows {
+                if record.at_ms >= state.since_ms && !state.archives_paid_rows {
                     let problem = format!("received {reference}, but the row is gone");
                     self.source.health.report(id, &problem);
                 }
@@ -221,7 +226,7 @@ impl<'a> WriteBack<'a> {
         &self,
         rows: Vec<Row>,
         cause: Cause,
-        times: &mut PaymentTimes,
+        payments: &mut Payments,
     ) -> Result<Vec<String>> {
         let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
@@ -242,11 +247,20 @@ impl<'a> WriteBack<'a> {
                 .payment()
                 .filter(|_| !row.names_any(&result.payments))
             {
-                let paid_at_ms = self
-                    .paid_at((row.id.clone(), reference.to_owned()), times)
-                    .await?;
-                is_written_before |= paid_at_ms.unwrap_or_default() < self.state.borrow().since_ms;
-                result.paid_at_s = paid_at_ms.map(|ms| ms / 1_000);
+                let key = (row.id.clone(), reference.to_owned());
+                let record = self.payment_record(&key, payments).await?;
+                is_written_before |=
+                    record.map_or(0, |record| record.at_ms) < self.state.borrow().since_ms;
+                result.paid_at_s = record.map(|record| record.at_ms / 1_000);
+                // The gate records no such payment for a remainder. `reconcile --fix` may.
+                if row.owed && record.is_some_and(|record| record.by_hand) {
+                    let charge = source.gate.find_charge(&key.1).await?;
+                    result.is_outside_payment =
+                        charge.is_some_and(|charge| charge.idempotency_key.is_none());
+                }
+            }
+            if let Some(why) = recorded.uncounted_payment() {
+                source.health.report(&row.id, &why);
             }
             match self.objection(&row, &recorded, token, is_written_before) {
                 Some(why) => source.health.report(&row.id, &why),
@@ -354,23 +368,24 @@ impl<'a> WriteBack<'a> {
     }
 
     /// `None`: the audit log no longer has the payment.
-    async fn paid_at(
+    async fn payment_record(
         &self,
-        payment: (String, String),
-        times: &mut PaymentTimes,
-    ) -> Result<Option<i64>> {
-        if !times.contains_key(&payment) {
+        payment: &(String, String),
+        known: &mut Payments,
+    ) -> Result<Option<PaymentRecord>> {
+        if !known.contains_key(payment) {
             let records = history(&self.source.client, &payment.0).await?;
-            times.extend(records.iter().filter_map(payment_time));
+            known.extend(records.iter().filter_map(payment_of));
         }
-        Ok(times.get(&payment).copied())
+        Ok(known.get(payment).copied())
     }
 }
 
-fn payment_time(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
+fn payment_of(record: &v1::AuditRecord) -> Option<((String, String), PaymentRecord)> {
     let time = record.wall_time.filter(|_| is_payment(record))?;
-    Some((
-        (record.invoice_id.clone(), record.detail.clone()),
-        time.seconds * 1_000 + i64::from(time.nanos / 1_000_000),
-    ))
+    let payment = PaymentRecord {
+        at_ms: time.seconds * 1_000 + i64::from(time.nanos / 1_000_000),
+        by_hand: record.what == "marked paid",
+    };
+    Some(((record.invoice_id.clone(), record.detail.clone()), payment))
 }

@@ -356,6 +356,13 @@ impl<'a> Evidence<'a> {
             Kind::OpenIfAmount if is(SETTLED) => return Err(cell.settles()),
             Kind::OpenIfAmount => self.open.extend(parse(text).map(|open| (cell, open))),
             Kind::PaidIfAmount if cell.is_yes() => return Err(cell.settles()),
+            Kind::PaidIfAmount
+                if parse(text).is_none()
+                    && text.contains(|c| matches!(c, '1'..='9'))
+                    && !cell.is_date() =>
+            {
+                return Err(cell.question("which is no amount"));
+            }
             Kind::PaidIfAmount => {
                 let paid = parse(text).filter(|paid| *paid != 0);
                 self.deductions.extend(paid.map(|paid| (cell, paid.abs())));

@@ -126,6 +126,7 @@ fn an_ambiguous_column_raises_a_question_only_if_its_cell_shows_a_payment() {
     check_cases(
         "Total;Payment       | a;c;10;10.00 & b;c;20;card & d;c;5;0 | | b=2000 d=500 ? may be settled
          Total;Deposit       | a;c;10;4 & b;c;20;                   | | b=2000 ? no column has the open amount
+         Total;Deposit       | a;c;10;50% & b;c;20; & d;c;9;4 paid  | | b=2000 ? which is no amount
          Total;Deposit;Owing | a;c;10;4;6 & b;c;20;;0               | | a=600
          Total;Collected     | a;c;10;yes & b;c;20;no               | | b=2000 ? may be settled
          Total;Received      | a;c;10;2024-02-01                    | | a=1000
