@@ -109,14 +109,14 @@ impl Queries {
 
     async fn write_one(
         &self,
+        session: &mut Session<'_>,
         token: FencingToken,
         id: &str,
         result: &InvoiceResult,
     ) -> Result<Written, Error> {
-        let mut session = self.database.session().await?;
         session.begin().await?;
         let mut booking = Booking {
-            session: &mut session,
+            session,
             reader: self.reader(),
             tables: &self.tables,
             id,
@@ -335,9 +335,10 @@ impl Layout for Queries {
         token: FencingToken,
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
-        let mut answers = Vec::new();
+        // One connection for all, or each result would queue behind the checks of all charges.
+        let (mut session, mut answers) = (self.database.session().await?, Vec::new());
         for (row, result) in results {
-            answers.push(self.write_one(token, &row.id, result).await?);
+            answers.push(self.write_one(&mut session, token, &row.id, result).await?);
         }
         Ok(answers)
     }

@@ -31,9 +31,11 @@ impl Booking<'_, '_> {
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
         let (id, result) = (self.id, self.result);
         let [insert, raise] = self.tables.raise_fence(id, token);
-        self.session.execute(&insert).await?;
         if self.session.execute(&raise).await? == 0 {
-            return Ok(Written::Later);
+            self.session.execute(&insert).await?;
+            if self.session.execute(&raise).await? == 0 {
+                return Ok(Written::Later);
+            }
         }
         let stored = self.tables.results(self.session, &[id]).await?.remove(id);
         let stored = stored.ok_or_else(|| {

@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A problem is logged once. Beyond this many in one scan, further ones are not logged.
 const PROBLEMS_MAX: usize = 10_000;
+/// With this many charges whose results are not written yet, the next charge waits.
+const BACKLOG_MAX: usize = 2_000;
 
 /// The worker's recurring jobs in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +38,7 @@ struct Facts {
     reports_in_this_scan: u64,
     reports_in_last_scan: u64,
     failed_rows: u64,
+    backlog: usize,
 }
 
 impl Health {
@@ -63,13 +66,29 @@ impl Health {
             return;
         }
         facts.failing.remove(&job);
-        if job == Job::Scan {
+        if job == Job::WriteBack {
+            facts.backlog = 0;
+        } else {
             facts.reports_in_last_scan = std::mem::take(&mut facts.reports_in_this_scan);
             let has_room = facts.logged.len() < PROBLEMS_MAX;
             facts
                 .logged
                 .retain(|_, is_recent| std::mem::take(is_recent) || has_room);
         }
+    }
+
+    /// Counts a charge, unless the write-back is too far behind.
+    pub(super) fn try_add_charge(&self) -> bool {
+        let mut facts = self.facts();
+        let has_room = facts.backlog < BACKLOG_MAX;
+        facts.backlog += usize::from(has_room);
+        has_room
+    }
+
+    /// Makes room for as many charges as the write-back has handled results.
+    pub(super) fn count_results(&self, results: usize) {
+        let mut facts = self.facts();
+        facts.backlog = facts.backlog.saturating_sub(results);
     }
 
     /// Logs a problem with one row, once.
@@ -92,5 +111,25 @@ impl Health {
 
     pub(super) fn has_reported(&self) -> bool {
         self.facts().has_reported
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn charges_wait_for_a_write_back_that_is_far_behind() {
+        let health = Health::default();
+        let admitted = || {
+            (0..2 * BACKLOG_MAX)
+                .filter(|_| health.try_add_charge())
+                .count()
+        };
+        assert_eq!(admitted(), BACKLOG_MAX);
+        health.count_results(7);
+        assert_eq!(admitted(), 7);
+        health.record(Job::WriteBack, true);
+        assert_eq!(admitted(), BACKLOG_MAX);
     }
 }

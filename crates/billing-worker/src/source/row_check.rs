@@ -35,16 +35,18 @@ impl ChargeCheck for RowCheck {
     ) -> BoxFuture<'a, Option<Clearance>> {
         Box::pin(async move {
             let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
-            let mut logged = false;
+            let (mut has_turn, mut logged) = (false, false);
             let (counted, row) = loop {
-                match self.read_row(lease.invoice_id()).await {
-                    Ok(read) => break read,
-                    Err(_) if logged => {}
-                    Err(error) => {
-                        tracing::warn!(invoice = %bill.invoice, %error, "the charge waits for the database")
+                has_turn = has_turn || self.source.health.try_add_charge();
+                if has_turn {
+                    match self.read_row(lease.invoice_id()).await {
+                        Ok(read) => break read,
+                        Err(error) if !std::mem::replace(&mut logged, true) => {
+                            tracing::warn!(invoice = %bill.invoice, %error, "the charge waits for the database")
+                        }
+                        Err(_) => {}
                     }
                 }
-                logged = true;
                 tokio::select! {
                     () = clock.sleep(FAILED_PAUSE) => {}
                     () = stop.received() => return None,

@@ -196,6 +196,7 @@ impl<'a> WriteBack<'a> {
                 true => Vec::new(),
                 false => self.write_rows(rows, cause, &mut payments).await?,
             };
+            source.health.count_results(ids.len() - missed.len());
             let unwritten = &mut self.state.borrow_mut().unwritten;
             unwritten.retain(|id| ids.binary_search(&id.as_str()).is_err());
             unwritten.extend(missed);
