@@ -628,6 +628,28 @@ async fn a_restore_under_another_name_is_noticed() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_commit_that_sqlite_refuses_stops_no_other_row() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    let config = QUERIES.replace(
+        "on_paid = \"UPDATE invoices SET status = 'paid',",
+        "on_paid = \"UPDATE invoices SET status = 'paid', account = id,",
+    );
+    open_shop(&shop, &config, "(1, 'ana'), (2, 'ben')").await?;
+    shop.sql(
+        "CREATE TABLE accounts (id integer PRIMARY KEY);
+        INSERT INTO accounts VALUES (2);
+        ALTER TABLE invoices ADD COLUMN account REFERENCES accounts DEFERRABLE INITIALLY DEFERRED",
+    )
+    .await?;
+    let billing = Billing::start(&shop).await?;
+    billing
+        .charge_all(1, &["row \"1\": cannot write", "FOREIGN KEY"])
+        .await?;
+    assert_eq!(shop.sql(STATUSES).await?, "open paid");
+    Ok(())
+}
+
 #[test]
 fn a_wrong_file_is_refused_without_reading_it_whole() -> Result<()> {
     let check = Shop::sqlite()?.source(&["check", "/dev/zero"])?;

@@ -260,9 +260,15 @@ impl Layout for ResultColumns {
 
     async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
         if row.fence.is_none() {
-            self.database
-                .query(&self.statements.announce, &[&row.id])
-                .await?;
+            let announce = Sql {
+                text: self.statements.announce.clone(),
+                parameters: vec![Some(row.id.clone())],
+            };
+            // The transaction limits the wait for the application's lock.
+            let mut session = self.database.session().await?;
+            session.begin().await?;
+            let announced = session.execute(&announce).await;
+            session.end(announced).await?;
         }
         Ok(())
     }

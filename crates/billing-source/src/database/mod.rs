@@ -180,7 +180,8 @@ impl Session<'_> {
     pub async fn end<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
         let ending = if result.is_ok() { "COMMIT" } else { "ROLLBACK" };
         let ended = self.script(ending).await;
-        self.in_transaction = ended.is_err();
+        // SQLite keeps the transaction open if a deferred constraint refuses the commit.
+        self.in_transaction = ended.is_err() && self.script("ROLLBACK").await.is_err();
         result.and_then(|value| ended.map(|()| value))
     }
 

@@ -1,4 +1,4 @@
-//! Goes through the remaining columns, and the tables that refer to invoices. Whatever may change
+//! Goes through the remaining columns, and the tables that refer to invoices. Each that may change
 //! what is owed becomes a condition or a question.
 
 use super::status::{DUE, ISSUED, NOT_OWED, PAID, PARTLY_PAID, UNPAID, is_main_status};

@@ -311,7 +311,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// True for `deleted_at`, `paidOn` and `date_paid`, whatever their type.
+/// True for `deleted_at`, `paidOn` and `date_paid`, of any type.
 pub fn names_a_time(column: &Column) -> bool {
     let name = folded(&column.name);
     name.starts_with("date")

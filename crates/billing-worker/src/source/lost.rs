@@ -166,7 +166,7 @@ async fn search_backwards(
                 .any(|row| row.reference.is_some() || row.fence.is_none());
             lost.append(&mut lost_among(source, ids, &rows).await?);
         }
-        if has_survived || records.first().is_none_or(|record| record.index > first) {
+        if has_survived || records.first().is_some_and(|record| record.index > first) {
             break;
         }
         last = first - 1;

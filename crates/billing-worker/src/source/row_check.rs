@@ -167,7 +167,10 @@ impl RowCheck {
             // The next lease holder reads the row again.
             Err(error) => {
                 tracing::warn!(invoice = row.id, %error, "the charge waits for the database");
-                self.source.client.env().clock.sleep(FAILED_PAUSE).await;
+                let (client, why) = (&self.source.client, "its row is locked or out of reach");
+                client
+                    .postpone_invoice(&row.id, lease.token(), why, FAILED_PAUSE)
+                    .await?;
                 Ok(None)
             }
         }

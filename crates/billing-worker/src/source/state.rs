@@ -63,15 +63,14 @@ impl State {
             ),
             earlier => {
                 // The database may have been restored under another name.
-                let earlier = earlier
-                    .ok()
-                    .filter(|earlier| kind(&earlier.mapping) == kind(&mapping));
                 let earlier = earlier.unwrap_or_default();
+                // The two versions of billing.toml keep their fences in different places.
+                let is_alike = kind(&earlier.mapping) == kind(&mapping);
                 State {
                     version: VERSION,
                     mapping,
                     since_ms: now_ms.cast_signed(),
-                    witness: earlier.witness,
+                    witness: earlier.witness.filter(|_| is_alike),
                     audit_index_before: earlier.audit_index.max(earlier.audit_index_before),
                     lost: earlier.lost,
                     ..State::default()

@@ -121,6 +121,10 @@ impl<'a> WriteBack<'a> {
         let suspects = self.suspects.borrow().clone();
         while self.unwritten() < UNWRITTEN_MAX && self.follow_audit_log().await? {}
         let unwritten = self.state.borrow().unwritten.clone();
+        if unwritten.len() < UNWRITTEN_MAX {
+            // The position is at the end of the log, which a restore of the ledger may have cut.
+            self.state.borrow_mut().audit_index_before = 0;
+        }
         if self.retry_due.get() {
             self.write(&unwritten, Cause::Unwritten, Payments::new())
                 .await?;
@@ -254,10 +258,23 @@ impl<'a> WriteBack<'a> {
                     record.map_or(0, |record| record.at_ms) < self.state.borrow().since_ms;
                 result.paid_at_s = record.map(|record| record.at_ms / 1_000);
                 // The gate records no such payment for a remainder. `reconcile --fix` may.
-                if row.owed && record.is_some_and(|record| record.by_hand) {
-                    let charge = source.gate.find_charge(&key.1).await?;
-                    result.is_outside_payment =
-                        charge.is_some_and(|charge| charge.idempotency_key.is_none());
+                if row.owed
+                    && record.is_some_and(|record| record.by_hand)
+                    && source.database.counted_payments(&row.id).await?.is_some()
+                {
+                    match source.gate.find_charge(&key.1).await {
+                        Ok(charge) => {
+                            result.is_outside_payment =
+                                charge.is_some_and(|charge| charge.idempotency_key.is_none());
+                        }
+                        // The next scan finds the row again.
+                        Err(error) => {
+                            let problem =
+                                format!("cannot ask the provider about {}: {error}", key.1);
+                            source.health.report(&row.id, &problem);
+                            continue;
+                        }
+                    }
                 }
             }
             if let Some(why) = recorded.uncounted_payment() {
