@@ -263,7 +263,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         "count(0 < billingd_invoice_oldest_age_seconds{status='FAILED'} < 600) == 3",
         "count(billingd_member_lag_entries{ledger='local'} == 0) == 3",
         "count(billingd_fsync_duration_seconds_sum > 0) == 4",
-        "count(1e6 < process_resident_memory_bytes < 1e9) == 5",
+        "count(1e6 < process_resident_memory_bytes < 1e9) == 6",
         "count(billingd_certificate_expiry_timestamp_seconds > time() < 1e10) == 2",
         "sum(billingd_is_leader) == 2",
         "sum(billingd_commands_total) > 3 * 21",
