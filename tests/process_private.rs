@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Cluster, ClusterOptions};
+use billing_testkit::harness::{Cluster, ClusterOptions, invoice};
 
 fn mode(path: &Path) -> Result<u32> {
     let metadata = fs::symlink_metadata(path).with_context(|| path.display().to_string())?;
@@ -49,8 +49,10 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
     rustix::process::umask(rustix::fs::Mode::empty());
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("nodes"))).await?;
+    // A node that has applied nothing takes no snapshot.
+    cluster.submit([invoice("inv-1", "ana", 100)]).await?;
     for node in 1..=3 {
-        cluster.view(node).await?;
+        cluster.wait_until_caught_up(node).await?;
     }
     let snapshot = cluster.billingctl(&["cluster", "snapshot"]).await?;
     snapshot.expect(0, &[])?;

@@ -265,6 +265,8 @@ async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> 
 #[tokio::test]
 async fn an_incomplete_comparison_leaves_no_result_and_no_statement() -> Result<()> {
     let test = TestBed::start(&["--refuse-all", "403"]).await?;
+    // A new leader's audit log is empty for a moment.
+    test.cluster.submit([invoice("inv-1", "ana", 100)]).await?;
     test.worker("statement key key")?.expect(0, &[])?;
     let statements = test.folder.path().join("out");
     std::fs::create_dir(&statements)?;
