@@ -72,11 +72,12 @@ async fn check_invoices(cluster: &Cluster, release: &Path) -> Result<()> {
         page_size: PAGE,
         ..Default::default()
     };
-    let found = cluster.client.list_invoices(request).await?.invoices;
+    let mut found = cluster.client.list_invoices(request).await?.invoices;
+    // Ignores a lease on an id that was never submitted. It expires soon after the start.
+    found.retain(|found| found.status() != v1::InvoiceStatus::Processing);
     let found = found.iter().map(invoice_json).collect::<Result<Vec<_>>>()?;
     let expected = fs::read_to_string(release.join("expected.json"))?;
     let mut expected: Vec<Value> = serde_json::from_str(&expected)?;
-    // Ignores a lease on an id that was never submitted. It has expired since.
     expected.retain(|invoice| invoice["status"] != "INVOICE_STATUS_PROCESSING");
     ensure!(!expected.is_empty(), "nothing to compare");
     for (found, expected) in found.iter().zip(&expected) {
