@@ -108,7 +108,7 @@ impl KeyedHttp {
     }
 
     /// Reports what the provider says that it took, which the ledger compares with the invoice. If
-    /// the response does not say, reports what was requested.
+    /// the response does not say, reports the request's values.
     fn charged(&self, id: &str, payment: &Value, charge: &ChargeParams) -> Result<Charged, String> {
         self.invoice.require(payment, text_or_number)?;
         self.key.require(payment, text_or_number)?;

@@ -21,7 +21,7 @@ pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted 
 
 pub struct Status<'a> {
     pub column: &'a Column,
-    /// The values in the rows, and those that the column's type or a CHECK allows.
+    /// The rows' values, and each value that the column's type or a CHECK allows.
     values: Values,
     /// The type or a CHECK allows no others.
     is_closed_list: bool,

@@ -208,7 +208,7 @@ impl<'a> Survey<'a> {
         self.values_where(self.table, column, "1 = 1").await
     }
 
-    /// The values in the rows and those that an enum or a CHECK allows, and whether there is one.
+    /// The rows' values with each value of an enum or a CHECK, and whether such a list exists.
     pub async fn possible_values(&self, column: &Column) -> Result<(Values, bool), Error> {
         let mut values = self.values(column).await?;
         let allowed = allowed_values(self.database, self.table, column).await?;
