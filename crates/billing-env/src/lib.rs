@@ -9,6 +9,7 @@ mod files;
 mod net;
 mod pause;
 mod random;
+mod wait;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ pub use futures::future::BoxFuture;
 pub use net::{BoxIo, Io, Listener, Net, RealNet, loopback_or_insecure};
 pub use pause::{NoPauses, PausePoints};
 pub use random::{RandomSource, RealRandom};
+pub use wait::{doubled, within};
 
 /// The `tracing` target of the spans that a process exports as traces.
 pub const SPANS: &str = "spans";
