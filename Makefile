@@ -69,7 +69,7 @@ test: debug ## stories, model, disks, processes, the simulation's smoke test
 
 test-release: ## with the optimized billingd: a node whose state differs from the majority's must end
 	$(CARGO) build --release --locked -p billing-server
-	TESTED_BILLINGD=target/release/billingd $(CARGO) test --locked --test process_divergence
+	TESTED_BILLINGD=target/release/billingd $(CARGO) test --locked --test process divergence::
 
 # This version of Stripe's package is generated from the API version in profiles.toml.
 test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
@@ -78,7 +78,7 @@ test-stripe-types: ## compare the gate's requests with Stripe's generated types;
 	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(CARGO) test --locked --test gate -- --ignored stripe_types
 
 test-upgrade: debug ## upgrade a cluster from the released version during a charge run; builds that version first, from the history
-	$(CARGO) test --locked --test process_upgrade -- --ignored
+	$(CARGO) test --locked --test releases -- --ignored
 
 # Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
 test-faults: debug ## cut networks, wrong clocks, power cuts; names the tests that it skips, and the missing tool (FAULT=partition chooses)

@@ -1,5 +1,5 @@
 //! Clears the parts of a state that can have no further effect, so that the search visits fewer
-//! states. A wrong line here would hide states: `tests/equivalence.rs` compares searches with and
+//! states. A wrong line here would hide states: `tests/search/equivalence.rs` compares searches with and
 //! without it.
 
 use crate::config::{KeyRetention, Rule};

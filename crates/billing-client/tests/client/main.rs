@@ -6,6 +6,7 @@ mod calls;
 mod fake;
 mod leases;
 mod pipeline;
+mod released_api;
 mod sessions;
 mod streams;
 mod watches;

@@ -9,6 +9,7 @@ mod corrections;
 mod invoices;
 mod leases;
 mod operators;
+mod restore;
 mod sessions;
 mod settles;
 mod waits;

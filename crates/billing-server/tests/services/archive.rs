@@ -1,0 +1,267 @@
+//! Invoices that were settled long ago leave the memory. Clients notice no difference.
+
+use std::{io::Cursor, time::Duration};
+
+use crate::common::{
+    Cluster, acquire, assert_matches, get_invoice, invoice, refused, submit, until,
+};
+use anyhow::{Context, Result, ensure};
+use billing_core::{Archived, AuditRecord, CHAIN_START, Rejection, verify_chain};
+use billing_proto::{backup, v1};
+use billing_server::server::ClientLimits;
+use futures::{TryStreamExt, future::try_join_all, stream};
+use tonic::Code;
+
+const INVOICES: [&str; 5] = ["inv-1", "inv-2", "inv-3", "inv-4", "inv-5"];
+
+/// A cluster whose ledger keeps one settled invoice in memory, with five paid ones.
+async fn five_paid(nodes: u64) -> Result<Cluster> {
+    let cluster = Cluster::tuned(nodes, |config| {
+        config.settled_kept = 1;
+        config.snapshot_every = 10;
+        config.log_kept = 0;
+    })
+    .await?;
+    let invoices = INVOICES.map(|id| invoice(id, 500));
+    submit(&cluster, invoices.into()).await?;
+    for id in INVOICES {
+        let paid = v1::MarkInvoicePaidRequest {
+            invoice_id: id.into(),
+            reference: format!("transfer of {id}"),
+        };
+        cluster.invoices(0).mark_invoice_paid(paid).await?;
+    }
+    Ok(cluster)
+}
+
+async fn archived(cluster: &Cluster, at: usize) -> Result<u64> {
+    let node = cluster.nodes.get(at).context("no such node")?.node();
+    let stale = billing_server::node::Consistency::Stale;
+    let count = node.read(stale, |ledger| ledger.archived_count());
+    Ok(count.await?.0)
+}
+
+#[tokio::test]
+async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
+    let cluster = five_paid(3).await?;
+    for at in 0..3 {
+        for id in INVOICES {
+            let view = cluster.view(at, id).await?;
+            assert_eq!(view.status(), v1::InvoiceStatus::Paid, "{id}");
+            assert_eq!(view.charge_reference, format!("transfer of {id}"));
+        }
+        assert_eq!(archived(&cluster, at).await?, 4, "they are not in memory");
+    }
+    for id in INVOICES {
+        let again = cluster.leases(1).acquire_lease(acquire(id, "ana")).await;
+        assert_matches!(
+            refused(again, Code::AlreadyExists),
+            Rejection::AlreadyPaid { .. }
+        );
+    }
+    submit(&cluster, vec![invoice("inv-1", 500)]).await?;
+    let status = cluster.status(0).await?;
+    let paid = status.invoices.iter();
+    let mut paid = paid.filter(|count| count.status() == v1::InvoiceStatus::Paid);
+    assert_eq!(paid.next().map(|paid| paid.count), Some(5));
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_list_has_archived_invoices_in_order() -> Result<()> {
+    let cluster = five_paid(1).await?;
+    submit(&cluster, vec![invoice("inv-2b", 500)]).await?;
+    for (status, wanted) in [
+        (
+            v1::InvoiceStatus::Unspecified,
+            vec!["inv-1", "inv-2", "inv-2b", "inv-3", "inv-4", "inv-5"],
+        ),
+        (v1::InvoiceStatus::Paid, INVOICES.into()),
+        (v1::InvoiceStatus::Pending, vec!["inv-2b"]),
+        (v1::InvoiceStatus::Cancelled, vec![]),
+    ] {
+        let mut found = Vec::new();
+        let mut page_token = String::new();
+        loop {
+            let request = v1::ListInvoicesRequest {
+                status: status.into(),
+                page_size: 2,
+                page_token,
+                ..Default::default()
+            };
+            let page = cluster.invoices(0).list_invoices(request).await?;
+            let page = page.into_inner();
+            ensure!(page.invoices.len() <= 2, "a page has two rows at most");
+            found.extend(page.invoices.into_iter().filter_map(|row| row.invoice));
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                break;
+            }
+        }
+        let found: Vec<&str> = found.iter().map(|row| &*row.invoice_id).collect();
+        assert_eq!(found, wanted, "{status:?}");
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_struck_payment_of_an_archived_invoice_can_be_charged_again() -> Result<()> {
+    let cluster = five_paid(1).await?;
+    let strike = v1::StrikePaymentRequest {
+        invoice_id: "inv-1".into(),
+        reference: "transfer of inv-1".into(),
+        evidence: "refunded".into(),
+    };
+    cluster.charges(0).strike_payment(strike).await?;
+    let requeue = v1::RequeueInvoiceRequest {
+        invoice_id: "inv-1".into(),
+        ..Default::default()
+    };
+    cluster.invoices(0).requeue_invoice(requeue).await?;
+    cluster.leased(0, "inv-1", "ana").await?;
+    let view = cluster.view(0, "inv-1").await?;
+    assert_eq!(view.status(), v1::InvoiceStatus::Processing);
+    assert_eq!(archived(&cluster, 0).await?, 3);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
+    let mut cluster = five_paid(1).await?;
+    let mut operators = cluster.operators(0);
+    operators
+        .take_snapshot(v1::TakeSnapshotRequest::default())
+        .await?;
+    let comes = cluster.launch(2).await?;
+    operators.add_learner(comes).await?;
+    until(async || Ok(archived(&cluster, 1).await? == 4)).await?;
+    let stale = v1::GetInvoiceRequest {
+        stale_ok: true,
+        ..get_invoice("inv-1")
+    };
+    let view = cluster.invoices(1).get_invoice(stale).await?.into_inner();
+    assert_eq!(view.status(), v1::InvoiceStatus::Paid);
+
+    let parts = operators.backup(v1::BackupRequest::default()).await?;
+    let mut parts = parts.into_inner();
+    let mut file = Vec::new();
+    while let Some(part) = parts.message().await? {
+        backup::write(&mut file, &part)?;
+    }
+    let mut ids = Vec::new();
+    let verified = backup::verify_with(&mut Cursor::new(file), |_| {}, &mut |archived| {
+        if let Archived::Invoice(invoice) = archived {
+            ids.push(invoice.invoice.to_string());
+        }
+        Ok(())
+    });
+    assert_eq!(verified?.1.archived_count(), 4);
+    assert_eq!(ids, INVOICES[..4]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn archived_audit_records_are_read_and_verified() -> Result<()> {
+    let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
+    cluster.leased(0, "first", "ana").await?;
+    for batch in 0..5 {
+        let items = (0..1_000).map(|nth| acquire(&format!("id-{batch}-{nth}"), "ana"));
+        let request = v1::AcquireLeasesRequest {
+            items: items.collect(),
+        };
+        cluster.leases(0).acquire_leases(request).await?;
+    }
+    let request = v1::ReadAuditLogRequest::default();
+    let mut log = cluster.operators(0).read_audit_log(request).await?;
+    let mut records = Vec::new();
+    while let Some(response) = log.get_mut().message().await? {
+        let record = response.record.context("a record")?;
+        let hash = record.hash.as_slice().try_into()?;
+        records.push(AuditRecord::from_canonical(&record.canonical, hash)?);
+    }
+    assert!(records.len() > 5_000, "{} records", records.len());
+    assert_eq!(records.first().map(|first| first.index), Some(1));
+    verify_chain(&records, CHAIN_START)?;
+    let history = v1::GetInvoiceHistoryRequest {
+        invoice_id: "first".into(),
+        ..Default::default()
+    };
+    let history = cluster.invoices(0).get_invoice_history(history).await?;
+    let history = history.into_inner().records;
+    assert_eq!(history.len(), 1, "{history:?}");
+    let same = records
+        .iter()
+        .find(|record| record.index == history[0].index);
+    assert_eq!(
+        same.map(|same| same.hash.to_vec()),
+        Some(history[0].hash.clone())
+    );
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<()> {
+    let limits = ClientLimits {
+        search_time_max: Duration::ZERO,
+        ..ClientLimits::default()
+    };
+    let cluster = Cluster::found(1, limits, |config| config.settled_kept = 1).await?;
+    // A search reads 1,000 archived records at a time. inv-1500 stays in memory.
+    let wanted = ["inv-1000", "inv-1500", "inv-2000", "inv-2001", "inv-2099"];
+    let ids = (0..2_100).map(|nth| format!("inv-{nth:04}"));
+    let invoices = ids.clone().map(|id| v1::Invoice {
+        customer_id: if wanted.contains(&&*id) { "ana" } else { "ben" }.into(),
+        ..invoice(&id, 500)
+    });
+    submit(&cluster, invoices.collect()).await?;
+    let client = &cluster.invoices(0);
+    let cancel = |invoice_id| async move {
+        let request = v1::CancelInvoiceRequest {
+            invoice_id,
+            ..Default::default()
+        };
+        client.clone().cancel_invoice(request).await.map(drop)
+    };
+    let settled = stream::iter(ids.filter(|id| id != "inv-1500").map(Ok));
+    settled.try_for_each_concurrent(100, cancel).await?;
+
+    // More searches than the node runs at a time, with pages that end by size or by time.
+    let searches = (1..=8).map(|page_size| async move {
+        let mut request = v1::ListInvoicesRequest {
+            customer_id: "ana".into(),
+            page_size,
+            ..Default::default()
+        };
+        let mut pages = Vec::new();
+        while pages.is_empty() || !request.page_token.is_empty() {
+            let page = client
+                .clone()
+                .list_invoices(request.clone())
+                .await?
+                .into_inner();
+            request.page_token = page.next_page_token;
+            pages.push(page.invoices);
+        }
+        anyhow::Ok(pages)
+    });
+    for pages in try_join_all(searches).await? {
+        assert!(pages[0].is_empty(), "the first call ends before a match");
+        let found = pages.into_iter().flatten().filter_map(|row| row.invoice);
+        assert_eq!(found.map(|row| row.invoice_id).collect::<Vec<_>>(), wanted);
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn an_audit_log_that_a_shutdown_cuts_short_ends_with_an_error() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    // More bytes than the connection buffers.
+    let invoices = (0..15_000).map(|nth| invoice(&format!("{nth:0128}"), 500));
+    submit(&cluster, invoices.collect()).await?;
+    let request = v1::ReadAuditLogRequest::default();
+    let log = cluster.operators(0).read_audit_log(request).await?;
+    let (stopped, read) = tokio::join!(cluster.stop(), log.into_inner().try_collect::<Vec<_>>());
+    let count = read.map(|records| records.len());
+    assert_matches!(count, Err(_) | Ok(15_001..));
+    stopped
+}

@@ -1,0 +1,192 @@
+//! Three nodes: each answers every call, names the leader, and waits for a lease on behalf of its
+//! callers.
+
+use std::process::Command;
+
+use crate::common::{
+    self, Cluster, acquire, acquire_waiting, assert_matches, get_lease, lease, refused,
+};
+use anyhow::{Context, Result};
+use billing_core::{InvoiceId, Ledger, Rejection};
+use billing_proto::v1;
+use billing_server::node::Consistency;
+use tonic::Code;
+use tonic::metadata::MetadataMap;
+
+fn leader_named(metadata: &MetadataMap) -> Option<(u64, String)> {
+    let text = |key| metadata.get(key)?.to_str().ok();
+    let id = text("billing-leader-id")?.parse().ok()?;
+    Some((id, text("billing-leader-address")?.to_owned()))
+}
+
+#[tokio::test]
+async fn only_the_leader_reports_how_far_each_log_reaches() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let matched = async |at| {
+        let status = cluster.status(at).await?;
+        let reached: Vec<u64> = status.members.iter().map(|one| one.matched_index).collect();
+        anyhow::Ok((status.last_log_index, reached))
+    };
+    common::until(async || {
+        let (last, reached) = matched(leader).await?;
+        Ok(last > 0 && reached == [last; 3])
+    })
+    .await?;
+    assert_eq!(matched(followers[0]).await?.1, [0; 3]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let expected = Some((leader as u64 + 1, cluster.addresses[leader].clone()));
+    let (mut first, mut second) = (cluster.leases(followers[0]), cluster.leases(followers[1]));
+    let granted = first.acquire_lease(acquire("inv-7", "ana")).await?;
+    assert_eq!(leader_named(granted.metadata()), expected);
+    let granted = lease(granted)?;
+
+    let refusal = second.acquire_lease(acquire("inv-7", "ben")).await;
+    let status = refusal.as_ref().err().context("granted twice")?;
+    assert_eq!(
+        leader_named(status.metadata()),
+        expected,
+        "errors name it too"
+    );
+    assert_matches!(
+        refused(refusal, Code::Aborted),
+        Rejection::HeldByOther { .. }
+    );
+
+    // Reads on a follower are linearizable: they see every change that any node has acknowledged.
+    for at in 0..3 {
+        let seen = cluster.leases(at).get_lease(get_lease("inv-7")).await?;
+        assert_eq!(leader_named(seen.metadata()), expected);
+        let held = seen.into_inner().lease.context("held")?;
+        assert_eq!(held.token, granted.token, "node {at}");
+    }
+    assert!(cluster.released(leader, &granted).await?);
+    for at in 0..3 {
+        assert_eq!(cluster.lease_of(at, "inv-7").await?, None, "node {at}");
+    }
+    let history = v1::ReadAuditLogRequest {
+        from_index: 0,
+        limit: 0,
+    };
+    let mut records = cluster
+        .operators(followers[0])
+        .read_audit_log(history)
+        .await?
+        .into_inner();
+    let mut actors = Vec::new();
+    while let Some(record) = records.message().await? {
+        actors.extend(record.record.map(|record| record.actor));
+    }
+    assert!(
+        actors.contains(&"ana@127.0.0.1".to_owned()),
+        "the audit log names the client, not the follower that forwarded: {actors:?}"
+    );
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_waiting_client_is_granted_the_lease_that_another_node_releases() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let held = cluster.leased(leader, "inv-7", "ana").await?;
+    let waiting = cluster.queued(followers[0], "inv-7", "ben").await?;
+    cluster.released(followers[1], &held).await?;
+    let granted = common::granted(waiting).await?;
+    assert_eq!(granted.holder, "ben");
+    assert!(granted.token > held.token);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_cancelled_acquire_leaves_the_queue_and_is_never_granted() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (_, followers) = cluster.leader_and_followers().await?;
+    let held = cluster.leased(followers[1], "inv-7", "ana").await?;
+    let waiting = cluster.queued(followers[0], "inv-7", "ben").await?;
+    waiting.abort();
+    cluster.until_waiters("inv-7", 0).await?;
+    cluster.released(followers[1], &held).await?;
+    assert_eq!(cluster.lease_of(0, "inv-7").await?, None);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_client_that_waits_on_a_stopping_node_keeps_its_place_in_the_queue() -> Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let goes = followers[0];
+    let held = cluster.leased(leader, "inv-7", "ana").await?;
+    let wait = v1::AcquireLeaseRequest {
+        request_id: vec![7; 16],
+        ..acquire_waiting("inv-7", "ben")
+    };
+    let waiting = cluster.acquiring(goes, wait.clone());
+    cluster.until_waiters("inv-7", 1).await?;
+    // A stopping node forwards its queued commands. If it withdrew the waiter, that would be
+    // applied when `finish` returns.
+    cluster.nodes.remove(goes).finish(common::PATIENCE).await;
+    let status = waiting.await?.err().context("granted")?;
+    assert_eq!(status.code(), Code::Unknown, "{status:?}");
+    let id = InvoiceId::new("inv-7")?;
+    let stays = cluster.nodes.first().context("two run")?.node();
+    let look = |ledger: &Ledger| ledger.invoice_view(&id).map(|view| view.waiters);
+    let (waiters, _) = stays.read(Consistency::Linearizable, look).await?;
+    assert_eq!(waiters, Some(1), "the waiter keeps its place");
+    // The same request at another node continues with that place.
+    let again = cluster.acquiring(followers[1], wait);
+    cluster.released(leader, &held).await?;
+    assert_eq!(common::granted(again).await?.holder, "ben");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (_, followers) = cluster.leader_and_followers().await?;
+    cluster.leased(0, "inv-7", "ana").await?;
+    let wait = v1::AcquireLeaseRequest {
+        wait_ms: 300,
+        ..acquire("inv-7", "ben")
+    };
+    let answer = cluster.leases(followers[0]).acquire_lease(wait).await;
+    match refused(answer, Code::Aborted) {
+        Rejection::HeldByOther { holder, .. } => assert_eq!(holder.as_str(), "ana"),
+        other => panic!("{other:?}"),
+    }
+    cluster.stop().await
+}
+
+/// A client without generated code. Skips, with a message, when Python or grpcio is missing.
+#[tokio::test]
+async fn a_python_client_calls_every_node_through_reflection() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/python_reflection.py"
+    );
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let mut command = Command::new(&python);
+    command.arg(script).args(&cluster.addresses);
+    let ran = tokio::task::spawn_blocking(move || command.output()).await?;
+    match ran {
+        Err(error) => eprintln!("SKIPPED: {python} cannot be run: {error}"),
+        Ok(ran) if ran.status.code() == Some(77) => {
+            eprintln!("SKIPPED: {}", String::from_utf8_lossy(&ran.stderr));
+        }
+        Ok(ran) => {
+            let (said, failed) = (
+                String::from_utf8_lossy(&ran.stdout),
+                String::from_utf8_lossy(&ran.stderr),
+            );
+            assert!(ran.status.success(), "{said}{failed}");
+            assert_eq!(said.lines().count(), 3, "one line per node: {said}");
+        }
+    }
+    cluster.stop().await
+}

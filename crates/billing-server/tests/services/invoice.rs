@@ -1,0 +1,314 @@
+//! InvoiceService over gRPC: each method, and its refusals with their details.
+
+use crate::common::{
+    Cluster, WrongFields, acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused,
+    send, submit,
+};
+use anyhow::{Context, Result};
+use billing_core::{Actor, CancelInvoice, Command, Evidence, InvoiceId, Rejection, RequeueInvoice};
+use billing_proto::v1;
+use billing_server::services::REFUSALS_LISTED_MAX;
+use tonic::Code;
+
+#[tokio::test]
+async fn one_bad_invoice_is_refused_by_itself_and_the_stream_goes_on() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let mut wrong_currency = invoice("c", 100);
+    wrong_currency.currency = "XXQ".into();
+    let invoices = vec![
+        invoice("a", 100),
+        invoice("b", 0),
+        wrong_currency,
+        invoice("a", 100),
+        invoice("a", 101),
+        invoice("d", 100),
+    ];
+    let answer = send(&cluster, invoices).await?;
+    // No charge was attempted yet, so another amount corrects the invoice.
+    assert_eq!((answer.submitted, answer.unchanged), (3, 1));
+    assert_eq!(answer.corrected, 1);
+    assert_eq!(answer.corrected_invoice_ids, ["a"]);
+    let expected = [(1, "b", "amount_minor"), (2, "c", "currency")];
+    assert_eq!(answer.refused.len(), expected.len());
+    for (refused, (position, id, field)) in answer.refused.iter().zip(expected) {
+        assert_eq!(
+            (refused.position, refused.invoice_id.as_str()),
+            (position, id)
+        );
+        assert!(refused.rejection.is_some(), "{refused:?}");
+        assert!(refused.reason.contains(field), "{refused:?}");
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_stream_of_thousands_keeps_its_order_and_is_listed_in_pages() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let ids: Vec<String> = (0..2_500).map(|n| format!("inv-{n:04}")).collect();
+    submit(&cluster, ids.iter().map(|id| invoice(id, 100)).collect()).await?;
+    let mut invoices = cluster.invoices(0);
+    let mut seen = Vec::new();
+    let mut ask = v1::ListInvoicesRequest {
+        page_size: 1_000,
+        ..Default::default()
+    };
+    loop {
+        let page = invoices.list_invoices(ask.clone()).await?.into_inner();
+        assert!(page.applied_index > 0);
+        let invoices = page.invoices.into_iter().filter_map(|row| row.invoice);
+        seen.extend(invoices.map(|invoice| invoice.invoice_id));
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        ask.page_token = page.next_page_token;
+    }
+    assert_eq!(seen, ids);
+    let other = v1::ListInvoicesRequest {
+        customer_id: "cus-2".into(),
+        page_size: 10,
+        ..Default::default()
+    };
+    let paid = v1::ListInvoicesRequest {
+        status: v1::InvoiceStatus::Paid.into(),
+        ..Default::default()
+    };
+    for filter in [other, paid] {
+        let none = invoices.list_invoices(filter).await?.into_inner();
+        assert!(none.invoices.is_empty(), "{none:?}");
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_stream_with_too_many_refused_invoices_ends() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let bad = (0..=REFUSALS_LISTED_MAX)
+        .map(|n| invoice(&format!("inv-{n}"), 0))
+        .collect();
+    let status = send(&cluster, bad).await.err().context("it was taken")?;
+    assert_eq!(status.code(), Code::ResourceExhausted);
+    assert!(status.message().contains("4096"), "{}", status.message());
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (mut leases, mut invoices) = (cluster.leases(0), cluster.invoices(0));
+    let due = Some(prost_types::Timestamp {
+        seconds: 1_700_000_000,
+        nanos: 0,
+    });
+    let with = |id: &str, priority| v1::Invoice {
+        priority,
+        due_at: due,
+        ..invoice(id, 100)
+    };
+    let all = vec![with("low", -5), with("mid", 0), with("high", 5)];
+    submit(&cluster, all).await?;
+    let session_id = vec![1; 16];
+    let open = v1::OpenSessionRequest {
+        session_id: session_id.clone(),
+        holder: "ana".into(),
+        ttl_ms: 30_000,
+    };
+    leases.open_session(open).await?;
+    let claim = v1::ClaimInvoicesRequest {
+        session_id,
+        seq: 1,
+        done_below: 0,
+        max: 2,
+    };
+    let next = v1::ClaimInvoicesRequest {
+        seq: 2,
+        ..claim.clone()
+    };
+    for (claim, expected) in [
+        (&claim, &["high", "mid"][..]),
+        (&claim, &["high", "mid"]),
+        (&next, &["low"]),
+    ] {
+        let answer = invoices.claim_invoices(claim.clone()).await?.into_inner();
+        let leases = answer.claimed.into_iter().filter_map(|one| one.lease);
+        let ids: Vec<String> = leases.map(|lease| lease.invoice_id).collect();
+        assert_eq!(ids, expected);
+    }
+    let held = cluster.view(0, "mid").await?;
+    assert_eq!(held.status(), v1::InvoiceStatus::Processing);
+    assert_eq!(held.lease.context("leased")?.holder, "ana");
+    check_bounds(
+        &claim,
+        &[
+            ("max", |c| c.max = 0),
+            ("max", |c| c.max = 1_001),
+            ("session_id", |c| c.session_id.clear()),
+        ],
+        async |request| invoices.claim_invoices(request).await,
+    )
+    .await;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (mut leases, mut invoices) = (cluster.leases(0), cluster.invoices(0));
+    submit(&cluster, vec![invoice("inv-7", 4_200)]).await?;
+    let cancel = v1::CancelInvoiceRequest {
+        invoice_id: "inv-7".into(),
+        reason: "sent twice".into(),
+    };
+    let cancelled = invoices.cancel_invoice(cancel).await?.into_inner();
+    assert_eq!(cancelled.status(), v1::InvoiceStatus::Cancelled);
+    let leased = leases.acquire_lease(acquire("inv-7", "ana")).await;
+    let not_leasable = refused(leased, Code::FailedPrecondition);
+    assert_matches!(not_leasable, Rejection::NotLeasable { .. });
+    let requeue = v1::RequeueInvoiceRequest {
+        invoice_id: "inv-7".into(),
+        reason: "it was not".into(),
+    };
+    let requeued = invoices.requeue_invoice(requeue.clone()).await?;
+    assert_eq!(requeued.get_ref().status(), v1::InvoiceStatus::Pending);
+    let again = invoices.requeue_invoice(requeue).await;
+    let again = refused(again, Code::FailedPrecondition);
+    assert_matches!(again, Rejection::WrongStatus { .. });
+
+    let read = invoices.get_invoice_history(history("inv-7")).await?;
+    let records = read.into_inner().records;
+    let words: Vec<&str> = records.iter().map(|record| record.what.as_str()).collect();
+    assert_eq!(words, ["submitted", "cancelled", "requeued"]);
+    assert_eq!(records[1].detail, "sent twice");
+    assert_eq!(records[1].actor, "operator@127.0.0.1");
+
+    let unknown = refused(cluster.view(0, "inv-8").await, Code::NotFound);
+    assert_matches!(unknown, Rejection::NotFound { .. });
+    let unknown = invoices.get_invoice_history(history("inv-8")).await;
+    refused(unknown, Code::NotFound);
+    let long = v1::CancelInvoiceRequest {
+        invoice_id: "inv-7".into(),
+        reason: "x".repeat(1_025),
+    };
+    out_of_bounds(invoices.cancel_invoice(long).await, "reason");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn every_bound_of_an_invoice_is_refused_by_field() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let changes: &WrongFields<v1::Invoice> = &[
+        ("invoice_id", |i| i.invoice_id = "x".repeat(129)),
+        ("customer_id", |i| i.customer_id.clear()),
+        ("customer_id", |i| i.customer_id = "a b".into()),
+        ("amount_minor", |i| i.amount_minor = -1),
+        ("amount_minor", |i| i.amount_minor = 1_000_000_000_001),
+        ("currency", |i| i.currency = "XXX".into()),
+        ("currency", |i| i.currency = "EURO".into()),
+        ("priority", |i| i.priority = 1_001),
+        ("priority", |i| i.priority = -1_001),
+        ("due_at", |i| {
+            i.due_at = Some(prost_types::Timestamp {
+                seconds: -1,
+                nanos: 0,
+            })
+        }),
+    ];
+    let wrong = changes.iter().map(|(_, change)| {
+        let mut wrong = invoice("inv-1", 100);
+        change(&mut wrong);
+        wrong
+    });
+    let answer = send(&cluster, wrong.collect()).await?;
+    assert_eq!(answer.submitted + answer.unchanged, 0);
+    assert_eq!(answer.refused.len(), changes.len());
+    for ((field, _), refused) in changes.iter().zip(&answer.refused) {
+        assert!(refused.reason.starts_with(field), "{field}: {refused:?}");
+    }
+    cluster.stop().await
+}
+
+fn history(id: &str) -> v1::GetInvoiceHistoryRequest {
+    v1::GetInvoiceHistoryRequest {
+        invoice_id: id.into(),
+        ..Default::default()
+    }
+}
+
+/// Cancels and requeues an invoice `times` times. Each time leaves two records of about 2 KB.
+async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<()> {
+    let invoice = InvoiceId::new(invoice)?;
+    let reason = Some(Evidence::new(&"x".repeat(1_024))?);
+    let cancel = Command::CancelInvoice(CancelInvoice {
+        invoice: invoice.clone(),
+        reason: reason.clone(),
+    });
+    let requeue = Command::RequeueInvoice(RequeueInvoice { invoice, reason });
+    let commands = std::iter::repeat_n([cancel, requeue], times).flatten();
+    let commands = commands.map(|command| (Actor::ledger(), command));
+    for answer in cluster.nodes[0]
+        .node()
+        .propose_many(commands.collect())
+        .await
+    {
+        answer??;
+    }
+    Ok(())
+}
+
+/// All pages, newest first.
+async fn history_pages(
+    cluster: &Cluster,
+    mut request: v1::GetInvoiceHistoryRequest,
+) -> Result<Vec<Vec<v1::AuditRecord>>> {
+    let mut invoices = cluster.invoices(0);
+    let mut pages = Vec::new();
+    loop {
+        let page = invoices.get_invoice_history(request.clone()).await?;
+        let page = page.into_inner();
+        pages.push(page.records);
+        if page.next_page_token.is_empty() {
+            return Ok(pages);
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+#[tokio::test]
+async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_records()
+-> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    submit(&cluster, vec![invoice("inv-7", 100), invoice("inv-8", 100)]).await?;
+    // More than the 4 MiB that a client accepts by default.
+    fill_history(&cluster, "inv-7", 1_100).await?;
+    fill_history(&cluster, "inv-8", 1).await?;
+
+    // A client of the first release knows no pages and reads only this response.
+    let mut invoices = cluster.invoices(0);
+    let first = invoices.get_invoice_history(history("inv-7")).await?;
+    let first = first.into_inner().records;
+    assert!(first.len() > 1_000, "only {} records", first.len());
+    assert_eq!(first.last().context("a record")?.what, "requeued");
+
+    for (page_size, pages_wanted) in [(0, 2), (1_000, 3), (100, 23)] {
+        let request = v1::GetInvoiceHistoryRequest {
+            page_size,
+            ..history("inv-7")
+        };
+        let pages = history_pages(&cluster, request).await?;
+        assert_eq!(pages.len(), pages_wanted, "pages of {page_size}");
+        let records: Vec<_> = pages.into_iter().rev().flatten().collect();
+        assert_eq!(records.len(), 2_201);
+        assert_eq!(records[0].what, "submitted");
+        assert!(records.is_sorted_by(|one, next| one.index < next.index));
+        assert!(records.iter().all(|record| record.invoice_id == "inv-7"));
+    }
+    check_bounds(
+        &history("inv-7"),
+        &[
+            ("page_size", |r| r.page_size = 1_001),
+            ("page_token", |r| r.page_token = "7".into()),
+        ],
+        async |request| invoices.get_invoice_history(request).await,
+    )
+    .await;
+    cluster.stop().await
+}

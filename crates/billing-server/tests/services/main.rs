@@ -1,0 +1,13 @@
+//! The gRPC services of nodes in this process, and the settings that a node starts with.
+
+mod archive;
+mod charge;
+mod cluster;
+mod common;
+mod config;
+mod forwarding;
+mod invoice;
+mod lease;
+mod membership;
+mod pipeline;
+mod watch;

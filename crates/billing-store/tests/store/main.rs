@@ -1,0 +1,11 @@
+//! The store on real and simulated disks.
+
+mod bounds;
+#[path = "../common/mod.rs"]
+mod common;
+mod conformance;
+mod damage;
+mod folder;
+mod journal;
+mod snapshot_room;
+mod space;

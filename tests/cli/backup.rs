@@ -1,0 +1,154 @@
+//! `billingctl cluster snapshot|backup|verify|restore`: its output, word for word, and the files
+//! that it leaves.
+
+use std::{fs, path::Path};
+
+use crate::fake::{CliResult, Script, Terminal, run_billingctl};
+
+fn run(script: &Script, folder: &Path, words: &str) -> CliResult {
+    // The folder's name differs in each run.
+    let words = words.replace("DIR", folder.to_str().expect("a path in UTF-8"));
+    let all: Vec<&str> = std::iter::once("billingctl")
+        .chain(words.split_whitespace())
+        .collect();
+    let mut result = run_billingctl(script, &Terminal::default(), &all);
+    for text in [&mut result.stdout, &mut result.stderr] {
+        *text = text.replace(folder.to_str().expect("a path in UTF-8"), "DIR");
+    }
+    result
+}
+
+/// Replaces hashes and sizes with placeholders: they change with the ledger's encoding, which this
+/// test does not check.
+fn without_hashes_and_sizes(text: &str) -> String {
+    let lines = text.split_inclusive('\n').map(|line| {
+        let is_size = line.starts_with("size ") || line.trim_start().starts_with("\"bytes\": ");
+        match line.find(|c: char| c.is_ascii_digit()) {
+            Some(at) if is_size => {
+                let rest = line[at..].trim_start_matches(|c: char| c.is_ascii_digit());
+                format!("{}SIZE{rest}", &line[..at])
+            }
+            Some(_) | None => line.to_owned(),
+        }
+    });
+    let text: String = lines.collect();
+    let words = text.split_inclusive([' ', '\n']).map(|word| {
+        let bare = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
+        let hash = bare.len() == 64 && bare.chars().all(|c| c.is_ascii_hexdigit());
+        match hash {
+            true => word.replace(bare, "HASH"),
+            false => word.to_owned(),
+        }
+    });
+    words.collect()
+}
+
+fn golden(name: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/golden")
+        .join(format!("{name}.txt"));
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(&path, text).expect("the golden file is written");
+    }
+    let golden = fs::read_to_string(&path).unwrap_or_default();
+    assert_eq!(
+        text,
+        golden,
+        "{}; UPDATE_GOLDEN=1 accepts it",
+        path.display()
+    );
+}
+
+#[test]
+fn a_backup_is_verified_and_overwritten_only_with_force() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut text = String::new();
+    for (code, words) in [
+        (0, "cluster backup --out DIR/ledger.backup"),
+        (2, "cluster backup --out DIR/ledger.backup"),
+        (0, "cluster backup --out DIR/ledger.backup --force -o name"),
+        (2, "cluster backup --out DIR/no/such/folder"),
+        (0, "cluster verify DIR/ledger.backup"),
+        (0, "cluster verify DIR/ledger.backup -o json"),
+        (2, "cluster verify DIR/none"),
+        (2, "cluster snapshot"),
+        (0, "cluster snapshot 127.0.0.1:7101 -o jsonl"),
+        (
+            2,
+            "cluster restore DIR/none --peers 1=a:1/a:2 --node 1=DIR/1",
+        ),
+        (
+            2,
+            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1:DIR",
+        ),
+        (
+            2,
+            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --node 2=DIR/1",
+        ),
+        (
+            2,
+            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --billingd DIR/none",
+        ),
+        (
+            2,
+            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --restore-id 1st",
+        ),
+    ] {
+        let result = run(&Script::three_nodes(), folder.path(), words);
+        text.push_str(&format!(
+            "$ billingctl {words}\n{}",
+            without_hashes_and_sizes(&result.stdout)
+        ));
+        for line in result.stderr.lines() {
+            text.push_str(&format!("2> {line}\n"));
+        }
+        text.push_str(&format!("[{}]\n\n", result.code));
+        assert_eq!(result.code, code, "{text}");
+    }
+    golden("backup", &text);
+    let files: Vec<_> = fs::read_dir(folder.path())
+        .expect("the folder")
+        .map(|entry| entry.expect("an entry").file_name())
+        .collect();
+    assert_eq!(files, ["ledger.backup"], "a temporary file was left");
+}
+
+#[test]
+fn an_interrupted_backup_leaves_no_file_and_keeps_the_previous_one() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let faulty = Script {
+        faulty: true,
+        ..Script::three_nodes()
+    };
+    let result = run(&faulty, folder.path(), "cluster backup --out DIR/new");
+    assert_eq!(result.code, 2, "{}", result.stderr);
+    assert!(result.stderr.contains("cut short"), "{}", result.stderr);
+    assert!(!folder.path().join("new").exists());
+    fs::write(folder.path().join("previous"), "previous backup").expect("a file");
+    let result = run(
+        &faulty,
+        folder.path(),
+        "cluster backup --out DIR/previous --force",
+    );
+    assert_eq!(result.code, 2, "{}", result.stderr);
+    let previous = fs::read_to_string(folder.path().join("previous")).expect("the previous backup");
+    assert_eq!(previous, "previous backup");
+    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 1);
+}
+
+#[test]
+fn a_backup_does_not_touch_the_partial_file_of_another_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let partial = folder.path().join("ledger.backup.partial");
+    fs::write(&partial, "half a backup").expect("a file");
+    let result = run(
+        &Script::three_nodes(),
+        folder.path(),
+        "cluster backup --out DIR/ledger.backup",
+    );
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert_eq!(
+        fs::read_to_string(&partial).expect("the partial file"),
+        "half a backup"
+    );
+}

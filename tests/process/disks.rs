@@ -1,0 +1,375 @@
+//! One node of a real cluster has a full, failing, slow, damaged or outdated disk. The node reports
+//! it and stops, or continues slowly. The other nodes continue, and no acknowledged lease is lost.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Session, SessionOptions};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, NodeHost, TIMEOUT, check_leases, compile_library, copy_folder,
+    wait_for, wait_until,
+};
+
+/// No lease expires during a test.
+const LONG_TTL: Duration = Duration::from_secs(300);
+const NODES: usize = 3;
+/// The exit codes of `billingd --help`.
+const EXIT_DAMAGED: i32 = 4;
+const EXIT_DISK: i32 = 6;
+const EXIT_CONTRADICTED: i32 = 7;
+
+/// A cluster with controllable disks, and a session that keeps every lease that it is granted.
+struct TestCluster {
+    folder: tempfile::TempDir,
+    cluster: Cluster,
+    session: Session,
+    leases: Vec<LeaseGuard>,
+    requested: usize,
+}
+
+impl TestCluster {
+    /// Preloads a library into each node that makes its disk fail on request. Returns `None`
+    /// without a C compiler, and the test is skipped.
+    async fn with_faulty_disks() -> Result<Option<TestCluster>> {
+        let folder = tempfile::tempdir()?;
+        let library = folder.path().join("disk_faults.so");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/process/disk_faults.c");
+        if !compile_library(&source, &library)? {
+            return Ok(None);
+        }
+        let nodes = folder.path().join("nodes");
+        let host = |id: usize| {
+            NodeHost::here([
+                "env".to_owned(),
+                format!("LD_PRELOAD={}", library.display()),
+                format!(
+                    "DISK_FAULTS={}",
+                    disk_state_file(folder.path(), id).display()
+                ),
+                format!(
+                    "DISK_FAULTS_IN={}",
+                    nodes.join(format!("node-{id}")).display()
+                ),
+            ])
+        };
+        let mut options = ClusterOptions::new(&nodes);
+        options.hosts = (1..=NODES).map(host).collect();
+        TestCluster::start(folder, options).await.map(Some)
+    }
+
+    async fn plain() -> Result<TestCluster> {
+        let folder = tempfile::tempdir()?;
+        let options = ClusterOptions::new(folder.path().join("nodes"));
+        TestCluster::start(folder, options).await
+    }
+
+    async fn start(folder: tempfile::TempDir, options: ClusterOptions) -> Result<TestCluster> {
+        let cluster = Cluster::start(options).await?;
+        let options = SessionOptions::new("witness", LONG_TTL);
+        let session = cluster.client.open_session(options).await?;
+        Ok(TestCluster {
+            folder,
+            cluster,
+            session,
+            leases: Vec::new(),
+            requested: 0,
+        })
+    }
+
+    /// Sets the state of node `id`'s disk, in the words of `disk_faults.c`.
+    fn set_disk(&self, id: usize, state: &str) -> Result<()> {
+        Ok(fs::write(disk_state_file(self.folder.path(), id), state)?)
+    }
+
+    /// Acquires one more lease and keeps it. After an unknown outcome it tries another invoice.
+    async fn acquire_one(&mut self) -> Result<()> {
+        let lease = wait_for("a lease is granted", TIMEOUT, async || {
+            self.requested += 1;
+            let invoice = format!("inv-{}", self.requested);
+            match self
+                .session
+                .acquire(&invoice, AcquireOptions::default())
+                .await
+            {
+                Ok(granted) => Ok(Some(granted)),
+                Err(Failure::Unknown(_) | Failure::NotApplied(_)) => Ok(None),
+                Err(refused) => Err(refused).context("a new invoice"),
+            }
+        })
+        .await?;
+        self.leases.push(lease);
+        Ok(())
+    }
+
+    async fn acquire(&mut self, count: usize) -> Result<()> {
+        for _ in 0..count {
+            self.acquire_one().await?;
+        }
+        Ok(())
+    }
+
+    /// Acquires `count` leases and returns the median and the longest time that one took.
+    async fn acquire_timed(&mut self, count: usize) -> Result<(Duration, Duration)> {
+        let mut took = Vec::new();
+        for _ in 0..count {
+            let begun = Instant::now();
+            self.acquire_one().await?;
+            took.push(begun.elapsed());
+        }
+        took.sort_unstable();
+        Ok((took[count / 2], took[count - 1]))
+    }
+
+    async fn leader_or_follower(&mut self, is_leader: bool) -> Result<usize> {
+        let leader = self.cluster.wait_for_leader().await?;
+        Ok(if is_leader {
+            leader
+        } else {
+            leader % NODES + 1
+        })
+    }
+
+    /// Acquires leases until node `id` ends. Checks its exit code and its last words, and that no
+    /// other node ended.
+    async fn expect_exit(&mut self, id: usize, code: i32, words: &[&str]) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        while self.cluster.node(id)?.exited()?.is_none() {
+            ensure!(Instant::now() < deadline, "node {id} still runs");
+            self.acquire_one().await?;
+        }
+        self.cluster.expect_exit(id, code, words).await?;
+        self.cluster.all_running()
+    }
+
+    /// Checks that every acknowledged lease still has its token.
+    async fn check_leases(mut self) -> Result<()> {
+        check_leases(&self.cluster.client, self.leases).await?;
+        self.cluster.stop().await
+    }
+}
+
+fn disk_state_file(folder: &Path, id: usize) -> PathBuf {
+    folder.join(format!("disk-{id}"))
+}
+
+#[tokio::test]
+async fn a_node_with_a_failing_or_full_disk_stops_and_the_cluster_continues() -> Result<()> {
+    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
+        return Ok(());
+    };
+    for (state, words) in [
+        ("full", ["no space left", "free space"]),
+        ("eio", ["failed", "check the disk"]),
+    ] {
+        for is_leader in [false, true] {
+            let victim = test.leader_or_follower(is_leader).await?;
+            test.acquire(5).await?;
+            test.set_disk(victim, state)?;
+            test.expect_exit(victim, EXIT_DISK, &words)
+                .await
+                .with_context(|| format!("disk {state}, leader: {is_leader}"))?;
+            test.acquire(5).await?;
+            // No data was lost, so the node may start again under its id when its disk works.
+            test.set_disk(victim, "ok")?;
+            test.cluster.start_node(victim)?;
+            test.cluster.wait_until_caught_up(victim).await?;
+        }
+    }
+    test.check_leases().await
+}
+
+/// A start on a full disk must not leave a file that a later start takes for damage. Disks of the
+/// same size may all be full at the same time.
+#[tokio::test]
+async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()> {
+    /// Long enough for several starts of each node.
+    const FULL_FOR: Duration = Duration::from_secs(5);
+    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
+        return Ok(());
+    };
+    let follower = test.leader_or_follower(false).await?;
+    for affected in [vec![follower], (1..=NODES).collect()] {
+        test.acquire(20).await?;
+        for &id in &affected {
+            test.cluster.kill(id)?;
+            test.set_disk(id, "full")?;
+        }
+        for &id in &affected {
+            test.cluster.start_node(id)?;
+        }
+        let restarts = test.cluster.supervise(EXIT_DISK, FULL_FOR).await?;
+        ensure!(
+            restarts > affected.len(),
+            "{restarts} restarts of {affected:?}"
+        );
+        for &id in &affected {
+            test.set_disk(id, "ok")?;
+        }
+        test.cluster
+            .supervise(EXIT_DISK, Duration::from_secs(1))
+            .await?;
+        for &id in &affected {
+            test.cluster.wait_until_caught_up(id).await?;
+        }
+    }
+    test.check_leases().await
+}
+
+#[tokio::test]
+async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
+    /// Longer than every election timeout.
+    const SLOW: &str = "slow 2000";
+    /// The longest time that a call may take with one slow disk. The other two nodes need
+    /// milliseconds. The test adds a multiple of the time that calls took before, because the
+    /// machine may be busy.
+    const CALL_MAX: Duration = Duration::from_secs(8);
+    const CALLS: usize = 60;
+    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
+        return Ok(());
+    };
+    for is_leader in [false, true] {
+        let victim = test.leader_or_follower(is_leader).await?;
+        let (_, before) = test.acquire_timed(CALLS).await?;
+        test.set_disk(victim, SLOW)?;
+        let (median, longest) = test.acquire_timed(CALLS).await?;
+        let summary = format!(
+            "slow disk of a leader: {is_leader}; longest {before:?} before, median {median:?}, longest {longest:?}"
+        );
+        println!("{summary}");
+        ensure!(longest < CALL_MAX + 4 * before, "{summary}");
+        test.set_disk(victim, "ok")?;
+        test.cluster.wait_until_caught_up(victim).await?;
+    }
+    test.check_leases().await
+}
+
+#[tokio::test]
+async fn a_node_with_a_corrupt_log_stops_and_can_be_replaced() -> Result<()> {
+    let mut test = TestCluster::plain().await?;
+    test.acquire(200).await?;
+    let damaged = test.leader_or_follower(false).await?;
+    test.cluster.wait_until_caught_up(damaged).await?;
+    test.cluster.kill(damaged)?;
+    let journal = test.cluster.data(damaged).join("journal");
+    let mut bytes = fs::read(&journal)?;
+    let name = b"inv-50";
+    let found = bytes.windows(name.len()).position(|at| at == name);
+    bytes[found.context("an old record is in the journal")?] ^= 1;
+    fs::write(&journal, bytes)?;
+    test.cluster.start_node(damaged)?;
+    let expected = [
+        "is damaged",
+        "do not start this node again",
+        "billingd join",
+    ];
+    test.expect_exit(damaged, EXIT_DAMAGED, &expected).await?;
+
+    // The message says what to do: a new node with a new id replaces it.
+    let new = test
+        .cluster
+        .join(None, &["--replaces", &damaged.to_string()])?;
+    wait_until("the new node has its vote", TIMEOUT, async || {
+        let members = test.cluster.view(new).await?.members;
+        let mut voters = members.iter().filter(|member| member.voter);
+        Ok(voters.any(|member| member.node_id == new as u64)
+            && members
+                .iter()
+                .all(|member| member.node_id != damaged as u64))
+    })
+    .await?;
+    test.cluster.wait_until_caught_up(new).await?;
+    test.check_leases().await
+}
+
+#[tokio::test]
+async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
+    let mut test = TestCluster::plain().await?;
+    test.acquire(20).await?;
+    let restored = test.leader_or_follower(false).await?;
+    test.cluster.wait_until_caught_up(restored).await?;
+    test.cluster.kill(restored)?;
+    let (data, older) = (
+        test.cluster.data(restored),
+        test.folder.path().join("older"),
+    );
+    copy_folder(&data, &older)?;
+    test.cluster.start_node(restored)?;
+    test.acquire(100).await?;
+    test.cluster.wait_until_caught_up(restored).await?;
+    let leader = test.cluster.wait_for_leader().await?;
+    test.cluster.kill(restored)?;
+    fs::remove_dir_all(&data)?;
+    copy_folder(&older, &data)?;
+    test.cluster.start_node(restored)?;
+    let expected = ["older", billing_store::REJOIN];
+    test.expect_exit(restored, EXIT_CONTRADICTED, &expected)
+        .await?;
+    ensure!(test.cluster.wait_for_leader().await? == leader);
+    test.acquire(5).await?;
+    test.check_leases().await
+}
+
+#[tokio::test]
+async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<()> {
+    const ROUNDS: u64 = 4;
+    let mut test = TestCluster::plain().await?;
+    for round in 0..ROUNDS {
+        test.acquire(10).await?;
+        let old_leader = test.cluster.wait_for_leader().await?;
+        let others: Vec<usize> = (1..=NODES).filter(|&id| id != old_leader).collect();
+        for &other in &others {
+            test.cluster.wait_until_caught_up(other).await?;
+        }
+        // Without its followers, the old leader writes entries that are never committed. They are
+        // truncated later.
+        for &other in &others {
+            test.cluster.kill(other)?;
+        }
+        let before = test.cluster.view(old_leader).await?;
+        let old_leader_only = Client::builder()
+            .endpoints([test.cluster.endpoint(old_leader)])
+            .deadline(Duration::from_secs(2))
+            .build()?;
+        for nth in 0..20 {
+            let options = AcquireOptions::default().ttl(LONG_TTL);
+            let invoice = format!("uncommitted-{round}-{nth}");
+            let client = old_leader_only.clone();
+            // Never granted, so the test does not wait for it.
+            tokio::spawn(async move { client.acquire(&invoice, "nobody", options).await });
+        }
+        wait_until("the uncommitted entries are written", TIMEOUT, async || {
+            let view = test.cluster.view(old_leader).await?;
+            Ok(view.last_log_index > before.last_log_index)
+        })
+        .await?;
+        let tail = test.cluster.view(old_leader).await?;
+        ensure!(tail.committed_index < tail.last_log_index, "{tail:?}");
+        test.cluster.kill(old_leader)?;
+        for &other in &others {
+            test.cluster.start_node(other)?;
+        }
+        test.cluster.wait_for_leader().await?;
+        test.acquire(30).await?;
+
+        // Kills the old leader at different moments while its log is truncated.
+        for nth in 0..3 {
+            test.cluster.start_node(old_leader)?;
+            tokio::time::sleep(Duration::from_millis(40 * (1 + round * 3 + nth))).await;
+            test.cluster.all_running()?;
+            test.cluster.kill(old_leader)?;
+        }
+        test.cluster.start_node(old_leader)?;
+        test.cluster.wait_until_caught_up(old_leader).await?;
+        for nth in 0..20 {
+            let invoice = format!("uncommitted-{round}-{nth}");
+            let lease = test.cluster.client.get_lease(&invoice, false).await?;
+            ensure!(lease.is_none(), "{invoice} was never committed: {lease:?}");
+        }
+    }
+    test.cluster.wait_for_agreement().await?;
+    test.check_leases().await
+}

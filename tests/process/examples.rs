@@ -1,0 +1,179 @@
+//! Runs what the manual tells new users to run: the commands of its first page, the Rust client's
+//! examples and the Python program.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use billing_client::{
+    Client,
+    v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
+};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Output, Process, Provider, binary, invoice,
+};
+use futures::TryStreamExt;
+
+fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
+    let mut command = Command::new(binary(&format!("examples/{name}"))?);
+    command.arg(cluster.endpoint(1));
+    start(name, command, cluster)
+}
+
+fn start(name: &str, command: Command, cluster: &Cluster) -> Result<Process> {
+    let output = cluster.folder().join(format!("{name}.txt"));
+    Process::start(name, command, &Output::File(output))
+}
+
+/// Runs an example to its end, and returns what it has printed.
+async fn run_example(name: &str, cluster: &Cluster) -> Result<String> {
+    let mut example = start_example(name, cluster)?;
+    example.expect_exit(0, &[]).await?;
+    Ok(example.printed())
+}
+
+/// The commands of the second terminal, and a pipe from the help of `billingctl`, against the test's own cluster and payment provider.
+#[tokio::test]
+async fn the_start_page_leads_to_a_first_lease_and_a_first_charge() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let provider = Provider::start(folder.path(), &[]).await?;
+    let billingctl = binary("billingctl")?;
+    let programs = billingctl.parent().context("it lies in a folder")?;
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
+    let endpoints = cluster.endpoints().join(",");
+
+    let lines = include_str!("../../docs/start.md").lines();
+    let typed = lines.filter_map(|line| line.strip_prefix("$ "));
+    let typed = typed.skip_while(|command| !command.starts_with("billingctl"));
+    let typed = typed.filter(|command| !command.ends_with("/billing-sandbox"));
+    let piped = "billingctl invoice generate 3 --prefix piped- | billingctl invoice submit - | grep 'submitted  3'";
+    for command in typed.chain([piped]) {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", command])
+            .env("PATH", &path)
+            .env("BILLINGCTL_ENDPOINTS", &endpoints)
+            .env("BILLING_WORKER_ENDPOINTS", &endpoints)
+            .env(
+                "BILLING_WORKER_PROVIDER_URL",
+                format!("http://{}", provider.address()),
+            );
+        let mut shell = start("sh", shell, &cluster)?;
+        shell.expect_exit(0, &[]).await.context(command)?;
+    }
+    ensure!(provider.charged().await? == 5, "five invoices are charged");
+    let invoice = cluster.client.get_invoice("inv-000001", false).await?;
+    ensure!(invoice.status() == InvoiceStatus::Paid, "{invoice:?}");
+    cluster.stop().await
+}
+
+/// The invoices of the customer that the examples charge.
+async fn invoices(client: &Client) -> Result<Vec<GetInvoiceResponse>> {
+    let request = ListInvoicesRequest {
+        customer_id: "cus-1".to_owned(),
+        ..Default::default()
+    };
+    Ok(client.invoices(request).try_collect().await?)
+}
+
+#[tokio::test]
+async fn every_example_does_what_it_says() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let client = cluster.client.clone();
+
+    let mut watch = start_example("watch", &cluster)?;
+    watch.wait_for_words("watching from index").await?;
+
+    let printed = run_example("lease", &cluster).await?;
+    ensure!(printed.ends_with("done\n"), "{printed}");
+    watch
+        .wait_for_words(
+            "report-2026-12: acquired by lease-example\nreport-2026-12: released by lease-example",
+        )
+        .await?;
+    let lease = client.get_lease("report-2026-12", false).await?;
+    ensure!(lease.is_none(), "{lease:?}");
+
+    let printed = run_example("submit", &cluster).await?;
+    ensure!(
+        printed.contains("19 new, 0 known\nsubmit-01: "),
+        "{printed}"
+    );
+    let printed = run_example("submit", &cluster).await?;
+    ensure!(printed.contains("0 new, 19 known"), "{printed}");
+    let submitted = invoices(&client).await?;
+    let pending = |invoice: &GetInvoiceResponse| invoice.status() == InvoiceStatus::Pending;
+    ensure!(
+        submitted.len() == 19 && submitted.iter().all(pending),
+        "{submitted:?}"
+    );
+
+    let printed = run_example("charge", &cluster).await?;
+    ensure!(
+        printed == "local.1.charge-example: INVOICE_STATUS_PAID\n",
+        "{printed}"
+    );
+    let charged = client.get_invoice("charge-example", false).await?;
+    ensure!(
+        charged.charge_references == ["payment-for-local.1.charge-example"],
+        "{charged:?}"
+    );
+
+    let printed = run_example("claim_loop", &cluster).await?;
+    ensure!(printed.matches(": charged").count() == 19, "{printed}");
+    let charged = client.get_invoice("submit-20", false).await?;
+    ensure!(
+        charged.charge_references == ["1900-EUR-local.1.submit-20"],
+        "{charged:?}"
+    );
+    let paid_once = |invoice: &GetInvoiceResponse| {
+        invoice.status() == InvoiceStatus::Paid
+            && invoice.attempts == 1
+            && invoice.charge_references.len() == 1
+            && invoice.lease.is_none()
+    };
+    let charged = invoices(&client).await?;
+    ensure!(
+        charged.len() == 20 && charged.iter().all(paid_once),
+        "{charged:?}"
+    );
+    cluster.stop().await
+}
+
+/// Skipped, with a message, if Python or grpcio is missing.
+#[tokio::test]
+async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Result<()> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let imports = Command::new(&python)
+        .args(["-c", "import grpc, grpc_reflection"])
+        .output();
+    if !imports.is_ok_and(|imports| imports.status.success()) {
+        eprintln!("SKIPPED: {python} with grpcio and grpcio-reflection is needed");
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    cluster.submit([invoice("inv-7", "cus-1", 1_250)]).await?;
+
+    let page = include_str!("../../docs/clients/grpc.md");
+    let blocks = page.split("```python\n").skip(1);
+    let program: Vec<_> = blocks
+        .filter_map(|block| block.split("```").next())
+        .collect();
+    ensure!(
+        program.len() == 2,
+        "the page has {} Python blocks",
+        program.len()
+    );
+    let mut command = Command::new(python);
+    command
+        .arg("-c")
+        .arg(program.concat())
+        .arg(cluster.endpoint(1));
+    let mut program = start("python", command, &cluster)?;
+    program.expect_exit(0, &["token "]).await?;
+    let paid = cluster.client.get_invoice("inv-7", false).await?;
+    ensure!(paid.charge_reference == "ch_1", "{paid:?}");
+    cluster.stop().await
+}

@@ -1,0 +1,381 @@
+//! A real Prometheus runs the shipped configuration, alert rules and dashboard queries against
+//! three nodes and a worker. A node of a second cluster has TLS and roles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use billing_client::{Outcome, Terms};
+use billing_testkit::harness::{
+    Cluster, Output, Process, Provider, TIMEOUT, binary, free_ports, invoice, invoices, run,
+    wait_until,
+};
+use serde_json::Value;
+
+use super::http::{ask, get, value, wait_for_answer};
+use super::port::NodeSetup;
+use super::values::cluster;
+
+const MONITORING: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/crates/billing-observe/monitoring"
+);
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/monitor.md");
+
+fn shipped(name: &str) -> Result<String> {
+    Ok(fs::read_to_string(Path::new(MONITORING).join(name))?)
+}
+
+fn is_missing(program: &str) -> bool {
+    let missing = run(Command::new(program).arg("--version")).is_err();
+    if missing {
+        eprintln!("SKIPPED: {program} is not installed");
+    }
+    missing
+}
+
+struct Prometheus {
+    process: Process,
+    address: String,
+}
+
+impl Prometheus {
+    async fn start(folder: &Path, config: &str) -> Result<Prometheus> {
+        fs::write(folder.join("prometheus.yml"), config.replace("15s", "1s"))?;
+        fs::write(
+            folder.join("alerts.yml"),
+            shipped("alerts.yml")?.replace("15s", "1s"),
+        )?;
+        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
+        let mut command = Command::new("prometheus");
+        command
+            .current_dir(folder)
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=series"])
+            .args(["--web.listen-address", &address]);
+        let log = Output::File(folder.join("prometheus.log"));
+        let mut process = Process::start("prometheus", command, &log)?;
+        process
+            .wait_for_words("ready to receive web requests")
+            .await?;
+        Ok(Prometheus { process, address })
+    }
+
+    async fn api(&self, path: &str) -> Result<Value> {
+        let body = get(&self.address, &format!("/api/v1/{path}")).await?;
+        Ok(serde_json::from_str::<Value>(&body)?["data"].take())
+    }
+
+    async fn query(&self, query: &str) -> Result<Value> {
+        let escaped = query.bytes().map(|byte| format!("%{byte:02x}"));
+        let path = format!("query?query={}", escaped.collect::<Vec<_>>().concat());
+        Ok(self.api(&path).await.context(query.to_owned())?["result"].take())
+    }
+
+    /// Waits until the query returns a number.
+    async fn expect(&mut self, query: &str) -> Result<()> {
+        wait_until(query, TIMEOUT, async || {
+            self.process.check_running()?;
+            let found = self.query(query).await?;
+            Ok(items(&found).any(|series| series["value"][1] != "NaN"))
+        })
+        .await
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The dashboard's queries for one cluster, each with the title of its panel.
+fn dashboard_queries(ledger: &str) -> Result<Vec<(String, String)>> {
+    let text = shipped("dashboard.json")?.replace("$ledger", ledger);
+    let dashboard: Value = serde_json::from_str(&text.replace("$__rate_interval", "5m"))?;
+    let mut queries = Vec::new();
+    for panel in items(&dashboard["panels"]) {
+        for target in items(&panel["targets"]) {
+            let title = panel["title"].as_str().context("no title")?;
+            let query = target["expr"].as_str().context("no query")?;
+            queries.push((title.to_owned(), query.to_owned()));
+        }
+    }
+    Ok(queries)
+}
+
+fn panel(title: &str, ledger: &str) -> Result<String> {
+    let mut queries = dashboard_queries(ledger)?.into_iter();
+    let (_, query) = queries.find(|query| query.0 == title).context("no panel")?;
+    Ok(format!("({query})"))
+}
+
+fn billingctl(folder: &Path, line: &str) -> Result<String> {
+    let mut command = Command::new(binary("billingctl")?);
+    run(command.current_dir(folder).args(line.split(' ')))?.expect(0, &[])
+}
+
+/// Starts a node with TLS and roles. Its folder has the files that `prometheus.yml` names.
+async fn secure_node(setup: &NodeSetup) -> Result<Process> {
+    billingctl(
+        setup.folder(),
+        "cluster init-tls --dir . --node 1=127.0.0.1",
+    )?;
+    let create = "token create --hashes hashes --name prometheus --roles reader";
+    let token = billingctl(setup.folder(), create)?;
+    fs::write(setup.folder().join("prometheus.token"), token)?;
+    let tls = "--cacert ca.crt --cert node-1.crt --key node-1.key";
+    setup
+        .serve(&format!("--bootstrap --token-hashes hashes {tls}"))
+        .await
+}
+
+/// A job for that node: the shipped one, with its comments switched on.
+fn secure_job(address: &str) -> Result<String> {
+    let mut job =
+        format!("  - job_name: secure\n    static_configs:\n      - targets: ['{address}']\n");
+    job += "        labels: { ledger: secure, job: billingd }\n";
+    for line in shipped("prometheus.yml")?.lines() {
+        if line.starts_with("    # ") && !line.ends_with(':') {
+            job += &(line.replace("# ", "") + "\n");
+        }
+    }
+    Ok(job)
+}
+
+/// A worker with a database, on a cluster of its own. Returns them, and the job that scrapes it.
+async fn source_worker(
+    folder: &tempfile::TempDir,
+    provider: &Provider,
+    address: &str,
+) -> Result<(Cluster, Process, String)> {
+    let file = folder.path().join("billing.toml");
+    fs::write(folder.path().join("shop.db"), "")?;
+    let config = "version = 2\namounts = 'minor'\ndatabase.sqlite = 'shop.db'\n\
+        owed = \"SELECT 1 AS id, 'ana' AS customer, 0 AS amount, 'EUR' AS currency\"";
+    fs::write(&file, config)?;
+    let (cluster, file) = (cluster(folder, 1).await?, file.display().to_string());
+    let flags = ["--http-listen", address, "--source", &file, "--yes"];
+    let worker = provider.worker("source", &cluster.endpoints(), &flags)?;
+    let job =
+        format!("\n  - job_name: source\n    static_configs: [{{ targets: ['{address}'] }}]\n");
+    Ok((cluster, worker, job))
+}
+
+#[test]
+fn each_alert_passes_its_unit_test() -> Result<()> {
+    let tests = shipped("alerts.test.yml")?;
+    for rule in shipped("alerts.yml")?.split("- alert: ").skip(1) {
+        let name = rule.lines().next().context("no name")?;
+        assert!(tests.contains(name), "{name} has no test");
+    }
+    if is_missing("promtool") {
+        return Ok(());
+    }
+    let mut promtool = Command::new("promtool");
+    promtool.args(["test", "rules", "alerts.test.yml"]);
+    run(promtool.current_dir(MONITORING))?.expect(0, &["SUCCESS"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
+    if is_missing("curl") {
+        return Ok(());
+    }
+    let setup = NodeSetup::new()?;
+    let _node = secure_node(&setup).await?;
+    billingctl(
+        setup.folder(),
+        "cluster issue-cert --dir . --name ana --roles reader",
+    )?;
+    for (path, flags, status) in [
+        ("livez", "", "200"),
+        ("readyz", "", "200"),
+        ("metrics", "", "401"),
+        ("metrics", "--oauth2-bearer unknown", "401"),
+        ("metrics", "--cert ana.crt --key ana.key", "200"),
+    ] {
+        let flags = format!("--noproxy * --cacert ca.crt -o body -w %{{http_code}} {flags}");
+        let mut curl = Command::new("curl");
+        curl.current_dir(setup.folder())
+            .args(flags.split_whitespace());
+        let found = run(curl.arg(format!("https://{}/{path}", setup.http)))?;
+        assert_eq!(found.expect(0, &[])?, status, "{path} {flags}");
+    }
+    assert!(get(&setup.http, "/livez").await.is_err(), "plain text");
+    Ok(())
+}
+
+#[tokio::test]
+async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Result<()> {
+    if is_missing("prometheus") || is_missing("promtool") {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let mut cluster = cluster(&folder, 3).await?;
+    let secure = NodeSetup::new()?;
+    let _secure_node = secure_node(&secure).await?;
+    let provider = Provider::start(folder.path(), &["--delay-ms", "25"]).await?;
+    let ports = free_ports(3)?;
+    let [worker, webhooks, source] = [0, 1, 2].map(|nth| format!("127.0.0.1:{}", ports[nth]));
+    let mut config = shipped("prometheus.yml")?.replace("127.0.0.1:8401", &worker);
+    for id in 1..=3 {
+        config = config.replace(&format!("127.0.0.1:810{id}"), &cluster.http_address(id));
+    }
+    config += &secure_job(&secure.http)?;
+    let shop = tempfile::tempdir()?;
+    let (_shop_cluster, _source_worker, job) = source_worker(&shop, &provider, &source).await?;
+    config += &job;
+    let mut prometheus = Prometheus::start(secure.folder(), &config).await?;
+
+    cluster.submit([invoice("twice", "ana", 100)]).await?;
+    let session = cluster.client.session("careless").await?;
+    let lease = session.acquire("twice").await?;
+    let attempt = lease.begin_charge(Terms::default()).await?;
+    attempt.settle(Outcome::charged("first")?).await?;
+
+    let [payers, secret] =
+        ["payers.csv", "secret"].map(|name| folder.path().join(name).display().to_string());
+    let table = "customer_id,provider_customer,payment_method\n\
+                 cus-1,,pm_card_visa\n\
+                 ben,,pm_card_chargeDeclinedExpiredCard\n";
+    fs::write(&payers, table)?;
+    fs::write(&secret, "whsec_test")?;
+    let flags = [
+        ["--http-listen", &worker],
+        ["--payers", &payers],
+        ["--rate", "200"],
+        ["--webhook-listen", &webhooks],
+        ["--webhook-secret-file", &secret],
+    ];
+    let _worker = provider.worker("w", &cluster.endpoints(), flags.as_flattened())?;
+    prometheus
+        .expect("sum(billingd_ready offset 2s) == 4")
+        .await?;
+    prometheus.expect("billingd_worker_ready == 1").await?;
+    cluster
+        .submit(invoices(20).chain([invoice("declined", "ben", 100)]))
+        .await?;
+    ask(&webhooks, "POST /unsigned").await?;
+    for query in [
+        "count(billingd_invoices{status='PAID'} == 21) == 3",
+        "count(billingd_invoices{status='FAILED'} == 1) == 3",
+        "count(0 < billingd_invoice_oldest_age_seconds{status='FAILED'} < 600) == 3",
+        "count(billingd_member_lag_entries{ledger='local'} == 0) == 3",
+        "count(billingd_fsync_duration_seconds_sum > 0) == 4",
+        "count(1e6 < process_resident_memory_bytes < 1e9) == 6",
+        "count(billingd_certificate_expiry_timestamp_seconds > time() < 1e10) == 2",
+        "sum(billingd_is_leader) == 2",
+        "sum(billingd_commands_total) > 3 * 21",
+        "0 < billingd_grants_in_seconds{ledger='secure'} <= 330",
+        "billingd_worker_outcomes_total{outcome='charged'} == 20",
+        "billingd_worker_outcomes_total{outcome='declined'} == 1",
+        "billingd_gate_requests_total{answer='charged'} == 20",
+        "billingd_gate_requests_total{answer='declined'} == 1",
+        "sum(billingd_gate_requests_total) == sum(billingd_gate_request_duration_seconds_count)",
+        "billingd_gate_rate_limit_per_second == 200",
+        "billingd_gate_webhooks_total{result='bad_signature'} == 1",
+        "absent(ALERTS{alertstate='firing'})",
+        &(panel("Latency of the provider", "local")? + "> 0.02 < 10"),
+        &(panel("Voters that may fail", "local")? + "== 1"),
+        &(panel("Charges", "local")? + "== 2"),
+        &(panel("Charges", "secure")? + "== 0"),
+    ] {
+        prometheus.expect(query).await?;
+    }
+    check_queries(&mut prometheus).await?;
+    check_manual(&prometheus).await?;
+    let leader = cluster.wait_for_leader().await?;
+    for address in [&cluster.http_address(leader), &worker] {
+        check_names(folder.path(), address).await?;
+    }
+
+    attempt.settle(Outcome::charged("second")?).await?;
+    for query in [
+        "ALERTS{alertname='BillingdUnexpectedPayment', alertstate='firing', ledger='local'}",
+        "absent(ALERTS{alertstate='firing', ledger='secure'})",
+        &(panel("In review", "local")? + "== 1"),
+        &(panel("In review", "secure")? + "== 0"),
+    ] {
+        prometheus.expect(query).await?;
+    }
+
+    cluster.kill(leader)?;
+    prometheus
+        .expect(&(panel("Voters that may fail", "local")? + "== 0"))
+        .await?;
+    prometheus
+        .expect("billingd_leader_changes_total >= 2")
+        .await?;
+    let next = cluster.wait_for_leader().await?;
+    cluster.kill(next)?;
+    let last = cluster.http_address(1 + 2 + 3 - leader - next);
+    wait_for_answer(&last, "/readyz", "503 not ready: ").await?;
+    assert_eq!(value(&last, r#"invoices{status="PAID"}"#).await?, 20.0);
+    prometheus
+        .expect("ALERTS{alertname='BillingdUnavailable', ledger='local'}")
+        .await?;
+    prometheus
+        .expect(&(panel("In review", "local")? + "== 1"))
+        .await
+}
+
+/// Every query of the dashboard returns data, and every rule runs on metrics that exist.
+async fn check_queries(prometheus: &mut Prometheus) -> Result<()> {
+    for (title, query) in dashboard_queries("local")? {
+        match query.contains("certificate") {
+            true => prometheus.expect(&panel(&title, "secure")?).await?,
+            false => prometheus.expect(&query).await?,
+        }
+    }
+    let rules = prometheus.api("rules").await?;
+    let mut metrics = BTreeSet::new();
+    for rule in items(&rules["groups"]).flat_map(|group| items(&group["rules"])) {
+        ensure!(rule["health"] == "ok", "{rule}");
+        // Prometheus prints a selector with its labels as one word.
+        let words = rule["query"]
+            .as_str()
+            .context("no query")?
+            .split([' ', '(', ')', '[']);
+        metrics.extend(words.filter(|word| word.contains("billingd") || word.contains("process_")));
+    }
+    ensure!(metrics.len() > 20, "{metrics:?}");
+    for metric in metrics {
+        prometheus.expect(metric).await?;
+    }
+    Ok(())
+}
+
+/// The manual lists exactly the metrics that exist, with their labels.
+async fn check_manual(prometheus: &Prometheus) -> Result<()> {
+    let mut found = BTreeMap::new();
+    let all = "{__name__=~'(billingd|process)_.*', __name__!~'.*_(bucket|sum)'}";
+    for series in items(&prometheus.query(all).await?) {
+        let mut labels: BTreeMap<String, String> =
+            serde_json::from_value(series["metric"].clone())?;
+        let name = labels.remove("__name__").context("no name")?;
+        labels.retain(|label, _| !["job", "instance", "ledger"].contains(&label.as_str()));
+        let labels = Vec::from_iter(labels.into_keys()).join(", ");
+        found.insert(name.trim_end_matches("_count").to_owned(), labels);
+    }
+    for row in fs::read_to_string(MANUAL)?.replace('`', "").lines() {
+        if let ["", name, labels, ..] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+            && (name.starts_with("billingd_") || name.starts_with("process_"))
+        {
+            assert_eq!(found.remove(name).as_deref(), Some(labels), "{name}");
+        }
+    }
+    ensure!(found.is_empty(), "the manual lacks {found:?}");
+    Ok(())
+}
+
+/// promtool has no complaint about the metrics at `address`.
+async fn check_names(folder: &Path, address: &str) -> Result<()> {
+    let scrape = folder.join("scrape");
+    fs::write(&scrape, get(address, "/metrics").await?)?;
+    let mut promtool = Command::new("promtool");
+    promtool
+        .args(["check", "metrics"])
+        .stdin(fs::File::open(scrape)?);
+    run(&mut promtool)?.expect(0, &[]).map(drop)
+}

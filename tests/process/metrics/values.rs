@@ -1,0 +1,143 @@
+//! The values of metrics, read straight from nodes and workers.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, ensure};
+use billing_client::{AcquireOptions, Outcome, SessionOptions, Terms};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Provider, TIMEOUT, free_ports, invoice, invoices,
+};
+
+use super::http::{get, value, wait_for_answer, wait_for_value};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+pub async fn cluster(folder: &tempfile::TempDir, nodes: usize) -> Result<Cluster> {
+    let options = ClusterOptions {
+        nodes,
+        http: true,
+        ..ClusterOptions::new(folder.path().join("cluster"))
+    };
+    Cluster::start(options).await
+}
+
+fn age(status: &str) -> String {
+    format!("invoice_oldest_age_seconds{{status=\"{status}\"}}")
+}
+
+/// Checks that the age counts from a moment within `since`. Then waits until it has grown.
+async fn check_age(node: &str, status: &str, since: &Range<SystemTime>) -> Result<()> {
+    // The node counts whole milliseconds.
+    let least = since.end.elapsed()?.as_secs_f64() - 0.002;
+    let found = value(node, &age(status)).await?;
+    let expected = least..since.start.elapsed()?.as_secs_f64() + 0.002;
+    ensure!(
+        expected.contains(&found),
+        "{status}: {found}, not {expected:?}"
+    );
+    wait_for_value(node, &age(status), found + 0.1).await
+}
+
+async fn timed<T>(work: impl Future<Output = T>) -> (T, Range<SystemTime>) {
+    let start = SystemTime::now();
+    (work.await, start..SystemTime::now())
+}
+
+#[tokio::test]
+async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = cluster(&folder, 1).await?;
+    let (node, client) = (&cluster.http_address(1), &cluster.client);
+    let due = |id, time: SystemTime| {
+        let mut bill = invoice(id, "ana", 100);
+        bill.due_at = Some(time.into());
+        [bill]
+    };
+    cluster
+        .submit(due("later", SystemTime::now() + HOUR))
+        .await?;
+    assert_eq!(value(node, &age("PENDING")).await?, 0.0);
+    let overdue = SystemTime::now() - HOUR;
+    cluster.submit(due("z", overdue)).await?;
+    // The cluster is idle, so the ledger's time stands still.
+    check_age(node, "PENDING", &(overdue..overdue)).await?;
+
+    let session = client
+        .open_session(SessionOptions::new("w", TIMEOUT))
+        .await?;
+    let (lease, granted) = timed(session.acquire("z", AcquireOptions::default())).await;
+    check_age(node, "PROCESSING", &granted).await?;
+    assert_eq!(value(node, &age("PENDING")).await?, 0.0);
+    // Younger leases fill the first page.
+    let ids: Vec<_> = invoices(1_000).map(|bill| bill.invoice_id).collect();
+    let _younger = session
+        .acquire_each(&ids, AcquireOptions::default())
+        .await?;
+    check_age(node, "PROCESSING", &granted).await?;
+    assert_eq!(value(node, "leases").await?, 1_001.0);
+    assert_eq!(value(node, "sessions").await?, 1.0);
+
+    let lease = lease?;
+    let (attempt, begun) = timed(lease.begin_charge(Terms::default())).await;
+    let attempt = attempt?;
+    check_age(node, "CHARGING", &begun).await?;
+    attempt.settle(Outcome::Unknown { detail: None }).await?;
+    check_age(node, "IN_DOUBT", &begun).await?;
+    attempt.settle(Outcome::charged("first")?).await?;
+    assert_eq!(value(node, &age("IN_DOUBT")).await?, 0.0);
+    attempt.settle(Outcome::charged("second")?).await?;
+    check_age(node, "REVIEW", &begun).await
+}
+
+#[tokio::test]
+async fn pauses_and_snapshots_are_reported() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = cluster(&folder, 1).await?;
+    let (node, client) = (&cluster.http_address(1), &cluster.client);
+    let all = r#"provider_paused{provider="*"}"#;
+    client.pause_provider("acme", true, "test").await?;
+    assert_eq!(value(node, &all.replace('*', "acme")).await?, 1.0);
+    assert_eq!(value(node, all).await?, 0.0);
+    client.pause_provider("acme", false, "test").await?;
+    client.pause_charges(true, "test").await?;
+    assert!(!get(node, "/metrics").await?.contains("acme"));
+    assert_eq!(value(node, all).await?, 1.0);
+
+    assert_eq!(value(node, "snapshots_total").await?, 0.0);
+    let taken = client
+        .take_snapshot_of(&cluster.endpoint(1), TIMEOUT)
+        .await?;
+    assert_eq!(value(node, "snapshots_total").await?, 1.0);
+    assert_eq!(
+        value(node, "snapshot_size_bytes").await?,
+        taken.bytes as f64
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_worker_reports_its_troubles_with_provider_and_cluster() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = cluster(&folder, 1).await?;
+    let faults = ["--rate", "4", "--lose-reply-every", "2"];
+    let mut provider = Provider::start(folder.path(), &faults).await?;
+    cluster.submit(invoices(100)).await?;
+    let http = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    let flags = ["--http-listen", &http, "--session-ttl", "3s"];
+    let _worker = provider.worker("w", &cluster.endpoints(), &flags)?;
+    wait_for_answer(&http, "/readyz", "200 ok").await?;
+    let mut second = provider.worker("second", &cluster.endpoints(), &flags)?;
+    second.expect_exit(2, &["give a free HOST:PORT"]).await?;
+
+    let answers = |kind| format!("gate_requests_total{{answer=\"{kind}\"}}");
+    wait_for_value(&http, &answers("rate_limited"), 1.0).await?;
+    wait_for_value(&http, &answers("no_response"), 1.0).await?;
+    wait_for_value(&http, "gate_pause_seconds", 0.1).await?;
+    provider.process().kill()?;
+    wait_for_value(&http, &answers("not_connected"), 1.0).await?;
+    wait_for_value(&http, "gate_wait_seconds_total", 0.1).await?;
+    cluster.kill(1)?;
+    wait_for_answer(&http, "/readyz", "503 not ready: the worker has no session").await?;
+    wait_for_value(&http, "worker_sessions_lost_total", 1.0).await
+}

@@ -1,0 +1,105 @@
+//! Other users of the machine cannot read a data folder or a backup, with any umask and even if the
+//! folder existed before.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::Command,
+};
+
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{Cluster, ClusterOptions, invoice, run};
+
+const ALONE: &str = "PRIVATE_TEST_ALONE";
+
+fn mode(path: &Path) -> Result<u32> {
+    let metadata = fs::symlink_metadata(path).with_context(|| path.display().to_string())?;
+    Ok(metadata.permissions().mode() & 0o777)
+}
+
+/// Checks that folders have mode 0700 and files 0600. Returns their number.
+fn expect_private(path: &Path) -> Result<usize> {
+    let expected = if path.is_dir() { 0o700 } else { 0o600 };
+    let found = mode(path)?;
+    ensure!(found == expected, "{}: {found:o}", path.display());
+    let mut count = 1;
+    if path.is_dir() {
+        for entry in fs::read_dir(path)? {
+            count += expect_private(&entry?.path())?;
+        }
+    }
+    Ok(count)
+}
+
+/// Makes everything readable and writable for all users, as an older version may have left it.
+fn open_to_all(path: &Path) -> Result<()> {
+    let rights = if path.is_dir() { 0o777 } else { 0o666 };
+    fs::set_permissions(path, Permissions::from_mode(rights))?;
+    if path.is_dir() {
+        for entry in fs::read_dir(path)? {
+            open_to_all(&entry?.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
+    /// The folders for data, log, blobs and snapshots; the files identity, lock, high and journal;
+    /// two files of sled.
+    const ENTRIES_MIN: usize = 10;
+    const NAME: &str = "private::other_users_cannot_read_data_folders_or_backups";
+    // A umask belongs to the process, so this test runs again in a process of its own.
+    if std::env::var_os(ALONE).is_none() {
+        let mut again = Command::new(std::env::current_exe()?);
+        return run(again.args(["--exact", NAME]).env(ALONE, "1"))?
+            .expect(0, &["1 passed"])
+            .map(drop);
+    }
+    rustix::process::umask(rustix::fs::Mode::empty());
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("nodes"))).await?;
+    // A node that has applied nothing takes no snapshot.
+    cluster.submit([invoice("inv-1", "ana", 100)]).await?;
+    for node in 1..=3 {
+        cluster.wait_until_caught_up(node).await?;
+    }
+    let snapshot = cluster.billingctl(&["cluster", "snapshot"]).await?;
+    snapshot.expect(0, &[])?;
+    for node in 1..=3 {
+        let count = expect_private(&cluster.data(node)).context("founded")?;
+        ensure!(count > ENTRIES_MIN, "{count} files and folders");
+    }
+
+    let joined = cluster.join(None, &[])?;
+    cluster.view(joined).await?;
+    expect_private(&cluster.data(joined)).context("joined")?;
+
+    cluster.kill(1)?;
+    open_to_all(&cluster.data(1))?;
+    cluster.start_node(1)?;
+    cluster.view(1).await?;
+    expect_private(&cluster.data(1)).context("started again")?;
+
+    let backup = folder.path().join("ledger.backup");
+    let name = backup.to_str().context("a path in UTF-8")?;
+    let backup_command = ["cluster", "backup", "--out", name];
+    cluster.billingctl(&backup_command).await?.expect(0, &[])?;
+    expect_private(&backup)?;
+    open_to_all(&backup)?;
+    let replace = [&backup_command[..], &["--force"]].concat();
+    cluster.billingctl(&replace).await?.expect(0, &[])?;
+    expect_private(&backup).context("replaced")?;
+
+    // Restores into a folder that exists already, such as a mounted volume.
+    let volume = folder.path().join("volume");
+    fs::create_dir(&volume)?;
+    let (node, peers) = (format!("1={}", volume.display()), cluster.peers());
+    let restore = [
+        "cluster", "restore", name, "--peers", &peers, "--node", &node,
+    ];
+    cluster.billingctl(&restore).await?.expect(0, &[])?;
+    expect_private(&volume).context("restored")?;
+    cluster.stop().await
+}

@@ -1,0 +1,253 @@
+//! Charges through localstripe behind TLS. Replies are lost, one of three workers is killed, and
+//! one is suspended for longer than its session's TTL.
+//!
+//! Needs a Python with localstripe, which `PYTHON` names (python3 by default), and is skipped
+//! without it. `OTHER_PROVIDER_INVOICES=2000` makes the run longer. `OTHER_PROVIDER_FOLDER` names a
+//! folder where the logs and the provider's books are kept.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run,
+    wait_until,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::front::TlsProxy;
+
+const INVOICES: usize = 60;
+/// Invoices of a customer whose card is declined.
+const DECLINED_INVOICES: usize = 3;
+const RUN_TIMEOUT: Duration = Duration::from_secs(900);
+const SESSION_TTL: Duration = Duration::from_secs(5);
+const KEY: &str = "sk_test_never_shown";
+/// The exit code of provider.py when a Python package is missing.
+const EXIT_SKIPPED: i32 = 77;
+
+/// Charges by invoice: id, amount, status.
+type Books = BTreeMap<String, Vec<(String, i64, String)>>;
+
+struct OtherProvider {
+    process: Process,
+    address: String,
+}
+
+impl OtherProvider {
+    /// Returns `None` if localstripe cannot run. Standard error then says why.
+    async fn start(folder: &Path, flags: &[&str]) -> Result<Option<OtherProvider>> {
+        let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+        let port = free_ports(1)?[0];
+        let mut command = Command::new(&python);
+        command
+            .arg(concat!(
+                env!("CARGO_MANIFEST_DIR"),
+                "/tests/process/provider/provider.py"
+            ))
+            .arg(port.to_string())
+            .args(flags);
+        let output = Output::File(folder.join("provider.log"));
+        let mut process = match Process::start("provider", command, &output) {
+            Ok(process) => process,
+            Err(error) => {
+                eprintln!("SKIPPED: {error:#}");
+                return Ok(None);
+            }
+        };
+        let address = format!("127.0.0.1:{port}");
+        let mut ended = None;
+        wait_until("the provider listens", TIMEOUT, async || {
+            ended = process.exited()?;
+            Ok(ended.is_some() || TcpStream::connect(&address).await.is_ok())
+        })
+        .await?;
+        match ended {
+            Some(status) if status.code() == Some(EXIT_SKIPPED) => {
+                eprintln!("SKIPPED: {}", process.last_lines(1));
+                Ok(None)
+            }
+            Some(status) => anyhow::bail!("{status}: {}", process.last_lines(20)),
+            None => Ok(Some(OtherProvider { process, address })),
+        }
+    }
+
+    /// Sends an HTTP/1.0 request, after which the provider closes the connection. Returns the body
+    /// of the response.
+    async fn request(&self, method: &str, path: &str, form: &str) -> Result<serde_json::Value> {
+        let mut stream = TcpStream::connect(&self.address).await?;
+        let length = form.len();
+        let request = format!(
+            "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {KEY}\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {length}\r\n\r\n{form}"
+        );
+        stream.write_all(request.as_bytes()).await?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        let (head, body) = response.split_once("\r\n\r\n").context("no response")?;
+        ensure!(
+            head.lines().next().is_some_and(|line| line.contains("200")),
+            "{response}"
+        );
+        Ok(serde_json::from_str(body)?)
+    }
+
+    async fn books(&self) -> Result<Books> {
+        let books = self.request("GET", "/_config/books", "").await?;
+        Ok(serde_json::from_value(books)?)
+    }
+}
+
+fn amount(number: usize) -> i64 {
+    1_000 + number as i64
+}
+
+fn charged(books: &Books) -> usize {
+    let rows = books.values().flatten();
+    rows.filter(|row| row.2 == "succeeded").count()
+}
+
+async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
+    let invoices = match std::env::var("OTHER_PROVIDER_INVOICES") {
+        Ok(count) => count.parse().context("OTHER_PROVIDER_INVOICES")?,
+        Err(_) => INVOICES,
+    };
+    let temporary = tempfile::tempdir()?;
+    let folder = match std::env::var_os("OTHER_PROVIDER_FOLDER") {
+        Some(kept) => PathBuf::from(kept).join(format!("run{}", flags.concat())),
+        None => temporary.path().to_owned(),
+    };
+    std::fs::create_dir_all(&folder)?;
+    let flags = [&["--lose-reply-every", "3"], flags].concat();
+    let Some(mut provider) = OtherProvider::start(&folder, &flags).await? else {
+        return Ok(());
+    };
+    let proxy = TlsProxy::start(&provider.address, &folder, "localhost", false).await?;
+
+    // One invoice was paid by hand before it was submitted to the ledger.
+    let customer = provider
+        .request("POST", "/v1/customers", "name=Ana")
+        .await?;
+    let customer = customer["id"].as_str().context("a customer's id")?;
+    let by_hand = format!(
+        "amount=777&currency=eur&customer={customer}&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]=by-hand"
+    );
+    provider
+        .request("POST", "/v1/payment_intents", &by_hand)
+        .await?;
+
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.join("cluster"))).await?;
+    // If the provider ignores idempotency keys, each lost reply leaves another payment object. For
+    // a known customer, the worker cancels it first. If that reply is lost, too, the invoice waits
+    // a minute, so one such invoice is enough.
+    let known_every = if flags.contains(&"--no-idempotency") {
+        usize::MAX
+    } else {
+        20
+    };
+    let solvent = (0..invoices).map(|number| {
+        let has_customer = number > 0 && number % known_every == 0;
+        let customer = if has_customer { "ana" } else { "solvent" };
+        invoice(format!("inv-{number}"), customer, amount(number))
+    });
+    let broke =
+        (0..DECLINED_INVOICES).map(|number| invoice(format!("broke-{number}"), "broke", 500));
+    let all = solvent.chain(broke).chain([invoice("by-hand", "ana", 777)]);
+    cluster.submit(all).await?;
+
+    let payers = folder.join("payers.csv");
+    let table = format!(
+        "customer_id,provider_customer,payment_method\nana,{customer},pm_card_visa\nsolvent,,pm_card_visa\nbroke,,pm_card_chargeCustomerFail\n"
+    );
+    std::fs::write(&payers, table)?;
+    let worker = |name: &str| -> Result<Process> {
+        let mut command = Command::new(binary("billing-worker")?);
+        // So slow that even a short run is not finished when its workers are killed and suspended.
+        let rate = (invoices / 3).max(15).to_string();
+        let ttl = format!("{}s", SESSION_TTL.as_secs());
+        command
+            .args(["--endpoints", &cluster.endpoints().join(",")])
+            .args(["--provider-url", &proxy.url, "--rate", &rate])
+            .args(["--holder", name, "--session-ttl", &ttl, "--until-empty"])
+            .args(["--provider-ca", &proxy.authority])
+            .arg("--payers")
+            .arg(&payers)
+            .env("BILLING_PROVIDER_KEY", KEY);
+        let log = folder.join(format!("{name}.log"));
+        Process::start(name, command, &Output::File(log))
+    };
+    let (mut killed, mut suspended, mut steady) =
+        (worker("killed")?, worker("suspended")?, worker("steady")?);
+    wait_until(
+        "a sixth of the invoices is charged",
+        RUN_TIMEOUT,
+        async || Ok(charged(&provider.books().await?) >= invoices / 6),
+    )
+    .await?;
+    killed.kill()?;
+    suspended.signal(Signal::STOP)?;
+    tokio::time::sleep(SESSION_TTL + Duration::from_secs(3)).await;
+    suspended.signal(Signal::CONT)?;
+    // `expect_exit` does not wait long enough.
+    for worker in [&mut steady, &mut suspended] {
+        worker.ended(RUN_TIMEOUT).await?;
+    }
+    steady.expect_exit(0, &[]).await?;
+    suspended
+        .expect_exit(0, &["session lost; opening another"])
+        .await?;
+
+    let books = provider.books().await?;
+    std::fs::write(folder.join("books.json"), serde_json::to_vec(&books)?)?;
+    let expected = (0..invoices).map(|number| (format!("inv-{number}"), amount(number)));
+    for (invoice, amount) in expected.chain([("by-hand".to_owned(), 777)]) {
+        let rows = books.get(&invoice).map_or(&[][..], Vec::as_slice);
+        let succeeded: Vec<_> = rows.iter().filter(|row| row.2 == "succeeded").collect();
+        ensure!(
+            matches!(succeeded[..], [charge] if charge.1 == amount),
+            "{invoice} of {amount}: {rows:?}"
+        );
+    }
+    ensure!(
+        charged(&books) == invoices + 1,
+        "other invoices were charged, too"
+    );
+    let mut reconcile = Command::new(binary("billing-worker")?);
+    reconcile
+        .args(["reconcile", "--since", "yesterday"])
+        .args(["--endpoints", &cluster.endpoints().join(",")])
+        .args(["--provider-url", &format!("http://{}", provider.address)])
+        .env("BILLING_PROVIDER_KEY", KEY);
+    run(&mut reconcile)?.expect(0, &["0 twice, 0 missing, 0 with another amount\n"])?;
+    let lost = proxy.replies_lost();
+    ensure!(lost > invoices / 3, "only {lost} replies were lost");
+    for process in [&killed, &suspended, &steady, &provider.process] {
+        let name = process.name();
+        ensure!(
+            !process.printed().contains(KEY),
+            "the key is in the log of {name}"
+        );
+    }
+    println!(
+        "{flags:?}: {} successful charges for {} invoices, each with its amount; {lost} replies lost",
+        charged(&books),
+        invoices + 1
+    );
+    provider.process.kill()?;
+    cluster.stop().await
+}
+
+/// The two runs do not overlap, because one is enough for a small machine. Without idempotency
+/// keys, only the single-use payment object prevents a second charge.
+#[tokio::test]
+async fn a_third_party_provider_charges_each_invoice_once_with_and_without_idempotency_keys()
+-> Result<()> {
+    expect_one_charge_each(&[]).await?;
+    expect_one_charge_each(&["--no-idempotency"]).await
+}

@@ -1,0 +1,577 @@
+//! Real nodes that check roles: with bearer tokens, and with the operator token.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::{fs::PermissionsExt, process::CommandExt};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use billing_client::{Client, Token, is_denied, v1};
+use billing_core::SessionId;
+use billing_proto::Failure;
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Finished, NodeHost, Provider, TIMEOUT, binary, invoices, run,
+    wait_until,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use tokio::io::AsyncReadExt;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+use v1::lease_service_client::LeaseServiceClient;
+
+const ROLES: [&str; 5] = ["reader", "worker", "gate", "operator", "node"];
+
+/// A cluster with a token for each role, named like the role. `ben` is worker and gate.
+struct TestBed {
+    cluster: Cluster,
+    folder: tempfile::TempDir,
+}
+
+fn billingctl(line: &str) -> Result<Command> {
+    let mut command = Command::new(binary("billingctl")?);
+    command.args(line.split(' '));
+    Ok(command)
+}
+
+impl TestBed {
+    async fn start(nodes: usize) -> Result<TestBed> {
+        let folder = tempfile::tempdir()?;
+        for (name, roles) in ROLES.into_iter().zip(ROLES).chain([("ben", "worker,gate")]) {
+            let line = format!("token create --hashes hashes --name {name} --roles {roles}");
+            let token = run(billingctl(&line)?.current_dir(&folder))?.expect(0, &[])?;
+            fs::write(folder.path().join(name), token)?;
+        }
+        let mut options = ClusterOptions::new(folder.path().join("cluster"));
+        options.nodes = nodes;
+        options.flags = vec![format!("--token-hashes={}/hashes", folder.path().display())];
+        let cluster = Cluster::spawn(options)?;
+        let mut bed = TestBed { cluster, folder };
+        bed.cluster.client = bed.client("operator", false)?;
+        bed.cluster.wait_for_agreement().await?;
+        bed.cluster.submit(invoices(20)).await?;
+        Ok(bed)
+    }
+
+    fn token_flag(&self, name: &str) -> String {
+        format!("--token-file={}/{name}", self.folder.path().display())
+    }
+
+    fn client(&self, name: &str, unary_only: bool) -> Result<Client> {
+        let client = Client::builder()
+            .endpoints(self.cluster.endpoints())
+            .deadline(TIMEOUT);
+        let token = Token::read(self.folder.path().join(name))?;
+        Ok(client.token(token).unary_only(unary_only).build()?)
+    }
+
+    fn billingctl(&self, line: &str) -> Result<Finished> {
+        let endpoints = self.cluster.endpoints().join(",");
+        run(billingctl(line)?
+            .current_dir(&self.folder)
+            .env("BILLINGCTL_ENDPOINTS", endpoints))
+    }
+
+    async fn channel(&self) -> Result<Channel> {
+        let address = format!("http://{}", self.cluster.endpoint(1));
+        Ok(Channel::from_shared(address)?.connect().await?)
+    }
+
+    fn request<T>(&self, name: &str, message: T) -> Result<Request<T>> {
+        let token = fs::read_to_string(self.folder.path().join(name))?;
+        let header = format!("Bearer {}", token.trim()).parse()?;
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("authorization", header);
+        Ok(request)
+    }
+}
+
+/// Calls a method with an empty message.
+async fn code_of(channel: &Channel, path: &str, request: Request<()>) -> Result<Code> {
+    let mut grpc = tonic::client::Grpc::new(channel.clone());
+    grpc.ready().await?;
+    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+    let response = grpc.server_streaming(request, path.parse()?, codec).await;
+    Ok(response.map_or_else(|status| status.code(), |_| Code::Ok))
+}
+
+/// Whether the table in the manual lets `role` call `method`.
+fn is_documented_for(role: &str, method: &str) -> bool {
+    let mut rows = include_str!("../../docs/operate/roles.md").lines();
+    let included = match role {
+        "operator" => &ROLES[..4],
+        _ => &["reader", role],
+    };
+    rows.any(|row| {
+        included
+            .iter()
+            .any(|role| row.starts_with(&format!("| `{role}` |")))
+            && row.contains(&format!("`{method}`"))
+    })
+}
+
+async fn actors_of(client: &Client, what: &str) -> Result<String> {
+    let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
+    let records = records
+        .into_iter()
+        .filter(|record| record.what.contains(what));
+    let actors: BTreeSet<String> = records.map(|record| record.actor).collect();
+    Ok(Vec::from_iter(actors).join(", "))
+}
+
+#[tokio::test]
+async fn every_method_and_every_pipelined_request_needs_its_documented_role() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    let channel = bed.channel().await?;
+    let mut files = prost_types::FileDescriptorSet::decode(billing_proto::DESCRIPTORS)?.file;
+    files.retain(|file| file.package() == "billing.v1");
+    let mut names = BTreeSet::new();
+    for service in files.iter().flat_map(|file| &file.service) {
+        for method in service.method.iter().map(|method| method.name()) {
+            assert!(names.insert(method), "two services have {method}");
+            let path = format!("/billing.v1.{}/{method}", service.name());
+            let anonymous = code_of(&channel, &path, Request::new(())).await?;
+            if method == "GetIdentity" {
+                assert_eq!(anonymous, Code::Ok);
+                continue;
+            }
+            assert_eq!(anonymous, Code::Unauthenticated, "{method}");
+            for role in ROLES {
+                let code = code_of(&channel, &path, bed.request(role, ())?).await?;
+                let allowed = ![Code::PermissionDenied, Code::Unauthenticated].contains(&code);
+                assert_eq!(allowed, is_documented_for(role, method), "{role} {method}");
+            }
+        }
+    }
+    assert!(names.len() > 40);
+    let health = code_of(&channel, "/grpc.health.v1.Health/Check", Request::new(()));
+    assert_eq!(health.await?, Code::Ok);
+
+    let mut messages = files.iter().flat_map(|file| &file.message_type);
+    let pipelined = messages.find(|message| message.name() == "PipelineRequest");
+    let fields = pipelined.context("no PipelineRequest")?.field.iter();
+    for field in fields.filter(|field| !["tag", "cancel"].contains(&field.name())) {
+        let method = field
+            .type_name()
+            .trim_start_matches(".billing.v1.")
+            .trim_end_matches("Request");
+        let mut empty = Vec::new();
+        prost::encoding::message::encode(field.number().try_into()?, &(), &mut empty);
+        for role in ROLES {
+            let requests = stream::iter([v1::PipelineRequest::decode(&*empty)?]);
+            let mut leases = LeaseServiceClient::new(channel.clone());
+            let mut responses = leases.pipeline(bed.request(role, requests)?).await?;
+            let response = responses
+                .get_mut()
+                .message()
+                .await?
+                .context("no response")?;
+            let refused = matches!(
+                response.result,
+                Some(v1::pipeline_response::Result::Error(error)) if error.code == Code::PermissionDenied as i32
+            );
+            assert_eq!(!refused, is_documented_for(role, method), "{role} {method}");
+        }
+    }
+
+    let refusal = bed.client("reader", false)?.session("ana").await.err();
+    assert_eq!(
+        refusal.context("a reader has a session")?.to_string(),
+        "not applied: OpenSession needs the role worker; reader has reader"
+    );
+    let ben = bed.client("ben", false)?;
+    let session = ben.session("ben").await?;
+    let lease = session.acquire("inv-1").await?;
+    let attempt = ben
+        .begin_charge("inv-1", lease.token(), None)
+        .await?
+        .attempt;
+    let resolved = ben.resolve_charge("inv-1", &attempt.idempotency_key, None, "a guess");
+    assert_eq!(
+        Status::from(resolved.await.expect_err("an override")).code(),
+        Code::PermissionDenied
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Result<()> {
+    let mut bed = TestBed::start(3).await?;
+    let open = v1::OpenSessionRequest {
+        session_id: vec![7; 16],
+        holder: "ben".to_owned(),
+        ttl_ms: 300_000,
+    };
+    let mut leases = LeaseServiceClient::new(bed.channel().await?);
+    leases.open_session(bed.request("worker", open)?).await?;
+    let in_session = v1::AcquireLeaseRequest {
+        invoice_id: "inv-1".to_owned(),
+        session_id: vec![7; 16],
+        seq: 1,
+        ..Default::default()
+    };
+    let implicit = v1::AcquireLeaseRequest {
+        invoice_id: "inv-2".to_owned(),
+        request_id: vec![8; 16],
+        holder: "ben".to_owned(),
+        ttl_ms: 300_000,
+        ..Default::default()
+    };
+    let owner = bed.client("worker", false)?;
+    let granted = owner
+        .acquire_leases(vec![in_session, implicit.clone()])
+        .await?;
+    let leader = bed.cluster.wait_for_leader().await?;
+    bed.cluster.kill(leader)?;
+    bed.cluster.wait_for_leader().await?;
+    bed.cluster.start_node(leader)?;
+    bed.cluster.wait_until_caught_up(leader).await?;
+    let mut leases = LeaseServiceClient::new(bed.channel().await?);
+
+    let is_foreign = |failure: &Failure| failure.to_string().contains("another identity");
+    for (granted, chosen) in granted.into_iter().zip([[7; 16], [8; 16]]) {
+        let lease = granted?.lease.context("no lease")?;
+        let (id, token) = (&lease.invoice_id, billing_core::FencingToken(lease.token));
+        let sessions = [
+            SessionId::new(chosen),
+            SessionId::from_slice(&lease.session_id)?,
+        ];
+        for ben in [bed.client("ben", true)?, bed.client("ben", false)?] {
+            assert!(
+                ben.release_lease(id, token)
+                    .await
+                    .is_err_and(|e| is_foreign(&e))
+            );
+            assert!(
+                ben.renew_lease(id, token, TIMEOUT)
+                    .await
+                    .is_err_and(|e| is_foreign(&e))
+            );
+            let renew = v1::RenewLeaseRequest {
+                invoice_id: id.clone(),
+                token: token.0,
+                ttl_ms: 0,
+            };
+            assert!(
+                ben.renew_leases(vec![renew]).await?[0]
+                    .as_ref()
+                    .is_err_and(is_foreign)
+            );
+            let by_token = v1::ReleaseLeaseRequest {
+                invoice_id: id.clone(),
+                token: token.0,
+                ..Default::default()
+            };
+            let by_seq = v1::ReleaseLeaseRequest {
+                session_id: lease.session_id.clone(),
+                seq: 1,
+                ..Default::default()
+            };
+            let released = ben.release_leases(vec![by_token, by_seq]).await?;
+            assert!(matches!(&released[..], [Err(error), Ok(false)] if is_foreign(error)));
+            assert!(ben.acquire_leases(vec![implicit.clone()]).await?[0].is_err());
+            for session in sessions {
+                assert!(!ben.withdraw(session, 1).await? && !ben.close_session(session).await?);
+            }
+        }
+        for (name, session) in [
+            ("ben", sessions[1]),
+            ("worker", sessions[0]),
+            ("worker", sessions[1]),
+        ] {
+            let session_id = session.as_bytes().to_vec();
+            let requests = stream::iter([v1::KeepAliveRequest { tag: 1, session_id }]);
+            let mut responses = leases.keep_alive(bed.request(name, requests)?).await?;
+            let response = responses
+                .get_mut()
+                .message()
+                .await?
+                .context("no response")?;
+            let kept = matches!(
+                response.result,
+                Some(v1::keep_alive_response::Result::Session(_))
+            );
+            assert_eq!(kept, name == "worker", "{response:?}");
+        }
+        bed.client("gate", false)?
+            .begin_charge(id, token, None)
+            .await?;
+        assert!(owner.release_lease(id, token).await?);
+    }
+    assert_eq!(actors_of(&owner, "acquired").await?, "worker (127.0.0.1)");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_worker_charges_and_a_node_joins_with_their_own_roles() -> Result<()> {
+    let mut bed = TestBed::start(1).await?;
+    let provider = Provider::start(bed.folder.path(), &[]).await?;
+    let flags = [&*bed.token_flag("ben"), "--until-empty"];
+    provider
+        .worker("ana", &bed.cluster.endpoints(), &flags)?
+        .expect_exit(0, &["charged=20 "])
+        .await?;
+    provider.expect_paid(&bed.cluster.client, 20).await?;
+
+    let flags = [&*bed.token_flag("node"), "--voter", "--allow-even"];
+    let joined = bed.cluster.join(None, &flags)?;
+    bed.cluster
+        .node(joined)?
+        .wait_for_words("this node has a vote")
+        .await
+}
+
+#[tokio::test]
+async fn revoking_a_token_ends_its_streams_and_a_broken_file_opens_nothing() -> Result<()> {
+    let mut bed = TestBed::start(1).await?;
+    bed.billingctl("whoami --token-file ben")?
+        .expect(0, &["ben", "reader,worker,gate"])?;
+    let mut leases = LeaseServiceClient::new(bed.channel().await?);
+    let mut pipeline = leases
+        .pipeline(bed.request("ben", stream::pending())?)
+        .await?;
+    let mut invoices = v1::invoice_service_client::InvoiceServiceClient::new(bed.channel().await?);
+    let invoice = Some(billing_testkit::harness::invoice("streamed", "cus-1", 1));
+    let endless = stream::iter([v1::SubmitInvoicesRequest { invoice }]).chain(stream::pending());
+    let endless = bed.request("ben", endless)?;
+    let submission = tokio::spawn(async move { invoices.submit_invoices(endless).await });
+    let client = bed.client("reader", true)?;
+    let is_submitted = async || Ok(client.get_invoice("streamed", false).await.is_ok());
+    wait_until("the stream is open", TIMEOUT, is_submitted).await?;
+
+    let revoke = "token revoke --hashes hashes --name ben";
+    bed.billingctl(revoke)?.expect(0, &["worker,gate"])?;
+    bed.billingctl(revoke)?.expect(1, &["no such token"])?;
+    let ended = async {
+        anyhow::Ok([
+            pipeline.get_mut().message().await.err(),
+            submission.await?.err(),
+        ])
+    };
+    for status in tokio::time::timeout(TIMEOUT, ended).await?? {
+        let failure = Failure::from(status.context("a stream ended without an error")?);
+        assert!(matches!(&failure, Failure::Unknown(why) if why.message().contains("revoked")));
+    }
+    bed.billingctl("whoami --token-file ben")?
+        .expect(2, &["does not know the bearer token"])?;
+
+    let hashes = bed.folder.path().join("hashes");
+    let valid = fs::read_to_string(&hashes)?;
+    for (text, accepted) in [
+        (Some(&*format!("{valid}?")), false),
+        (Some(&valid), true),
+        (None, false),
+    ] {
+        text.map_or_else(|| fs::remove_file(&hashes), |text| fs::write(&hashes, text))?;
+        let reloaded = async || Ok(client.status().await.is_ok() == accepted);
+        wait_until("the node has read the file", TIMEOUT, reloaded).await?;
+        bed.billingctl("invoice list")?
+            .expect(2, &["no certificate and no token"])?;
+    }
+    bed.cluster.kill(1)?;
+    bed.cluster.start_node(1)?;
+    bed.cluster.expect_exit(1, 2, &["--token-hashes"]).await
+}
+
+#[test]
+fn roles_without_tls_are_refused_beyond_one_machine() -> Result<()> {
+    for flag in ["--operator-token", "--token-hashes=hashes"] {
+        let line = "check-config --node-id 1 --data-dir data --insecure --raft-listen 0.0.0.0:7201";
+        run(Command::new(binary("billingd")?)
+            .args(line.split(' '))
+            .arg(flag))?
+        .expect(2, &["only on one machine"])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn check_config_reads_the_token_file() -> Result<()> {
+    let line = "check-config --node-id 1 --data-dir data --token-hashes Cargo.toml";
+    run(Command::new(binary("billingd")?).args(line.split(' ')))?.expect(2, &["begins with"])?;
+    Ok(())
+}
+
+const PAUSE: &str = "cluster pause-charges --reason test";
+
+#[tokio::test]
+async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.flags = vec!["--operator-token".to_owned()];
+    let mut cluster = Cluster::start(options).await?;
+    let leader = cluster.wait_for_agreement().await?.0;
+    let file = cluster.data(leader).join("operator-token");
+    let token = fs::read_to_string(&file)?;
+    let pause: Vec<&str> = PAUSE.split(' ').collect();
+    cluster.billingctl(&pause).await?.expect(0, &[])?;
+    cluster.kill(leader)?;
+    cluster.wait_for_leader().await?;
+    cluster.billingctl(&pause).await?.expect(0, &[])?;
+
+    cluster.start_node(leader)?;
+    cluster.view(leader).await?;
+    let bearer = Client::builder().endpoints([cluster.endpoint(leader)]);
+    let identity = bearer
+        .token(Token::new(token.trim())?)
+        .build()?
+        .identity()
+        .await?;
+    assert_eq!(identity.name, "operator-token");
+    assert_eq!(fs::metadata(file)?.permissions().mode() & 0o777, 0o600);
+
+    let session = cluster.client.session("unix:root (127.0.0.1)").await?;
+    assert_eq!(
+        actors_of(&cluster.client, "session opened").await?,
+        "anonymous@127.0.0.1"
+    );
+    drop(session);
+    assert_eq!(cluster.client.identity().await?.roles, ROLES[..3]);
+
+    // An HTTP/2 server would begin with its settings.
+    let mut node_port = tokio::net::TcpStream::connect(("127.0.0.1", cluster.ports()[3])).await?;
+    assert_eq!(node_port.read(&mut [0]).await?, 0);
+    let joined = cluster.join(None, &[])?;
+    cluster.node(joined)?.wait_for_words("joined:").await
+}
+
+#[tokio::test]
+async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    let socket = format!("\0billingd/operator-1/{}", bed.cluster.endpoint(1));
+    let socket = tokio::net::UnixListener::bind(socket)?.into_std()?;
+    let refused = bed.billingctl("invoice generate 1 --submit --token-file reader")?;
+    assert!(socket.accept().is_err(), "it looked for the operator token");
+    assert!(!refused.stderr.contains("cluster status"));
+    refused.expect(2, &["needs the role gate", "so far"])?;
+    bed.billingctl("whoami")?;
+    assert!(socket.accept().is_ok());
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path().join("cluster"));
+    options.nodes = 1;
+    options.flags = vec!["--operator-token".to_owned()];
+    let cluster = Cluster::start(options).await?;
+    let write = |name: &str, text: &str| {
+        let path = folder.path().join(name);
+        fs::write(&path, text).map(|()| path.display().to_string())
+    };
+    let file = write(
+        "invoices.csv",
+        "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n",
+    )?;
+    cluster
+        .billingctl(&["invoice", "submit", &file])
+        .await?
+        .expect(0, &[])?;
+
+    let client = &cluster.client;
+    let charged = Some(v1::resolve_charge_request::Charged::default());
+    for failure in [
+        client.submit_invoices(invoices(2), |_| {}).await.err(),
+        client.cancel_invoice("inv-1", "why").await.err(),
+        client.withdraw_invoice("inv-1", "why").await.err(),
+        client.requeue_invoice("inv-1", "why").await.err(),
+        client.retry_invoice("inv-1", "why").await.err(),
+        client.mark_invoice_paid("inv-1", "cash").await.err(),
+        client.strike_payment("inv-1", "cash", "why").await.err(),
+        client
+            .resolve_charge("inv-1", "local.1.inv-1", charged, "why")
+            .await
+            .err(),
+    ] {
+        assert!(failure.as_ref().is_some_and(is_denied), "{failure:?}");
+    }
+
+    client.retry_waiting_invoice("inv-1", "why").await?;
+
+    let provider = Provider::start(folder.path(), &[]).await?;
+    let secret = write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
+    let manual = include_str!("../../docs/operate/database.md");
+    let mapping = manual
+        .split("```")
+        .find_map(|block| block.strip_prefix("toml"));
+    let source = write("source.toml", mapping.context("no mapping in the manual")?)?;
+    for flags in [
+        &[
+            "--webhook-listen=127.0.0.1:0",
+            "--webhook-secret-file",
+            &secret,
+        ][..],
+        &["--source", &source],
+        &["reconcile", "--since=today", "--fix"],
+    ] {
+        let mut worker = provider.worker("refused", &cluster.endpoints(), flags)?;
+        worker
+            .expect_exit(2, &["needs a token", "--token-file"])
+            .await?;
+    }
+
+    let head = "customer_id,provider_customer,payment_method";
+    let payers = write("payers.csv", &format!("{head}\nben,,pm_card_visa\n"))?;
+    let _worker = provider.worker("plain", &cluster.endpoints(), &["--payers", &payers])?;
+    let is_postponed = async || Ok(!actors_of(client, "postponed").await?.is_empty());
+    wait_until("the invoice waits for its payer", TIMEOUT, is_postponed).await?;
+    write("payers.csv", &format!("{head}\nana,,pm_card_visa\n"))?;
+    let is_charged = async || Ok(provider.charged().await? == 1);
+    wait_until("the invoice is charged", TIMEOUT, is_charged).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
+    const NODE_USER: u32 = 64_001;
+    const OTHER_USER: u32 = 64_002;
+    let enter = format!("setpriv --reuid={NODE_USER} --pdeathsig=keep");
+    let host = NodeHost::here(enter.split(' ').map(String::from));
+    if !host
+        .command("true")
+        .status()
+        .is_ok_and(|status| status.success())
+    {
+        eprintln!("SKIPPED: other Unix users need root and setpriv");
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    std::os::unix::fs::chown(&folder, Some(NODE_USER), None)?;
+    fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
+    // Other users may be unable to enter the folder of the build.
+    let programs = [binary("billingd")?, binary("billingctl")?];
+    run(Command::new("install").args(programs).arg(folder.path()))?.expect(0, &[])?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.nodes = 1;
+    options.hosts = vec![host];
+    options.billingd = Some(folder.path().join("billingd"));
+    options.flags = vec!["--operator-token".to_owned()];
+    let cluster = Cluster::start(options).await?;
+    let run_as = |user, line: &str| {
+        let mut command = Command::new(folder.path().join("billingctl"));
+        command
+            .args(line.split(' '))
+            .uid(user)
+            .gid(user)
+            .current_dir("/");
+        run(command
+            .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1))
+            .env("SUDO_USER", "ana"))
+    };
+    run_as(OTHER_USER, "lease acquire inv-1")?.expect(0, &[])?;
+    run_as(OTHER_USER, PAUSE)?.expect(2, &["needs the role operator"])?;
+    run_as(OTHER_USER, "invoice generate 1 --submit")?.expect(2, &["needs a token"])?;
+    run_as(NODE_USER, "whoami")?.expect(0, &["unix:64001", "operator"])?;
+    run_as(0, PAUSE)?.expect(0, &[])?;
+    assert_eq!(
+        actors_of(&cluster.client, "paused").await?,
+        "unix:root sudo:ana (127.0.0.1)"
+    );
+
+    // For the node's socket, root is another user like any other.
+    let socket = format!("\0billingd/nodes/127.0.0.1:{}", cluster.ports()[1]);
+    let mut socket = tokio::net::UnixStream::connect(socket).await?;
+    assert_eq!(socket.read(&mut [0]).await?, 0);
+    Ok(())
+}

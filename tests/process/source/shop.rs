@@ -1,0 +1,358 @@
+//! A user's database with a working folder, and the programs that run there.
+
+use std::io::Write;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use billing_source::{Config, Database, Location, Source};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process,
+    Provider, TEST_KEY, TIMEOUT, binary, run, wait_until,
+};
+
+/// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
+macro_rules! on_both_databases {
+    ($($story:ident),* $(,)?) => {$(
+        mod $story {
+            use crate::source::shop::Shop;
+
+            #[tokio::test]
+            async fn sqlite() -> anyhow::Result<()> {
+                super::$story(Shop::sqlite()?).await
+            }
+
+            #[tokio::test]
+            async fn postgres() -> anyhow::Result<()> {
+                match Shop::postgres(None).await? {
+                    Some(shop) => super::$story(shop).await,
+                    None => Ok(()),
+                }
+            }
+        }
+    )*};
+}
+pub(crate) use on_both_databases;
+
+/// Runs each story on SQLite, PostgreSQL and MariaDB.
+macro_rules! on_all_databases {
+    ($($story:ident),* $(,)?) => {$(
+        mod $story {
+            use crate::source::shop::Shop;
+
+            #[tokio::test]
+            async fn sqlite() -> anyhow::Result<()> {
+                super::$story(Shop::sqlite()?).await
+            }
+
+            #[tokio::test]
+            async fn postgres() -> anyhow::Result<()> {
+                match Shop::postgres(None).await? {
+                    Some(shop) => super::$story(shop).await,
+                    None => Ok(()),
+                }
+            }
+
+            #[tokio::test]
+            async fn mariadb() -> anyhow::Result<()> {
+                match Shop::mariadb().await? {
+                    Some(shop) => super::$story(shop).await,
+                    None => Ok(()),
+                }
+            }
+        }
+    )*};
+}
+pub(crate) use on_all_databases;
+
+/// Skips the tests of a server that is not installed. Fails in CI.
+fn skip_without(server: &str) -> Result<Option<Shop>> {
+    ensure!(
+        std::env::var_os("CI").is_none(),
+        "{server} is not installed, and the variable CI is set"
+    );
+    // The test runner hides what a passing test prints with `eprintln!`.
+    writeln!(std::io::stderr(), "SKIPPED: {server} is not installed")?;
+    Ok(None)
+}
+
+pub struct Shop {
+    /// The programs' DATABASE_URL.
+    pub url: String,
+    pub postgres: Option<Postgres>,
+    pub mariadb: Option<MariaDb>,
+    pub folder: tempfile::TempDir,
+    /// The connection of the user's application.
+    database: Database,
+}
+
+impl Shop {
+    pub fn sqlite() -> Result<Shop> {
+        let folder = tempfile::tempdir()?;
+        let url = folder.path().join("shop.db").display().to_string();
+        std::fs::write(&url, "")?;
+        Ok(Shop {
+            database: Database::open(&url)?,
+            url,
+            postgres: None,
+            mariadb: None,
+            folder,
+        })
+    }
+
+    pub async fn postgres(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
+        let Some(postgres) = Postgres::start(tls).await? else {
+            return skip_without("PostgreSQL");
+        };
+        postgres.psql("CREATE ROLE billing_worker LOGIN PASSWORD 'hunter2'")?;
+        let url = postgres.url("admin");
+        Ok(Some(Shop {
+            database: Database::open(&url)?,
+            url,
+            postgres: Some(postgres),
+            mariadb: None,
+            folder: tempfile::tempdir()?,
+        }))
+    }
+
+    pub async fn mariadb() -> Result<Option<Shop>> {
+        Shop::mariadb_with(None).await
+    }
+
+    /// `tls`: a certificate and its key, in PEM format.
+    pub async fn mariadb_with(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
+        let Some(mariadb) = MariaDb::start(tls).await? else {
+            return skip_without("MariaDB");
+        };
+        mariadb.sql("CREATE USER billing_worker IDENTIFIED BY 'hunter2'")?;
+        let url = mariadb.url("root");
+        Ok(Some(Shop {
+            database: Database::open(&url)?,
+            url,
+            postgres: None,
+            mariadb: Some(mariadb),
+            folder: tempfile::tempdir()?,
+        }))
+    }
+
+    /// Runs a script as the administrator, with the server's own client. For SQLite, each statement
+    /// must end with a semicolon and a line break.
+    pub async fn admin(&self, script: &str) -> Result<()> {
+        match (&self.postgres, &self.mariadb) {
+            (Some(postgres), _) => postgres.psql(script),
+            (_, Some(mariadb)) => mariadb.sql(script),
+            (None, None) => self.sql(script).await,
+        }
+        .map(drop)
+    }
+
+    /// Writes billing.toml of version 2 with these keys, for the database in DATABASE_URL.
+    pub fn write_queries(&self, keys: &str) -> Result<()> {
+        self.write_config(&format!(
+            "version = 2\n{keys}\n[database]\nurl_env = \"DATABASE_URL\"\n"
+        ))
+    }
+
+    /// Writes billing.toml.
+    pub fn write_config(&self, text: &str) -> Result<()> {
+        Ok(std::fs::write(
+            self.folder.path().join("billing.toml"),
+            text,
+        )?)
+    }
+
+    /// Runs statements that end with a semicolon and a line break. Returns all cells, with spaces
+    /// between them and `-` for NULL.
+    pub async fn sql(&self, statements: &str) -> Result<String> {
+        let mut cells = Vec::new();
+        for sql in statements.split_terminator(";\n") {
+            let rows = self
+                .database
+                .query(sql, &[])
+                .await
+                .context(sql.to_owned())?;
+            cells.extend(
+                rows.into_iter()
+                    .flatten()
+                    .map(|cell| cell.unwrap_or("-".to_owned())),
+            );
+        }
+        Ok(cells.join(" "))
+    }
+
+    /// Creates the open invoices 1 to `count`, each of 19.99 EUR, and billing.toml.
+    pub async fn with_invoices(mut self, count: usize) -> Result<Shop> {
+        self.sql(&format!(
+            "CREATE TABLE customers (id integer PRIMARY KEY);
+            CREATE TABLE invoices (id integer PRIMARY KEY, customer_id integer DEFAULT 7,
+                amount numeric(12,2) DEFAULT 19.99, currency char(3) DEFAULT 'eur',
+                status varchar(10) DEFAULT 'open', due_date date DEFAULT '2020-01-31',
+                payment_method text DEFAULT 'pm_card_visa', paid_at timestamp,
+                frozen boolean DEFAULT false, CHECK (NOT frozen OR status = 'open'));
+            WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count})
+                INSERT INTO invoices (id, customer_id) SELECT i, i FROM n"
+        ))
+        .await?;
+        self.init(&[]).await?;
+        Ok(self)
+    }
+
+    /// Writes a version 1 file with `source init`, and runs the SQL that it prints. From then on,
+    /// the programs have only the printed privileges.
+    pub async fn init(&mut self, flags: &[&str]) -> Result<()> {
+        let sql = self
+            .source(&[&["init", &self.url, "--file-version=1"], flags].concat())?
+            .expect(0, &[])?;
+        self.source(&["check"])?.expect(2, &["ALTER TABLE"])?;
+        self.sql(&sql).await?;
+        if let Some(postgres) = &self.postgres {
+            self.url = postgres.url("billing_worker");
+        }
+        Ok(())
+    }
+
+    fn command(&self, program: &str) -> Result<Command> {
+        let mut command = Command::new(binary(program)?);
+        command
+            .current_dir(&self.folder)
+            .env("DATABASE_URL", &self.url);
+        Ok(command)
+    }
+
+    /// Runs `billingctl source`.
+    pub fn source(&self, arguments: &[&str]) -> Result<Finished> {
+        run(self.command("billingctl")?.arg("source").args(arguments))
+    }
+
+    pub fn lose_state_file(&self) -> Result<()> {
+        Ok(std::fs::remove_file(
+            self.folder.path().join("billing.toml.state"),
+        )?)
+    }
+
+    pub fn edit_mapping(&self, old: &str, new: &str) -> Result<()> {
+        let file = self.folder.path().join("billing.toml");
+        Ok(std::fs::write(
+            &file,
+            std::fs::read_to_string(&file)?.replace(old, new),
+        )?)
+    }
+
+    pub async fn table(&self) -> Result<Source> {
+        let mut config = Config::read(&self.folder.path().join("billing.toml"))?;
+        *match &mut config {
+            Config::Columns(config) => &mut config.database,
+            Config::Queries(config) => &mut config.database,
+        } = Location::Url(self.url.clone());
+        Ok(Source::open(config).await?)
+    }
+
+    pub async fn count(&self, condition: &str) -> Result<usize> {
+        let sql = format!("SELECT concat(count(*)) FROM invoices WHERE {condition}");
+        Ok(self.sql(&sql).await?.parse()?)
+    }
+
+    pub async fn wait_for_row(&self, condition: &str) -> Result<()> {
+        wait_until(condition, TIMEOUT, async || {
+            Ok(self.count(condition).await? > 0)
+        })
+        .await
+    }
+}
+
+/// A node and the sandbox for one shop.
+pub struct Billing<'a> {
+    pub cluster: Cluster,
+    pub provider: Provider,
+    shop: &'a Shop,
+}
+
+impl Billing<'_> {
+    pub async fn start(shop: &Shop) -> Result<Billing<'_>> {
+        Billing::with_sandbox(shop, &[]).await
+    }
+
+    pub async fn with_sandbox<'a>(shop: &'a Shop, flags: &[&str]) -> Result<Billing<'a>> {
+        let options = ClusterOptions {
+            nodes: 1,
+            ..ClusterOptions::new(shop.folder.path().join("cluster"))
+        };
+        Ok(Billing {
+            cluster: Cluster::start(options).await?,
+            provider: Provider::start(shop.folder.path(), flags).await?,
+            shop,
+        })
+    }
+
+    /// Starts `billing-worker` with exactly these arguments.
+    pub fn worker(&self, arguments: &str) -> Result<Process> {
+        let mut command = self.shop.command("billing-worker")?;
+        command
+            .args(arguments.split(' '))
+            .env("BILLING_WORKER_ENDPOINTS", self.cluster.endpoint(1))
+            .env(
+                "BILLING_WORKER_PROVIDER_URL",
+                format!("http://{}", self.provider.address()),
+            )
+            .env("BILLING_WORKER_SOURCE_POLL", "200ms")
+            .env("BILLING_PROVIDER_KEY", TEST_KEY);
+        Process::start(
+            "worker",
+            command,
+            &Output::File(self.shop.folder.path().join("worker.log")),
+        )
+    }
+
+    /// Runs a worker on billing.toml until no row is left.
+    pub async fn charge_all(&self, code: i32, words: &[&str]) -> Result<()> {
+        let mut worker = self.worker("--source billing.toml --yes --until-empty --patience 30s")?;
+        worker.expect_exit(code, words).await
+    }
+
+    /// Starts a worker on billing.toml, and returns when the provider has made its first charge.
+    /// The worker gets the response only when the caller releases the proxy.
+    pub async fn worker_in_mid_charge(&self, flags: &str) -> Result<(Process, HoldingProxy)> {
+        let proxy = HoldingProxy::in_front_of(&[self.provider.address().to_owned()]).await?;
+        proxy.hold_at(Direction::Responses, b"succeeded");
+        let mut worker = self.worker(&format!(
+            "--source billing.toml --yes --concurrency 1 --provider-url http://{} {flags}",
+            proxy.addresses()[0]
+        ))?;
+        wait_until("the proxy holds a response", TIMEOUT, async || {
+            worker.check_running()?;
+            Ok(proxy.is_holding())
+        })
+        .await?;
+        Ok((worker, proxy))
+    }
+
+    /// Strikes the invoice's payment, as an operator does after a refund.
+    pub async fn strike(&self, id: &str) -> Result<()> {
+        let invoice = self.cluster.client.get_invoice(id, false).await?;
+        self.operator(&format!(
+            "charge strike {id} --reference {} --evidence refunded",
+            invoice.charge_reference
+        ))
+        .await
+    }
+
+    pub async fn operator(&self, arguments: &str) -> Result<()> {
+        let arguments: Vec<_> = arguments.split(' ').collect();
+        self.cluster
+            .billingctl(&arguments)
+            .await?
+            .expect(0, &[])
+            .map(drop)
+    }
+
+    /// The provider's successful charges, as `invoice:amount`.
+    pub async fn charges(&self) -> Result<String> {
+        let books = self.provider.books().await?.invoices;
+        let charges = books.iter().flat_map(|(id, charges)| {
+            charges
+                .iter()
+                .filter(|charge| charge.succeeded())
+                .map(move |charge| format!("{id}:{}", charge.1))
+        });
+        Ok(charges.collect::<Vec<_>>().join(" "))
+    }
+}

@@ -1,0 +1,455 @@
+//! Real processes with TLS, set up as docs/operate/tls.md describes it.
+
+use std::os::unix::fs::PermissionsExt;
+use std::{fs, path::PathBuf, process::Command, time::Duration};
+
+use anyhow::{Context, Result, bail};
+use billing_client::{BuildError, Client, ClientBuilder, Failure, Tls, Token, is_denied};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
+    wait_until,
+};
+use futures::{FutureExt, TryStreamExt};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tonic::{Code, Status};
+
+const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
+const RELOADED: &str = "certificates reloaded";
+
+/// The working folder of all commands, with certificates in `tls` and each node's settings.
+struct Site(TempDir);
+
+impl Site {
+    fn new() -> Result<Site> {
+        let site = Site(tempfile::tempdir()?);
+        site.create_certificates("tls")?;
+        fs::write(site.path("hashes"), "")?;
+        (1..=4).try_for_each(|id| site.switch_on_tls(id))?;
+        Ok(site)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn run(&self, line: &str) -> Result<Finished> {
+        let mut words = line.split_whitespace();
+        let mut command = Command::new(binary(words.next().context("no program")?)?);
+        run(command.args(words).current_dir(&self.0))
+    }
+
+    /// Each line is `arguments => exit code => words`, and follows `program`.
+    fn check(&self, program: &str, lines: &str) -> Result<()> {
+        for line in lines.lines() {
+            let parts: Vec<_> = line.split("=>").map(str::trim).collect();
+            let finished = self.run(&format!("{program} {}", parts[0]))?;
+            finished.expect(parts[1].parse()?, &parts[2..])?;
+        }
+        Ok(())
+    }
+
+    fn create_certificates(&self, dir: &str) -> Result<()> {
+        let lines = format!(
+            "init-tls --dir {dir} --node 1=localhost --node 2=::1 --node 3=127.0.0.1 => 0 => 2=[::1]:7102/
+             issue-cert --dir {dir} --node 4=127.0.0.1                => 0
+             issue-cert --dir {dir} --name ana --roles operator       => 0
+             issue-cert --dir {dir} --name worker --roles worker,gate => 0"
+        );
+        self.check("billingctl cluster", &lines)
+    }
+
+    fn switch_on_tls(&self, id: usize) -> Result<()> {
+        let settings = format!(
+            "cacert = 'tls/ca.crt'\ncert = 'tls/node-{id}.crt'\nkey = 'tls/node-{id}.key'\n\
+             token_hashes = 'hashes'"
+        );
+        Ok(fs::write(self.path(&format!("{id}.toml")), settings)?)
+    }
+
+    fn files(&self, name: &str) -> [String; 3] {
+        ["ca.crt", &format!("{name}.crt"), &format!("{name}.key")]
+            .map(|file| self.path("tls").join(file).display().to_string())
+    }
+
+    fn options(&self, folder: &str, nodes: usize) -> ClusterOptions {
+        let host = |id| {
+            NodeHost::here([
+                "env".to_owned(),
+                format!("--chdir={}", self.0.path().display()),
+                format!("BILLINGD_CONFIG={id}.toml"),
+            ])
+        };
+        ClusterOptions {
+            nodes,
+            hosts: (1..=4).map(host).collect(),
+            ..ClusterOptions::new(self.path(folder))
+        }
+    }
+
+    fn operator(&self, endpoints: Vec<String>) -> Result<ClientBuilder> {
+        let [cacert, cert, key] = self.files("ana");
+        Ok(client(endpoints).tls(Tls::mutual(cacert, cert, key)?))
+    }
+
+    async fn start(&self, options: ClusterOptions) -> Result<Cluster> {
+        let mut cluster = Cluster::spawn(options)?;
+        cluster.client = self.operator(cluster.endpoints())?.build()?;
+        cluster.wait_for_agreement().await?;
+        Ok(cluster)
+    }
+
+    fn worker(&self, name: &str, cluster: &Cluster, provider: &Provider) -> Result<Process> {
+        let [cacert, cert, key] = self.files(name);
+        let flags = ["--cacert", &cacert, "--cert", &cert, "--key", &key];
+        provider.worker(name, &cluster.endpoints(), &flags)
+    }
+}
+
+fn client(endpoints: Vec<String>) -> ClientBuilder {
+    Client::builder().endpoints(endpoints).deadline(TIMEOUT)
+}
+
+fn billingctl(cluster: &Cluster) -> String {
+    format!("billingctl --endpoints {}", cluster.endpoints().join(","))
+}
+
+/// Checks that a call fails long before the client's deadline, as not applied.
+async fn expect_denied<T>(
+    call: impl Future<Output = Result<T, Failure>>,
+    words: &str,
+) -> Result<()> {
+    let result = tokio::time::timeout(TIMEOUT / 4, call).await?;
+    let failure = result.err().context("the call succeeded")?;
+    assert!(is_denied(&failure), "{failure:?}");
+    assert!(failure.to_string().contains(words), "{failure}");
+    Ok(())
+}
+
+/// Checks that node `id` reports a change as not applied. The client repeats it until its deadline,
+/// which may cut off the last attempt.
+async fn expect_not_forwarded(site: &Site, cluster: &Cluster, id: usize) -> Result<()> {
+    let client = site.operator(vec![cluster.endpoint(id)])?;
+    let client = client.deadline(Duration::from_secs(3)).build()?;
+    wait_until("the node answers in time", TIMEOUT, async || {
+        match client.force_release("inv-0", "a test").await {
+            Err(Failure::NotApplied(_)) => Ok(true),
+            Err(Failure::Unknown(status)) if status.code() == Code::DeadlineExceeded => Ok(false),
+            other => bail!("{other:?}"),
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn charges_continue_while_the_authority_is_replaced_without_a_restart() -> Result<()> {
+    let site = Site::new()?;
+    let mut cluster = site.start(site.options("data", 3)).await?;
+    let provider = Provider::start(&site.path("provider"), &[]).await?;
+    let mut worker = site.worker("worker", &cluster, &provider)?;
+    cluster.submit(invoices(20)).await?;
+    provider.wait_for_charges(20).await?;
+    site.create_certificates("new")?;
+    let steps = [
+        "cp -r tls old; cat new/ca.crt >> tls/ca.crt",
+        "mv new/node-* new/ana.* new/worker.* tls",
+        "mv new/ca.crt tls",
+    ];
+    for (done, step) in (1..).zip(steps) {
+        cluster.submit(invoices(20 + 20 * done)).await?;
+        run(Command::new("sh").args(["-ec", step]).current_dir(&site.0))?.expect(0, &[])?;
+        wait_until("all have reloaded", TIMEOUT, async || {
+            let mut printed = worker.printed();
+            for id in 1..=3 {
+                printed += &cluster.node(id)?.printed();
+            }
+            // Either end may be the first to close a connection of the old authority.
+            let closed = printed.contains("closing a connection");
+            Ok(printed.matches(RELOADED).count() >= 4 * done && closed == (done == steps.len()))
+        })
+        .await?;
+        cluster.client = site.operator(cluster.endpoints())?.build()?;
+    }
+    cluster.submit(invoices(100)).await?;
+    provider.wait_for_charges(100).await?;
+    worker.stop(TIMEOUT).await?;
+    provider.expect_paid(&cluster.client, 100).await?;
+    site.check(
+        &billingctl(&cluster),
+        "doctor --cacert old/ca.crt                                      => 2 => is not signed
+         doctor --cacert tls/ca.crt --cert old/ana.crt --key old/ana.key => 2 => does not trust",
+    )
+}
+
+#[tokio::test]
+async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Result<()> {
+    let site = Site::new()?;
+    (1..=3).try_for_each(|id| fs::write(site.path(&format!("{id}.toml")), ""))?;
+    let mut cluster = Cluster::start(site.options("data", 3)).await?;
+    cluster.submit(invoices(3)).await?;
+    let (leader, _) = cluster.wait_for_agreement().await?;
+    cluster.client = site.operator(cluster.endpoints())?.build()?;
+    expect_denied(cluster.client.status(), "does not speak TLS").await?;
+    let switch = async |cluster: &mut Cluster, id| {
+        cluster.kill(id)?;
+        site.switch_on_tls(id)?;
+        cluster.start_node(id)?;
+        cluster.view(id).await
+    };
+
+    // For the first node with TLS, the leader lives and fails every handshake.
+    let first = leader % 3 + 1;
+    switch(&mut cluster, first).await?;
+    expect_not_forwarded(&site, &cluster, first).await?;
+    let node = cluster.node(first)?;
+    node.wait_for_words("does not speak TLS").await?;
+    assert!(!node.printed().contains("its process is gone"));
+
+    // A client passes over the node that still speaks plain text.
+    switch(&mut cluster, first % 3 + 1).await?;
+    cluster.submit(invoices(4)).await?;
+    switch(&mut cluster, leader).await?;
+    cluster.wait_until_caught_up(leader).await?;
+
+    cluster.kill(first)?;
+    let new = cluster.join(None, &["--replaces", &first.to_string()])?;
+    cluster.node(new)?.wait_for_words("has a vote").await?;
+    // With one endpoint down, the message is still about the certificate.
+    site.create_certificates("other")?;
+    let stranger = client(cluster.endpoints()).tls(Tls::new(site.path("other/ca.crt"))?);
+    let stranger = stranger.deadline(Duration::from_secs(1)).build()?;
+    wait_until(
+        "the last attempt ends in time",
+        TIMEOUT,
+        async || match stranger.status().await.map_err(Status::from) {
+            Err(status) if status.code() == Code::DeadlineExceeded => Ok(false),
+            Err(status) if status.message().contains("is not signed") => Ok(true),
+            other => bail!("{other:?}"),
+        },
+    )
+    .await?;
+
+    let backup = format!("cluster backup --out backup {ANA} => 0");
+    site.check(&billingctl(&cluster), &backup)?;
+
+    let (peers, ports) = (cluster.peers(), cluster.ports());
+    drop(cluster);
+    let restore = format!("billingctl cluster restore backup --peers {peers}");
+    site.check(
+        &restore,
+        "--node 1=new/node-1 --node 2=new/node-2 --node 3=new/node-3 => 0",
+    )?;
+    // Without the ports of node 4.
+    let ports = [&ports[..3], &ports[4..7]].concat();
+    let restored = site
+        .start(ClusterOptions {
+            ports,
+            ..site.options("new", 3)
+        })
+        .await?;
+    restored.client.get_invoice("inv-3", false).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_certificate_gives_its_roles_and_its_name_to_the_audit_log() -> Result<()> {
+    let site = Site::new()?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    cluster.submit(invoices(1)).await?;
+    let (worker, node) = (ANA.replace("ana", "worker"), ANA.replace("ana", "node-1"));
+    let pause = "cluster pause-charges --reason test";
+    let lines = format!(
+        "{node} lease acquire inv-1                => 2 => role worker; node-1 has reader,node
+         {worker} lease acquire inv-1 --holder ana => 0
+         {worker} {pause} => 2 => role operator; worker has reader,worker,gate
+         {ANA} {pause}    => 0"
+    );
+    site.check(&billingctl(&cluster), &lines)?;
+    let records: Vec<_> = cluster.client.read_audit_log(0, 0).try_collect().await?;
+    for (what, name) in [
+        ("submitted", "ana"),
+        ("acquired", "worker"),
+        ("paused", "ana"),
+    ] {
+        let record = records.iter().find(|record| record.what.contains(what));
+        assert_eq!(record.context(what)?.actor, format!("{name} (127.0.0.1)"));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> {
+    let site = Site::new()?;
+    let token = site.run("billingctl token create --hashes hashes --name ben --roles reader")?;
+    fs::write(site.path("token"), token.expect(0, &[])?)?;
+    let mut cluster = site.start(site.options("data", 1)).await?;
+    let (endpoint, raft_port) = (cluster.endpoint(1), cluster.ports()[1]);
+    let resolve = "charge resolve inv-9 --key local.1.inv-9 --not-charged --evidence none";
+    let lines = format!(
+        "lease list                                            => 2 => speaks only TLS => --cacert
+         doctor                                                => 2 => speaks only TLS
+         whoami {ANA}                                          => 0 => ana
+         whoami --cacert tls/ca.crt --token-file token         => 0 => ben
+         whoami --endpoints https://{endpoint} {ANA}           => 0
+         whoami --endpoints https://{endpoint}                 => 2 => needs TLS
+         whoami --endpoints 127.0.0.1:{raft_port} {ANA}        => 2 => role node
+         cluster status --cacert tls/ca.crt --cert tls/ana.crt => 2 => --key (or BILLINGCTL_KEY)
+         doctor --cacert missing                               => 2 => missing: No such file
+         {ANA} {resolve}                                       => 1 => inv-9
+         {resolve} --cacert tls/ca.crt --cert tls/ana.crt      => 2 => --tls-key
+         {resolve} --cacert tls/ca.crt --cert tls/ana.crt --tls-key tls/ana.key => 1 => inv-9"
+    );
+    site.check(&billingctl(&cluster), &lines)?;
+
+    let token = Token::read(site.path("token"))?;
+    let remote = client(vec!["b.example:1".to_owned()]).token(token.clone());
+    assert!(matches!(remote.build(), Err(BuildError::Tls { .. })));
+    let tls = Tls::new(site.path("tls/ca.crt"))?;
+    for unary_only in [false, true] {
+        let plain = || client(cluster.endpoints()).unary_only(unary_only);
+        for (builder, words) in [
+            (plain(), "speaks only TLS"),
+            (plain().tls(tls.clone()), "token"),
+            (plain().tls(tls.clone()).token(token.clone()), "worker"),
+        ] {
+            expect_denied(builder.build()?.session("ben"), words).await?;
+        }
+    }
+
+    cluster.submit(invoices(1)).await?;
+    let provider = Provider::start(&site.path("provider"), &[]).await?;
+    for (role, missing) in [("reader", "role worker"), ("worker", "role gate")] {
+        let issue = format!("--dir tls --name {role} --roles {role} --renew => 0");
+        site.check("billingctl cluster issue-cert", &issue)?;
+        let mut worker = site.worker(role, &cluster, &provider)?;
+        worker.expect_exit(1, &["refused", missing]).await?;
+    }
+    assert_eq!(provider.charged().await?, 0);
+
+    fs::write(site.path("2.toml"), "")?;
+    let plain = cluster.join(None, &[])?;
+    cluster.expect_exit(plain, 9, &["speaks only TLS"]).await
+}
+
+#[tokio::test]
+async fn silent_sockets_time_out_and_a_wrong_key_is_reported_once() -> Result<()> {
+    let site = Site::new()?;
+    let mut options = site.options("data", 1);
+    options.flags.push("--connections-max=3".to_owned());
+    options.http = true;
+    let mut cluster = site.start(options).await?;
+    let warning = "is not the key of";
+    fs::copy(site.path("tls/ana.key"), site.path("tls/node-1.key"))?;
+    cluster.node(1)?.wait_for_words(warning).await?;
+
+    // With the cluster's own client, these two use up the connections.
+    let mut silent = TcpStream::connect(cluster.endpoint(1)).await?;
+    let later = site.operator(cluster.endpoints())?.build()?;
+    later.status().await?;
+    let mut excess = TcpStream::connect(cluster.endpoint(1)).await?;
+    assert_eq!(excess.read(&mut [0]).await?, 0);
+    assert!(silent.read_u8().now_or_never().is_none(), "still open");
+    assert!(
+        tokio::time::timeout(TIMEOUT, silent.read_u8())
+            .await?
+            .is_err()
+    );
+    assert_eq!(cluster.node(1)?.printed().matches(warning).count(), 1);
+
+    let renew = "--dir tls --node 1=127.0.0.1 --renew => 0";
+    site.check("billingctl cluster issue-cert", renew)?;
+    cluster.node(1)?.wait_for_words(RELOADED).await?;
+    site.operator(cluster.endpoints())?
+        .build()?
+        .status()
+        .await?;
+
+    let mut plain = TcpStream::connect(cluster.http_address(1)).await?;
+    plain.write_all(b"GET /livez HTTP/1.1\r\n\r\n").await?;
+    let mut response = String::new();
+    plain.read_to_string(&mut response).await?;
+    assert!(response.ends_with("use https://\n"), "{response}");
+    Ok(())
+}
+
+#[test]
+fn the_authority_is_never_overwritten_and_settings_are_checked_offline() -> Result<()> {
+    let site = Site::new()?;
+    let authority = fs::read(site.path("tls/ca.key"))?;
+    site.check(
+        "billingctl cluster --cacert missing",
+        "init-tls --dir tls --node 5=a                            => 1 => tls/ca.crt exists
+         init-tls --dir new --node 1=a --node 1=b                 => 2 => named twice
+         init-tls --dir new --node 1=a:7101                       => 2 => without a port
+         issue-cert --dir new --name ben --roles reader           => 2 => init-tls
+         issue-cert --dir tls --name ca --roles reader --renew    => 2 => the authority
+         issue-cert --dir tls --name ./ca --roles reader --renew  => 2 => letters
+         issue-cert --dir tls --name ben --roles node             => 2 => use --node
+         issue-cert --dir tls --name ana --roles reader           => 1 => --renew
+         issue-cert --dir tls --node 1=a.example --renew --valid-for 99999y => 0",
+    )?;
+    assert_eq!(fs::read(site.path("tls/ca.key"))?, authority);
+    for key in ["tls/ca.key", "tls/node-1.key", "tls/ana.key"] {
+        let mode = site.path(key).metadata()?.permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{key}");
+    }
+    site.check(
+        "billingd check-config --node-id 1 --data-dir data --peers 1=a.example:1/a.example:2",
+        "--config 1.toml                           => 0
+         --config 2.toml                           => 2 => not for a.example
+         --config 1.toml --key tls/ana.key         => 2 => is not the key of tls/node-1.crt
+         --cacert tls/ca.crt --cert tls/node-1.crt => 2 => key (not given)
+                                                   => 2 => init-tls",
+    )
+}
+
+/// The manual's block of code in this language.
+fn manual(language: &str) -> Result<&'static str> {
+    let mut blocks = include_str!("../../docs/operate/tls.md").split("```");
+    let block = blocks.find_map(|block| block.strip_prefix(language));
+    block.context("the page has no such block")
+}
+
+fn is_installed(program: &str, arguments: &[&str]) -> bool {
+    let works = run(Command::new(program).args(arguments)).is_ok_and(|ran| ran.code == Some(0));
+    if !works {
+        eprintln!("SKIPPED: {program} {arguments:?} fails");
+    }
+    works
+}
+
+#[tokio::test]
+async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()> {
+    if !is_installed("openssl", &["list", "-providers"]) {
+        return Ok(());
+    }
+    let site = Site::new()?;
+    let mut script = Command::new("bash");
+    script.args(["-ec", manual("bash")?]);
+    run(script.current_dir(site.path("tls")))?.expect(0, &[])?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    site.check(
+        &billingctl(&cluster),
+        &format!("whoami {ANA} => 0 => ana => operator"),
+    )
+}
+
+#[tokio::test]
+async fn python_connects_with_a_certificate() -> Result<()> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    if !is_installed(&python, &["-c", "import grpc"]) {
+        return Ok(());
+    }
+    let site = Site::new()?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    let call = "print(channel.unary_unary('/billing.v1.ClusterService/GetIdentity')(b'', 60))";
+    let program = format!(
+        "import os, sys; os.chdir(sys.argv[2]){}{call}",
+        manual("python")?
+    );
+    let mut command = Command::new(python);
+    command.args(["-c", &program, &cluster.endpoint(1)]);
+    run(command.arg(site.0.path()))?.expect(0, &["ana", "operator"])?;
+    Ok(())
+}

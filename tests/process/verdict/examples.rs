@@ -1,0 +1,80 @@
+//! The example jobs get the verdicts that docs/verdict.md shows. All of them share the code for
+//! stable keys, so only the cron loop runs with those.
+
+use std::process::Command;
+
+use anyhow::Result;
+use billing_testkit::harness::{Output, Postgres, Process, run};
+
+use super::{expect_twice, has_tool, python_with, verdict};
+
+const EXAMPLES: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/crates/billing-sandbox/examples"
+);
+
+/// For each column of the page's table: the flags of the verdict, and those of the job.
+const COLUMNS: [(&str, &[&str]); 3] = [
+    ("-o json", &[]),
+    ("-o json", &["--stable-key"]),
+    ("-o json --expire-keys", &["--stable-key"]),
+];
+
+/// Checks one cell of the page's table.
+fn check(python: &str, example: &str, column: usize, variable: Option<(&str, &str)>) -> Result<()> {
+    let mut page = include_str!("../../../docs/verdict.md").lines();
+    let row = page.find(|line| line.starts_with(&format!("| [{example}]")));
+    let cell = row.and_then(|row| row.split('|').nth(3 + column));
+    let named = cell.expect("the page has the cell").trim().split(", ");
+    let twice: Vec<_> = named.filter(|name| *name != "none").collect();
+
+    let script = format!("{EXAMPLES}/{example}");
+    let folder = tempfile::tempdir()?;
+    let mut setup = Command::new(python);
+    setup.args([&script, "--setup"]).envs(variable);
+    run(setup.current_dir(&folder))?.expect(0, &[])?;
+    let (flags, job_flags) = COLUMNS[column];
+    let mut command = verdict(folder.path(), flags)?;
+    command.args([python, &script]).args(job_flags);
+    expect_twice(command.envs(variable), &twice).map(drop)
+}
+
+#[test]
+fn the_cron_loop_is_safe_only_while_a_stable_key_lasts() -> Result<()> {
+    let Some(python) = python_with("stripe") else {
+        return Ok(());
+    };
+    (0..COLUMNS.len()).try_for_each(|column| check(&python, "cron_loop.py", column, None))
+}
+
+#[tokio::test]
+async fn a_redis_lock_prevents_only_the_overlap() -> Result<()> {
+    let python = python_with("stripe, redis");
+    let Some(python) = python.filter(|_| has_tool("redis-server", &["--version"])) else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    let socket = folder.path().join("redis.sock");
+    let mut command = Command::new("redis-server");
+    command
+        .args(["--port", "0", "--save", "", "--unixsocket"])
+        .arg(&socket)
+        .current_dir(&folder);
+    let mut redis = Process::start("redis", command, &Output::File(folder.path().join("log")))?;
+    redis.wait_for_words("to accept connections").await?;
+    let url = format!("unix://{}", socket.display());
+    check(&python, "redis_lock.py", 0, Some(("REDIS_URL", &url)))
+}
+
+#[tokio::test]
+async fn a_row_lock_prevents_only_the_overlap() -> Result<()> {
+    let Some(python) = python_with("stripe, psycopg") else {
+        return Ok(());
+    };
+    let Some(postgres) = Postgres::start(None).await? else {
+        eprintln!("SKIPPED: PostgreSQL is not installed");
+        return Ok(());
+    };
+    let url = postgres.url("admin");
+    check(&python, "skip_locked.py", 0, Some(("DATABASE_URL", &url)))
+}

@@ -1,0 +1,104 @@
+//! `billing-sandbox verdict` on real jobs, and the sandbox under Stripe's official libraries.
+
+mod examples;
+mod shell_jobs;
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use billing_testkit::harness::{Cluster, ClusterOptions, Provider, binary, invoices, run};
+use serde_json::Value;
+
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
+
+/// Whether the command succeeds. If not, prints that the test is skipped.
+fn has_tool(program: &str, arguments: &[&str]) -> bool {
+    let found = run(Command::new(program).args(arguments)).is_ok_and(|ran| ran.code == Some(0));
+    if !found {
+        eprintln!("SKIPPED: {program} {arguments:?} fails");
+    }
+    found
+}
+
+fn python_with(modules: &str) -> Option<String> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    has_tool(&python, &["-c", &format!("import {modules}")]).then_some(python)
+}
+
+fn has_node_library() -> bool {
+    has_tool("node", &["-e", "require.resolve('stripe')"])
+}
+
+/// The command line up to `--`.
+fn verdict(folder: &Path, flags: &str) -> Result<Command> {
+    let mut command = Command::new(binary("billing-sandbox")?);
+    command.current_dir(folder).args(["verdict", "--slow=0s"]);
+    command.args(flags.split_whitespace()).arg("--");
+    Ok(command)
+}
+
+/// Expects a complete test, with `-o json`, that finds exactly these invoices charged twice.
+fn expect_twice(command: &mut Command, invoices: &[&str]) -> Result<Value> {
+    let code = i32::from(!invoices.is_empty());
+    let printed = run(command)?.expect(code, &[r#""problems": []"#])?;
+    let report: Value = serde_json::from_str(&printed)?;
+    let twice = report["charged_twice"].as_array().context("no list")?;
+    let twice: Vec<_> = twice.iter().map(|entry| entry["invoice"].clone()).collect();
+    assert_eq!(twice, invoices, "{command:?}: {printed}");
+    Ok(report)
+}
+
+/// The script makes two charges. The library's own retries must hide the lost replies.
+async fn check_library(interpreter: &str, script: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let provider = Provider::start(folder.path(), &["--lose-reply-every", "4"]).await?;
+    let mut command = Command::new(interpreter);
+    command
+        .arg(format!("{HERE}/{script}"))
+        .arg(provider.address());
+    run(command.env("no_proxy", "127.0.0.1"))?.expect(0, &[])?;
+    assert_eq!(provider.charged().await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn stripes_python_library_works_with_the_sandbox() -> Result<()> {
+    match python_with("stripe") {
+        Some(python) => check_library(&python, "library.py").await,
+        None => Ok(()),
+    }
+}
+
+#[tokio::test]
+async fn stripes_node_library_works_with_the_sandbox() -> Result<()> {
+    match has_node_library() {
+        true => check_library("node", "library.js").await,
+        false => Ok(()),
+    }
+}
+
+#[test]
+fn a_node_job_that_creates_and_then_confirms_is_caught() -> Result<()> {
+    if has_node_library() {
+        let folder = tempfile::tempdir()?;
+        let mut command = verdict(folder.path(), "-o json")?;
+        command.arg("node").arg(format!("{HERE}/job.js"));
+        expect_twice(&mut command, &["inv-1", "inv-3", "inv-4"])?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn billing_worker_charges_once_even_after_its_keys_expire() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    cluster.submit(invoices(20)).await?;
+    let mut command = verdict(folder.path(), "-o json --expire-keys --overlap 1s")?;
+    command
+        .arg(binary("billing-worker")?)
+        .args(["--until-empty", "--session-ttl", "2s", "--payers", "stripe"])
+        .args(["--endpoints", &cluster.endpoints().join(",")]);
+    assert_eq!(expect_twice(&mut command, &[])?["invoices_charged"], 20);
+    cluster.stop().await
+}
