@@ -32,6 +32,19 @@ impl Currency {
         // Cannot fail: every currency has three ASCII letters.
         std::str::from_utf8(&self.0).unwrap_or("???")
     }
+
+    /// The decimal places of the minor unit in ISO 4217: 2 for EUR, 0 for JPY. A payment provider
+    /// may count differently.
+    #[must_use]
+    pub fn decimals(self) -> u32 {
+        match self.as_str() {
+            "BIF" | "CLP" | "DJF" | "GNF" | "ISK" | "JPY" | "KMF" | "KRW" | "PYG" | "RWF"
+            | "UGX" | "UYI" | "VND" | "VUV" | "XAF" | "XOF" | "XPF" => 0,
+            "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
+            "CLF" | "UYW" => 4,
+            _ => 2,
+        }
+    }
 }
 
 impl fmt::Display for Currency {

@@ -15,6 +15,7 @@ pub mod fuzz;
 pub mod ids;
 pub mod ledger;
 pub mod limits;
+pub mod money;
 pub mod rejection;
 pub mod reply;
 pub mod rules;
@@ -27,5 +28,6 @@ pub use ledger::audit::{
     AuditRecord, BrokenChain, CHAIN_START, ChainHash, What, chain_hash, verify_chain,
 };
 pub use ledger::{Archived, BadSnapshot, Broken, Config, InvoiceFilter, Ledger};
+pub use money::Money;
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;

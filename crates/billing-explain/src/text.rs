@@ -1,13 +1,12 @@
 //! Single values as text for people. Money is never rounded.
 
-use billing_core::Currency;
-use billing_sheets::Money;
-pub use billing_sheets::grouped;
+pub use billing_core::money::grouped;
+use billing_core::{Currency, Money};
 
 /// `1,250.00 EUR`. A currency that only a newer server knows stays in minor units.
 pub fn money(minor: u128, currency: &str) -> String {
     match Currency::new(currency) {
-        Ok(currency) => Money { minor, currency }.to_string(),
+        Ok(currency) => Money::from_sum(minor, currency).to_string(),
         Err(_) => format!("{minor} {currency} (minor units)"),
     }
 }

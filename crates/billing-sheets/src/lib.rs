@@ -1,26 +1,35 @@
 //! Reads tables as spreadsheets and accounting programs save them, and adds up their amounts. If a
-//! value has two readings, the error shows both. Start at [`Table`].
+//! value has two readings, the error shows both. Start at [`Table`]. [`TimeArg`] reads the
+//! dates of a command line.
 
 mod amounts;
 mod columns;
 mod dates;
 mod header;
 mod lines;
-mod money;
 mod records;
 mod table;
 mod text;
+mod time_arg;
+mod totals;
 mod workbook;
 mod workbook_cells;
 
 pub use amounts::{DecimalMark, decimal_amount};
+pub use billing_core::money::{Money, grouped};
 pub use columns::{CUSTOMER_ID, Column, INVOICE_ID, Mapping};
 pub use dates::{DateOrder, date, split_time};
 pub use header::Header;
 pub use lines::{Encoding, open_file};
-pub use money::{Money, Total, Totals, decimals, grouped};
 pub use table::{Broken, Entry, Options, Row, Skipped, Table, Unreadable};
 pub use text::{
     customer_id, folded, is_formula_error, is_one_of, is_rounded, is_total, quoted, wrong,
 };
+pub use time_arg::{BadTime, TimeArg, time_zone, zone_name};
+pub use totals::{Total, Totals};
 pub use workbook_cells::is_workbook_number;
+
+/// The same as [`billing_core::Currency::decimals`].
+pub fn decimals(currency: billing_core::Currency) -> u32 {
+    currency.decimals()
+}

@@ -1,53 +1,8 @@
-//! Adds up amounts per currency, and prints them in major units. Never rounds.
+//! Adds up amounts per currency.
 
 use std::{collections::BTreeMap, fmt};
 
-use billing_core::Currency;
-
-/// The decimal places of a currency's minor unit in ISO 4217: 2 for EUR, 0 for JPY.
-pub fn decimals(currency: Currency) -> u32 {
-    match currency.as_str() {
-        "BIF" | "CLP" | "DJF" | "GNF" | "ISK" | "JPY" | "KMF" | "KRW" | "PYG" | "RWF" | "UGX"
-        | "UYI" | "VND" | "VUV" | "XAF" | "XOF" | "XPF" => 0,
-        "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
-        "CLF" | "UYW" => 4,
-        _ => 2,
-    }
-}
-
-/// A number with commas between its thousands: `1,204`.
-pub fn grouped(number: impl Into<u128>) -> String {
-    match number.into() {
-        number @ ..1_000 => number.to_string(),
-        number => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
-    }
-}
-
-/// An amount that prints as `81,220.50 EUR`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Money {
-    pub minor: u128,
-    pub currency: Currency,
-}
-
-impl Money {
-    pub fn new(minor: u64, currency: Currency) -> Money {
-        let minor = minor.into();
-        Money { minor, currency }
-    }
-}
-
-impl fmt::Display for Money {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let places = decimals(self.currency);
-        let unit = 10_u128.pow(places);
-        f.write_str(&grouped(self.minor / unit))?;
-        if places > 0 {
-            write!(f, ".{:01$}", self.minor % unit, places as usize)?;
-        }
-        write!(f, " {}", self.currency)
-    }
-}
+use billing_core::{Currency, Money, money::grouped};
 
 /// The invoices of one currency. Prints as
 /// `81,220.50 EUR in 1,204 invoices, largest 990.00 EUR (inv-7)`.
