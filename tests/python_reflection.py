@@ -5,20 +5,16 @@ usage: python_reflection.py HOST:PORT [HOST:PORT ...]
 
 For every node that is named: acquires a lease there, is refused at the next one (ABORTED, with the holder in the
 error's details), releases it at the one after that, and acquires it again. Needs grpcio, grpcio-reflection, protobuf.
-Exits 0 when all of that happened, 77 when a package is missing, 1 otherwise.
+Exits 0 when all of that happened, 1 otherwise.
 """
 
 import sys
 
-try:
-    import grpc
-    from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
-    from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
-        ProtoReflectionDescriptorDatabase,
-    )
-except ImportError as missing:
-    print(f"skipped: {missing}", file=sys.stderr)
-    sys.exit(77)
+import grpc
+from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
+from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
+    ProtoReflectionDescriptorDatabase,
+)
 
 DEADLINE_S = 20
 TTL_MS = 60_000

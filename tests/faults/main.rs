@@ -1,6 +1,5 @@
 //! Tests of faults that need more than processes: cut networks, wrong clocks, and separate disks.
-//! Runs those whose name contains a word of the command line, and skips those whose tools this
-//! machine lacks.
+//! Runs those whose name contains a word of the command line, and fails if none ran.
 //!
 //! Each test runs on its own thread, because namespaces belong to threads. The kernel removes a
 //! namespace with its last process, so nothing is left behind. Clocks and elections are measured,
@@ -28,13 +27,19 @@ pub struct Fault {
     run: fn() -> LocalBoxFuture<'static, Result<()>>,
 }
 
-fn run(fault: &Fault) -> Result<()> {
-    let run = fault.run;
-    let test = move || -> Result<()> {
+/// Returns false if the test was skipped.
+fn run(fault: &Fault) -> Result<bool> {
+    let Fault { needs, run, .. } = *fault;
+    let test = move || -> Result<bool> {
+        let missing: Vec<String> = needs.iter().filter_map(Need::missing).collect();
+        if !billing_testkit::require(&missing.join(" and "), missing.is_empty()) {
+            return Ok(false);
+        }
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?
-            .block_on(run())
+            .block_on(run())?;
+        Ok(true)
     };
     let test = thread::Builder::new()
         .name(fault.name.to_owned())
@@ -54,37 +59,34 @@ fn main() -> ExitCode {
         disks::FAULTS,
         snapshots::FAULTS,
     ];
-    let (mut ran, mut skipped, mut failed) = (0, 0, 0);
+    let (mut passed, mut skipped, mut failed) = (0, 0, 0);
     for fault in all.into_iter().flatten() {
         if !wanted.is_empty() && !wanted.iter().any(|word| fault.name.contains(word.as_str())) {
-            continue;
-        }
-        let missing: Vec<String> = fault.needs.iter().filter_map(Need::missing).collect();
-        if !missing.is_empty() {
-            println!(
-                "{}: skipped: needs {}, which this machine lacks",
-                fault.name,
-                missing.join(" and ")
-            );
-            skipped += 1;
             continue;
         }
         println!("{} ...", fault.name);
         let started = Instant::now();
         let result = run(fault);
-        ran += 1;
         let seconds = started.elapsed().as_secs_f64();
         match result {
-            Ok(()) => println!("{}: ok, {seconds:.1} s", fault.name),
+            Ok(false) => skipped += 1,
+            Ok(true) => {
+                passed += 1;
+                println!("{}: ok, {seconds:.1} s", fault.name);
+            }
             Err(error) => {
                 failed += 1;
                 println!("{}: FAILED, {seconds:.1} s: {error:#}", fault.name);
             }
         }
     }
-    println!("ran {ran}, skipped {skipped}, failed {failed}");
-    match failed {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    println!("passed {passed}, skipped {skipped}, failed {failed}");
+    if passed + failed == 0 {
+        eprintln!("no fault test ran");
+    }
+    if passed > 0 && failed == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }

@@ -449,8 +449,8 @@ async fn a_node_with_a_full_disk_refuses_new_invoices_and_lists_the_others() -> 
     let mut probe = Command::new("mkdir");
     probe.arg(small.join("node"));
     let probed = on_small_disk(&probe).output();
-    if !probed.as_ref().is_ok_and(|ran| ran.status.success()) {
-        eprintln!("SKIPPED: cannot mount a file system: {probed:?}");
+    let mounts = probed.is_ok_and(|ran| ran.status.success());
+    if !billing_testkit::require("the right to mount a file system", mounts) {
         return Ok(());
     }
     let command = on_small_disk(&setup.node(1, "small/node", BOOTSTRAP)?);

@@ -141,15 +141,10 @@ async fn every_example_does_what_it_says() -> Result<()> {
     cluster.stop().await
 }
 
-/// Skipped, with a message, if Python or grpcio is missing.
 #[tokio::test]
 async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Result<()> {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let imports = Command::new(&python)
-        .args(["-c", "import grpc, grpc_reflection"])
-        .output();
-    if !imports.is_ok_and(|imports| imports.status.success()) {
-        eprintln!("SKIPPED: {python} with grpcio and grpcio-reflection is needed");
+    if !billing_testkit::require_command(&python, &["-c", "import grpc, grpc_reflection"]) {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;

@@ -30,8 +30,7 @@ struct SmallDisks {
 impl SmallDisks {
     /// `None` without the right to mount: the test is skipped.
     async fn start(nodes: usize, bytes: u64) -> Result<Option<SmallDisks>> {
-        if let Err(error) = private_mounts() {
-            println!("skipped: {error:#}");
+        if !billing_testkit::require("the right to mount", private_mounts().is_ok()) {
             return Ok(None);
         }
         let folder = tempfile::tempdir()?;

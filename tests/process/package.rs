@@ -102,8 +102,7 @@ async fn a_worker_is_ready_without_a_cluster_and_reports_its_totals() -> Result<
 #[test]
 fn the_package_has_valid_settings_and_hardened_units() -> Result<()> {
     for tool in ["dpkg-shlibdeps", "systemd-analyze"] {
-        if run(Command::new(tool).arg("--version")).is_err() {
-            eprintln!("SKIPPED: {tool} is not installed");
+        if !billing_testkit::require_command(tool, &["--version"]) {
             return Ok(());
         }
     }

@@ -528,12 +528,11 @@ async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     const OTHER_USER: u32 = 64_002;
     let enter = format!("setpriv --reuid={NODE_USER} --pdeathsig=keep");
     let host = NodeHost::here(enter.split(' ').map(String::from));
-    if !host
-        .command("true")
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        eprintln!("SKIPPED: other Unix users need root and setpriv");
+    let entered = host.command("true").status();
+    if !billing_testkit::require(
+        "root and setpriv",
+        entered.is_ok_and(|status| status.success()),
+    ) {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;

@@ -411,17 +411,9 @@ fn manual(language: &str) -> Result<&'static str> {
     block.context("the page has no such block")
 }
 
-fn is_installed(program: &str, arguments: &[&str]) -> bool {
-    let works = run(Command::new(program).args(arguments)).is_ok_and(|ran| ran.code == Some(0));
-    if !works {
-        eprintln!("SKIPPED: {program} {arguments:?} fails");
-    }
-    works
-}
-
 #[tokio::test]
 async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()> {
-    if !is_installed("openssl", &["list", "-providers"]) {
+    if !billing_testkit::require_command("openssl", &["list", "-providers"]) {
         return Ok(());
     }
     let site = Site::new()?;
@@ -438,7 +430,7 @@ async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()>
 #[tokio::test]
 async fn python_connects_with_a_certificate() -> Result<()> {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !is_installed(&python, &["-c", "import grpc"]) {
+    if !billing_testkit::require_command(&python, &["-c", "import grpc"]) {
         return Ok(());
     }
     let site = Site::new()?;

@@ -432,16 +432,15 @@ async fn a_stopping_worker_answers_the_event_that_it_is_recording() -> Result<()
 #[tokio::test]
 async fn a_signature_of_stripes_python_library_is_accepted() -> Result<()> {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let python = |arguments: &[&str]| run(Command::new(&python).args(arguments))?.expect(0, &[]);
     let import = "import sys, stripe; sign = stripe.WebhookSignature.generate_signature_header";
-    if let Err(error) = python(&["-c", import]) {
-        eprintln!("SKIPPED: no Python with Stripe's library: {error:#}");
+    if !billing_testkit::require_command(&python, &["-c", import]) {
         return Ok(());
     }
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
     let program = format!("{import}; print(sign(sys.argv[1], 'whsec_old'))");
-    let signature = python(&["-c", &program, &success.to_string()])?;
+    let arguments = ["-c", &program, &success.to_string()];
+    let signature = run(Command::new(&python).args(arguments))?.expect(0, &[])?;
     assert_eq!(
         test.send(&success, signature.trim()).await?,
         "200 recorded\n"

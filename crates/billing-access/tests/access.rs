@@ -51,9 +51,8 @@ fn concurrent_edits_keep_all_tokens_the_owner_the_mode_and_the_link() -> Result<
     fs::write(&path, "")?;
     symlink(&path, &link)?;
     fs::set_permissions(&path, Permissions::from_mode(0o640))?;
-    if chown(&path, Some(1), Some(2)).is_err() {
-        eprintln!("SKIPPED: only root can give the file another owner");
-    }
+    // Without root the rest still runs, with this user as the owner.
+    let _ = billing_testkit::require("root", chown(&path, Some(1), Some(2)).is_ok());
     let rights = || fs::metadata(&path).map(|file| (file.uid(), file.gid(), file.mode()));
     let before = rights()?;
     std::thread::scope(|scope| {
@@ -154,9 +153,8 @@ async fn a_program_presents_only_a_token_file_of_the_nodes_user() -> Result<()> 
     assert_eq!(is_proved().await, None, "no token");
     fs::write(&path, create(&mut TokenFile::default(), "ana"))?;
     assert_eq!(is_proved().await, Some(false), "a wrong token");
-    match chown(&path, Some(1), None) {
-        Ok(()) => assert_eq!(is_proved().await, None, "another owner"),
-        Err(_) => eprintln!("SKIPPED: only root can give the file another owner"),
+    if billing_testkit::require("root", chown(&path, Some(1), None).is_ok()) {
+        assert_eq!(is_proved().await, None, "another owner");
     }
     Ok(())
 }

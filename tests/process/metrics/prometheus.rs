@@ -29,11 +29,7 @@ fn shipped(name: &str) -> Result<String> {
 }
 
 fn is_missing(program: &str) -> bool {
-    let missing = run(Command::new(program).arg("--version")).is_err();
-    if missing {
-        eprintln!("SKIPPED: {program} is not installed");
-    }
-    missing
+    !billing_testkit::require_command(program, &["--version"])
 }
 
 struct Prometheus {

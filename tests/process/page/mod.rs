@@ -15,12 +15,8 @@ fn has_browser() -> bool {
     let probe = r#"command -v chromium &&
         node -e "require.resolve('playwright-core'); require.resolve('axe-core')""#;
     let found = run(Command::new("sh").args(["-c", probe])).is_ok_and(|ran| ran.code == Some(0));
-    if !found {
-        eprintln!(
-            "SKIPPED: chromium or the packages of tests/process/page/package.json are missing"
-        );
-    }
-    found
+    let tools = "chromium, and the packages of tests/process/page/package.json";
+    billing_testkit::require(tools, found)
 }
 
 /// Runs a script in the cluster's folder, against the page of node `id`.

@@ -30,8 +30,6 @@ const DECLINED_INVOICES: usize = 3;
 const RUN_TIMEOUT: Duration = Duration::from_secs(900);
 const SESSION_TTL: Duration = Duration::from_secs(5);
 const KEY: &str = "sk_test_never_shown";
-/// The exit code of provider.py when a Python package is missing.
-const EXIT_SKIPPED: i32 = 77;
 
 /// Charges by invoice: id, amount, status.
 type Books = BTreeMap<String, Vec<(String, i64, String)>>;
@@ -42,9 +40,12 @@ struct OtherProvider {
 }
 
 impl OtherProvider {
-    /// Returns `None` if localstripe cannot run. Standard error then says why.
+    /// Returns `None` if localstripe cannot run.
     async fn start(folder: &Path, flags: &[&str]) -> Result<Option<OtherProvider>> {
         let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+        if !billing_testkit::require_command(&python, &["-c", "import localstripe"]) {
+            return Ok(None);
+        }
         let port = free_ports(1)?[0];
         let mut command = Command::new(&python);
         command
@@ -55,13 +56,7 @@ impl OtherProvider {
             .arg(port.to_string())
             .args(flags);
         let output = Output::File(folder.join("provider.log"));
-        let mut process = match Process::start("provider", command, &output) {
-            Ok(process) => process,
-            Err(error) => {
-                eprintln!("SKIPPED: {error:#}");
-                return Ok(None);
-            }
-        };
+        let mut process = Process::start("provider", command, &output)?;
         let address = format!("127.0.0.1:{port}");
         let mut ended = None;
         wait_until("the provider listens", TIMEOUT, async || {
@@ -70,10 +65,6 @@ impl OtherProvider {
         })
         .await?;
         match ended {
-            Some(status) if status.code() == Some(EXIT_SKIPPED) => {
-                eprintln!("SKIPPED: {}", process.last_lines(1));
-                Ok(None)
-            }
             Some(status) => anyhow::bail!("{status}: {}", process.last_lines(20)),
             None => Ok(Some(OtherProvider { process, address })),
         }

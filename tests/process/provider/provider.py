@@ -7,8 +7,7 @@ usage: provider.py PORT [--no-idempotency] [--lose-reply-every N]
 
 localstripe keeps the objects, makes the charges and writes the responses. This script adds what Stripe documents and localstripe
 lacks: a few newer parameters and fields of PaymentIntents, and the Idempotency-Key header. GET /_config/books answers with every
-charge by invoice: {"inv-1": [["ch_...", 1500, "succeeded"]]}. Listens on 127.0.0.1, keeps everything in memory, exits with 77
-when a package is missing.
+charge by invoice: {"inv-1": [["ch_...", 1500, "succeeded"]]}. Listens on 127.0.0.1, and keeps everything in memory.
 
 OTHER_PROVIDER names another script that imports localstripe, takes the same arguments and has the same books. It then runs
 instead of the second half of this file.
@@ -17,14 +16,9 @@ instead of the second half of this file.
 import argparse
 import os
 import runpy
-import sys
 
-try:
-    from aiohttp import web
-    from localstripe import resources
-except ImportError as missing:
-    print(f"skipped: {missing}", file=sys.stderr)
-    sys.exit(77)
+from aiohttp import web
+from localstripe import resources
 
 Intent = resources.PaymentIntent
 

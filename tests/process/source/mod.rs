@@ -1,5 +1,5 @@
-//! Charges the rows of a user's table with real processes. SQLite runs everywhere. Without
-//! PostgreSQL or MariaDB, their tests fail if the variable CI is set, and else print SKIPPED.
+//! Charges the rows of a user's table with real processes. SQLite runs everywhere. The other
+//! tests require PostgreSQL or MariaDB.
 
 mod charging;
 mod faults;

@@ -1,9 +1,8 @@
 //! A user's database with a working folder, and the programs that run there.
 
-use std::io::Write;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use billing_source::{Config, Database, Location, Source};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process,
@@ -64,15 +63,10 @@ macro_rules! on_all_databases {
 }
 pub(crate) use on_all_databases;
 
-/// Skips the tests of a server that is not installed. Fails in CI.
-fn skip_without(server: &str) -> Result<Option<Shop>> {
-    ensure!(
-        std::env::var_os("CI").is_none(),
-        "{server} is not installed, and the variable CI is set"
-    );
-    // The test runner hides what a passing test prints with `eprintln!`.
-    writeln!(std::io::stderr(), "SKIPPED: {server} is not installed")?;
-    Ok(None)
+/// Returns `server`. The test is skipped if it is `None`.
+fn required<T>(name: &str, server: Option<T>) -> Option<T> {
+    let present = billing_testkit::require(name, server.is_some());
+    server.filter(|_| present)
 }
 
 pub struct Shop {
@@ -100,8 +94,8 @@ impl Shop {
     }
 
     pub async fn postgres(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
-        let Some(postgres) = Postgres::start(tls).await? else {
-            return skip_without("PostgreSQL");
+        let Some(postgres) = required("PostgreSQL", Postgres::start(tls).await?) else {
+            return Ok(None);
         };
         postgres.psql("CREATE ROLE billing_worker LOGIN PASSWORD 'hunter2'")?;
         let url = postgres.url("admin");
@@ -120,8 +114,8 @@ impl Shop {
 
     /// `tls`: a certificate and its key, in PEM format.
     pub async fn mariadb_with(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
-        let Some(mariadb) = MariaDb::start(tls).await? else {
-            return skip_without("MariaDB");
+        let Some(mariadb) = required("MariaDB", MariaDb::start(tls).await?) else {
+            return Ok(None);
         };
         mariadb.sql("CREATE USER billing_worker IDENTIFIED BY 'hunter2'")?;
         let url = mariadb.url("root");

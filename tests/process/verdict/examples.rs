@@ -3,10 +3,10 @@
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use billing_testkit::harness::{Output, Postgres, Process, run};
 
-use super::{expect_twice, has_tool, python_with, verdict};
+use super::{expect_twice, python_with, verdict};
 
 const EXAMPLES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -50,7 +50,9 @@ fn the_cron_loop_is_safe_only_while_a_stable_key_lasts() -> Result<()> {
 #[tokio::test]
 async fn a_redis_lock_prevents_only_the_overlap() -> Result<()> {
     let python = python_with("stripe, redis");
-    let Some(python) = python.filter(|_| has_tool("redis-server", &["--version"])) else {
+    let Some(python) =
+        python.filter(|_| billing_testkit::require_command("redis-server", &["--version"]))
+    else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
@@ -71,10 +73,10 @@ async fn a_row_lock_prevents_only_the_overlap() -> Result<()> {
     let Some(python) = python_with("stripe, psycopg") else {
         return Ok(());
     };
-    let Some(postgres) = Postgres::start(None).await? else {
-        eprintln!("SKIPPED: PostgreSQL is not installed");
+    let postgres = Postgres::start(None).await?;
+    if !billing_testkit::require("PostgreSQL", postgres.is_some()) {
         return Ok(());
-    };
-    let url = postgres.url("admin");
+    }
+    let url = postgres.as_ref().context("it has started")?.url("admin");
     check(&python, "skip_locked.py", 0, Some(("DATABASE_URL", &url)))
 }

@@ -8,26 +8,18 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use billing_testkit::harness::{Cluster, ClusterOptions, Provider, binary, invoices, run};
+use billing_testkit::require_command;
 use serde_json::Value;
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
 
-/// Whether the command succeeds. If not, prints that the test is skipped.
-fn has_tool(program: &str, arguments: &[&str]) -> bool {
-    let found = run(Command::new(program).args(arguments)).is_ok_and(|ran| ran.code == Some(0));
-    if !found {
-        eprintln!("SKIPPED: {program} {arguments:?} fails");
-    }
-    found
-}
-
 fn python_with(modules: &str) -> Option<String> {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    has_tool(&python, &["-c", &format!("import {modules}")]).then_some(python)
+    require_command(&python, &["-c", &format!("import {modules}")]).then_some(python)
 }
 
 fn has_node_library() -> bool {
-    has_tool("node", &["-e", "require.resolve('stripe')"])
+    require_command("node", &["-e", "require.resolve('stripe')"])
 }
 
 /// The command line up to `--`.

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 use billing_testkit::harness::{Output, Process, Signal, TIMEOUT, run, wait_until};
 
-use super::{has_tool, verdict};
+use super::verdict;
 
 /// `pay N` charges an invoice, and marks it as paid with a file. `once N` adds a stable key.
 const FUNCTIONS: &str = r#"
@@ -17,7 +17,7 @@ all() { for i in 1 2 3 4; do $1 $i; done; }
 "#;
 
 fn check(flags: &str, script: &str, code: i32, words: &[&str]) -> Result<()> {
-    if has_tool("curl", &["--version"]) {
+    if billing_testkit::require_command("curl", &["--version"]) {
         let folder = tempfile::tempdir()?;
         let mut command = verdict(folder.path(), flags)?;
         command.args(["sh", "-c", &format!("{FUNCTIONS}{script}")]);

@@ -162,31 +162,24 @@ async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<
     cluster.stop().await
 }
 
-/// A client without generated code. Skips, with a message, when Python or grpcio is missing.
+/// A client without generated code.
 #[tokio::test]
 async fn a_python_client_calls_every_node_through_reflection() -> Result<()> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    if !billing_testkit::require_command(&python, &["-c", "import grpc, grpc_reflection"]) {
+        return Ok(());
+    }
     let cluster = Cluster::start(3).await?;
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../tests/python_reflection.py"
     );
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let mut command = Command::new(&python);
     command.arg(script).args(&cluster.addresses);
-    let ran = tokio::task::spawn_blocking(move || command.output()).await?;
-    match ran {
-        Err(error) => eprintln!("SKIPPED: {python} cannot be run: {error}"),
-        Ok(ran) if ran.status.code() == Some(77) => {
-            eprintln!("SKIPPED: {}", String::from_utf8_lossy(&ran.stderr));
-        }
-        Ok(ran) => {
-            let (said, failed) = (
-                String::from_utf8_lossy(&ran.stdout),
-                String::from_utf8_lossy(&ran.stderr),
-            );
-            assert!(ran.status.success(), "{said}{failed}");
-            assert_eq!(said.lines().count(), 3, "one line per node: {said}");
-        }
-    }
+    let ran = tokio::task::spawn_blocking(move || command.output()).await??;
+    let said = String::from_utf8_lossy(&ran.stdout);
+    let failed = String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.success(), "{said}{failed}");
+    assert_eq!(said.lines().count(), 3, "one line per node: {said}");
     cluster.stop().await
 }

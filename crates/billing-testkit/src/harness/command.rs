@@ -48,16 +48,14 @@ pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Compiles a C file to a library for `LD_PRELOAD`. Returns false without a C compiler, and prints
-/// that the test is skipped.
+/// Compiles a C file to a library for `LD_PRELOAD`. Returns false if the test must be skipped for
+/// lack of a C compiler.
 pub fn compile_library(source: &Path, library: &Path) -> Result<bool> {
+    if !crate::require_command("cc", &["--version"]) {
+        return Ok(false);
+    }
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]);
-    match run(compiler.arg(library).arg(source)) {
-        Ok(compiled) => compiled.expect(0, &[]).map(|_| true),
-        Err(error) => {
-            eprintln!("SKIPPED: no C compiler: {error:#}");
-            Ok(false)
-        }
-    }
+    run(compiler.arg(library).arg(source))?.expect(0, &[])?;
+    Ok(true)
 }

@@ -1,0 +1,46 @@
+//! Decides what happens to a test whose tool is missing, so that no test is skipped unseen.
+
+use std::{env, fs::File, io::Write, process::Command};
+
+/// Returns `present`. If it is false, the caller skips what needs `tool`.
+///
+/// The skip is appended to the file that `SKIPPED_TESTS` names, which `make test` prints at its
+/// end. Without that variable it goes to standard error.
+///
+/// # Panics
+///
+/// If the tool is missing and the variable `CI` is set.
+#[must_use]
+#[track_caller]
+pub fn require(tool: &str, present: bool) -> bool {
+    if present {
+        return true;
+    }
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("a test");
+    assert!(
+        env::var_os("CI").is_none_or(|value| value.is_empty()),
+        "{test} needs {tool}. No test is skipped while the variable CI is set"
+    );
+    let line = format!("skipped {test}: needs {tool}\n");
+    let written = match env::var_os("SKIPPED_TESTS") {
+        Some(path) => File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .and_then(|mut list| list.write_all(line.as_bytes())),
+        // The test runner hides what a passing test prints with `eprintln!`.
+        None => std::io::stderr().write_all(line.as_bytes()),
+    };
+    written.expect("a skipped test can be reported");
+    false
+}
+
+/// [`require`] for a tool that is present if this command succeeds.
+#[must_use]
+#[track_caller]
+pub fn require_command(program: &str, arguments: &[&str]) -> bool {
+    let output = Command::new(program).args(arguments).output();
+    let works = output.is_ok_and(|output| output.status.success());
+    require(&format!("`{program} {}`", arguments.join(" ")), works)
+}
