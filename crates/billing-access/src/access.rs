@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::Clock;
+use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use crate::token_file::{Hash, read_text, sha256};
@@ -83,8 +84,7 @@ impl Access {
             let identity = Identity::new(OPERATOR_TOKEN_NAME, [Role::Operator]).ok()?;
             return Some(Arc::new(self.principal(&identity)));
         }
-        let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
-        tokens.get(&hash).cloned()
+        self.tokens.read().get(&hash).cloned()
     }
 
     fn principal(&self, identity: &Identity) -> Principal {
@@ -97,7 +97,7 @@ impl Access {
 
     /// Accepts the tokens of `file` from now on. Revokes tokens that are missing or changed in it.
     pub fn set_tokens(&self, file: TokenFile) {
-        let mut tokens = self.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.tokens.write();
         let mut old = std::mem::take(&mut *tokens);
         for TokenEntry { hash, identity } in file.entries {
             let unchanged = old.get(&hash).and_then(|old| old.identity()) == Some(&identity);

@@ -95,7 +95,7 @@ impl Scrape {
         self.add(name, help, family);
     }
 
-    /// Adds texts, as the labels of a series whose value is 1.
+    /// Adds strings, as the labels of a series whose value is 1.
     pub fn info(&mut self, name: &str, help: &str, labels: Vec<(&'static str, String)>) {
         self.add(name, help, Info::new(labels));
     }

@@ -21,7 +21,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Layer, Registry};
 
-/// How long a process that ends waits for the collector to take its last spans.
+/// How long a process that exits waits for the collector to take its last spans.
 const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 /// The headers of W3C Trace Context.
 const TRACE_PARENT: &str = "traceparent";

@@ -8,21 +8,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_rustls::TlsAcceptor;
 
 use crate::error::{NODES_ONLY, explain_handshake};
-use crate::{Tls, certificate, stream};
+use crate::{Port, Tls, certificate, stream};
 
 /// The first byte that a TLS client sends: the record type "handshake".
 const HANDSHAKE_RECORD: u8 = 22;
-
-/// One of a node's listeners.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Port {
-    /// gRPC for clients. A certificate is optional.
-    Clients,
-    /// gRPC for other nodes. A certificate with the role `node` is required.
-    Nodes,
-    /// HTTP/1.1. A certificate is optional.
-    Http,
-}
 
 /// A connection after its handshake.
 pub enum Accepted {

@@ -1,8 +1,10 @@
 //! Reads the name, the roles and the dates of a certificate. Verifies nothing.
 
 use billing_access::{Identity, Role};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::certificate::X509Certificate;
+
+use crate::error::HandshakeError;
 
 pub(crate) fn parse<'c>(der: &'c CertificateDer<'_>) -> Option<X509Certificate<'c>> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
@@ -33,7 +35,7 @@ pub(crate) fn expires_unix(chain: &[CertificateDer<'_>]) -> Option<i64> {
     chain.iter().filter_map(parse).map(not_after).min()
 }
 
-/// When the authority of `chain` expires, in Unix seconds. If it is not among `authorities`, when
+/// When the CA of `chain` expires, in Unix seconds. If it is not among `authorities`, when
 /// the last of them expires.
 pub(crate) fn authority_expires_unix(
     authorities: &[CertificateDer<'_>],
@@ -49,4 +51,11 @@ pub(crate) fn authority_expires_unix(
 
 fn not_after(certificate: X509Certificate<'_>) -> i64 {
     certificate.validity().not_after.timestamp()
+}
+
+/// The host of `host:port`, as a certificate must name it.
+pub(crate) fn server_name(address: &str) -> Result<ServerName<'static>, HandshakeError> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        .map_err(|_| HandshakeError(format!("{host:?} is neither a DNS name nor an IP address")))
 }

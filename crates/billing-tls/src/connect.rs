@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use billing_env::{BoxFuture, BoxIo, Env};
+use billing_env::{BoxFuture, BoxIo, Env, within};
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt;
 use tokio_rustls::TlsConnector;
@@ -22,9 +22,9 @@ impl Tls {
     ) -> BoxFuture<'static, io::Result<BoxIo>> {
         let (tls, env, address) = (self.clone(), env.clone(), address.to_owned());
         Box::pin(async move {
-            let host = server_name(&address)?;
-            let io = within(&env, timeout, env.net.connect(&address)).await?;
-            let secured = within(&env, timeout.saturating_mul(2), tls.handshake(io, host)).await;
+            let host = certificate::server_name(&address)?;
+            let io = in_time(&env, timeout, env.net.connect(&address)).await?;
+            let secured = in_time(&env, timeout.saturating_mul(2), tls.handshake(io, host)).await;
             secured.map_err(|error| explain_handshake(error, "node"))
         })
     }
@@ -46,23 +46,16 @@ impl Tls {
     }
 }
 
-async fn within(
+async fn in_time(
     env: &Env,
     timeout: Duration,
     step: impl Future<Output = io::Result<BoxIo>>,
 ) -> io::Result<BoxIo> {
-    tokio::select! {
-        biased;
-        done = step => done,
-        () = env.clock.sleep(timeout) => {
-            Err(io::Error::new(io::ErrorKind::TimedOut, format!("did not answer within {timeout:?}")))
-        }
-    }
-}
-
-/// The host of `host:port`.
-pub(crate) fn server_name(address: &str) -> Result<ServerName<'static>, HandshakeError> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-        .map_err(|_| HandshakeError(format!("{host:?} is neither a DNS name nor an IP address")))
+    let late = || {
+        io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("did not answer within {timeout:?}"),
+        )
+    };
+    within(&*env.clock, timeout, step).await.ok_or_else(late)?
 }

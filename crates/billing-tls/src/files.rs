@@ -13,10 +13,19 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::accept::Port;
-use crate::certificate;
-use crate::connect::server_name;
+use crate::certificate::{self, server_name};
 use crate::error::{CredentialsError, NOT_A_NODE, RENEW, explain_certificate};
+
+/// One of a node's listeners.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// gRPC for clients. A certificate is optional.
+    Clients,
+    /// gRPC for other nodes. A certificate with the role `node` is required.
+    Nodes,
+    /// HTTP/1.1. A certificate is optional.
+    Http,
+}
 
 /// The files of one process.
 #[derive(Debug)]

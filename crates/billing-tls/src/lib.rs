@@ -11,12 +11,14 @@ mod error;
 mod files;
 #[cfg(feature = "flags")]
 mod flags;
+mod peer;
 mod reload;
 mod stream;
 
-pub use accept::{Accepted, Port};
+pub use accept::Accepted;
 pub use credentials::{Credentials, Token};
 pub use error::{CredentialsError, HandshakeError};
+pub use files::Port;
 #[cfg(feature = "flags")]
 pub use flags::{ClientFlags, ClientVariables};
 pub use reload::Tls;

@@ -4,17 +4,19 @@
 //! bytes, which works for a rename, a write in place and a swapped symbolic link alike.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, thread};
 
+use parking_lot::Mutex;
+
 use crate::error::CredentialsError;
 use crate::files::{Contents, Files, Loaded};
-use crate::stream::Peer;
+use crate::peer::Peer;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// The trusted authorities, and optionally this program's certificate and key. Changes to the files
+/// The trusted CAs, and optionally this program's certificate and key. Changes to the files
 /// take effect within two seconds. Cheap to clone.
 #[derive(Clone)]
 pub struct Tls(Arc<Shared>);
@@ -27,7 +29,7 @@ struct Shared {
 }
 
 impl Tls {
-    /// For a client that presents no certificate. `cacert` holds the trusted authorities as PEM.
+    /// For a client that presents no certificate. `cacert` holds the trusted CAs as PEM.
     pub fn new(cacert: impl AsRef<Path>) -> Result<Tls, CredentialsError> {
         Tls::start(Files {
             cacert: cacert.as_ref().to_owned(),
@@ -51,7 +53,7 @@ impl Tls {
     }
 
     /// For a node that others reach at `addresses` (`host:port`). Refuses a certificate that other
-    /// nodes with the same authorities would refuse, now and at each reload.
+    /// nodes with the same CAs would refuse, now and at each reload.
     pub fn for_node(
         cacert: &Path,
         cert: &Path,
@@ -85,26 +87,26 @@ impl Tls {
         self.loaded().certificate_expires_unix
     }
 
-    /// When the authority of the certificate in use expires, in Unix seconds. Without a
-    /// certificate, when the last authority expires.
+    /// When the CA of the certificate in use expires, in Unix seconds. Without a
+    /// certificate, when the last CA expires.
     #[must_use]
     pub fn authority_expires_unix(&self) -> i64 {
         self.loaded().authority_expires_unix
     }
 
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
-        lock(&self.0.loaded).clone()
+        self.0.loaded.lock().clone()
     }
 
     pub(crate) fn watch(&self, peer: Peer) {
-        lock(&self.0.peers).push(peer);
+        self.0.peers.lock().push(peer);
     }
 
     fn reload(&self, contents: &Contents) -> Result<(), CredentialsError> {
         if *contents != self.loaded().contents {
             let loaded = self.0.files.load(contents.clone())?;
             let expires_unix = loaded.certificate_expires_unix;
-            *lock(&self.0.loaded) = Arc::new(loaded);
+            *self.0.loaded.lock() = Arc::new(loaded);
             tracing::info!(expires_unix, "certificates reloaded");
         }
         Ok(())
@@ -113,9 +115,9 @@ impl Tls {
     fn check_peers(&self) {
         let loaded = self.loaded();
         // Handshakes must not wait for the lock while thousands of signatures are verified.
-        let mut peers = std::mem::take(&mut *lock(&self.0.peers));
+        let mut peers = std::mem::take(&mut *self.0.peers.lock());
         peers.retain_mut(|peer| peer.stays_open(&loaded));
-        lock(&self.0.peers).append(&mut peers);
+        self.0.peers.lock().append(&mut peers);
     }
 }
 
@@ -147,8 +149,4 @@ fn follow(shared: &Weak<Shared>) {
         }
         tls.check_peers();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

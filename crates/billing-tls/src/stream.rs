@@ -1,62 +1,20 @@
-//! A TLS connection that fails once its peer's certificate has expired or lost its authority. TLS
-//! itself checks a certificate only in the handshake, and our connections last for months.
+//! A TLS connection that fails once its peer's certificate has expired or lost its CA. TLS itself
+//! checks a certificate only in the handshake, and our connections last for months.
 
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use billing_env::BoxIo;
-use futures::task::AtomicWaker;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
-use crate::error::explain_certificate;
-use crate::files::{Loaded, now_unix};
-use crate::{Tls, certificate};
-
-/// The other end of an open connection.
-pub(crate) struct Peer {
-    chain: Vec<CertificateDer<'static>>,
-    /// `None`: the peer is the client.
-    host: Option<ServerName<'static>>,
-    expires_unix: i64,
-    verified_by: Arc<Loaded>,
-    close: Weak<CloseSignal>,
-}
-
-#[derive(Default)]
-struct CloseSignal {
-    closed: AtomicBool,
-    reader: AtomicWaker,
-}
-
-impl Peer {
-    /// Closes the connection if a new handshake would refuse the peer's certificate.
-    pub fn stays_open(&mut self, loaded: &Arc<Loaded>) -> bool {
-        let Some(close) = self.close.upgrade() else {
-            return false;
-        };
-        if Arc::ptr_eq(&self.verified_by, loaded) && now_unix() <= self.expires_unix {
-            return true;
-        }
-        self.verified_by = loaded.clone();
-        let Err(error) = loaded.verify(&self.chain, self.host.as_ref()) else {
-            return true;
-        };
-        let identity = certificate::identity(&self.chain);
-        tracing::info!(
-            peer = identity.as_ref().map(|identity| identity.name()),
-            "closing a connection: the certificate that opened it {}",
-            explain_certificate(&error)
-        );
-        close.closed.store(true, Ordering::Release);
-        close.reader.wake();
-        false
-    }
-}
+use crate::Tls;
+use crate::files::Loaded;
+use crate::peer::{CloseSignal, Peer};
 
 struct WatchedStream {
     stream: TlsStream<BoxIo>,
@@ -74,13 +32,7 @@ pub(crate) fn watched(
 ) -> BoxIo {
     let close = Arc::default();
     if let Some(chain) = stream.get_ref().1.peer_certificates() {
-        tls.watch(Peer {
-            chain: chain.to_vec(),
-            host,
-            expires_unix: certificate::expires_unix(chain).unwrap_or(i64::MIN),
-            verified_by,
-            close: Arc::downgrade(&close),
-        });
+        tls.watch(Peer::new(chain, host, verified_by, &close));
     }
     Box::new(WatchedStream {
         stream,
