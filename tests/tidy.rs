@@ -14,7 +14,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
-const DEPENDENCIES: [(&str, &[&str]); 23] = [
+const DEPENDENCIES: [(&str, &[&str]); 24] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
@@ -32,6 +32,7 @@ const DEPENDENCIES: [(&str, &[&str]); 23] = [
             "billing-proto",
         ],
     ),
+    ("billing-settings", &["billing-env"]),
     ("billing-core", &[]),
     ("billing-env", &[]),
     // billing-core is an optional dependency, for builds that can switch safety rules off.
@@ -74,6 +75,7 @@ const DEPENDENCIES: [(&str, &[&str]); 23] = [
             "billing-proto",
             "billing-raft",
             "billing-rpc",
+            "billing-settings",
             "billing-store",
             "billing-tls",
         ],
@@ -106,6 +108,7 @@ const DEPENDENCIES: [(&str, &[&str]); 23] = [
             "billing-env",
             "billing-gate",
             "billing-observe",
+            "billing-settings",
             "billing-sheets",
             "billing-source",
             "billing-tls",

@@ -1,28 +1,13 @@
-//! The settings that switch roles on, and what a node sets up for them.
+//! Checks the settings that switch roles on, and sets up what a node needs for them.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use billing_access::{Access, OperatorListener, OperatorToken, SameUserNet, TokenFile};
 use billing_env::{Env, Listener, loopback_or_insecure};
-use clap::Args;
 
 use crate::exit::Fatal;
 use crate::server::RoleChecks;
 use crate::settings::Settings;
-
-#[derive(Debug, Clone, PartialEq, Eq, Args)]
-pub struct AccessSettings {
-    /// The hashes of bearer tokens, from `billingctl token create`. Every caller then needs a token
-    /// or a certificate. The node reloads the file when it changes
-    #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_HASHES")]
-    pub token_hashes: Option<PathBuf>,
-
-    /// For one machine without certificates: keep a token in the data folder, and let callers
-    /// without it only read, lease and charge. billingctl finds it if its user can read the folder
-    #[arg(long, env = "BILLINGD_OPERATOR_TOKEN")]
-    pub operator_token: bool,
-}
 
 /// Whether the node checks roles, and has no certificates that protect its port for nodes.
 fn has_roles_without_tls(settings: &Settings) -> bool {

@@ -45,7 +45,7 @@ Exit codes:
   6  the disk failed or is full; everything that was acknowledged is kept
   7  another node contradicts this one: two nodes have the same id, the disk was replaced, the
      states differ, or this node was removed from the cluster
-  8  a second signal ended the node at once
+  8  the node exited at once after a second signal
   9  the cluster cannot be joined: no node answers, or the cluster refuses; nothing is lost
   70 a bug in billingd";
 

@@ -6,14 +6,19 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use billing_core::TtlMs;
+use billing_settings::{GivenSettings, Source, Value, Values};
 use clap::Args;
 
 use crate::address::{HttpListen, Peer, port_of};
 use crate::raft::{self, bounds::VOTERS_MAX};
-use crate::settings::Settings;
-use crate::sources::{self, GivenSettings, Source, Value, Values};
+use crate::settings::{self, Settings};
 
-pub use crate::sources::ConfigError;
+pub use billing_settings::ConfigError;
+
+/// This node's own entry in `peers`.
+const FROM_PEERS: Source = Source::Derived("from peers");
+/// The membership in this node's data folder.
+const FROM_MEMBERSHIP: Source = Source::Derived("where the members know this node");
 
 /// The arguments of every command that needs the settings of a node.
 #[derive(Debug, Clone, Args)]
@@ -23,9 +28,9 @@ pub struct NodeArgs {
     pub config: Option<PathBuf>,
 
     #[command(flatten)]
-    pub given: GivenSettings,
+    pub given: GivenSettings<Settings>,
 
-    /// Found a new cluster of the nodes in --peers, and create the data folder. Give it at the
+    /// Bootstrap a new cluster of the nodes in --peers, and create the data folder. Give it at the
     /// first start of each node. A folder that holds a node is refused. Never use it to replace a
     /// lost disk
     #[arg(long, help_heading = NEW_CLUSTER)]
@@ -47,8 +52,8 @@ const HOW_TO_USE_TLS: &str =
     "For TLS, pass --cacert, --cert and --key; `billingctl cluster init-tls` creates the files.";
 const NEW_CLUSTER: &str = "A new cluster";
 
-/// How a new cluster is founded. Only flags can say so: a file or the environment would repeat it
-/// at every start.
+/// How a new cluster is bootstrapped. Only flags can say so: a file or the environment would repeat
+/// it at every start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bootstrap {
     /// The operator's promise that nothing was ever charged under this ledger id.
@@ -70,12 +75,12 @@ impl Config {
     /// Reads the file of `--config` and checks every setting.
     pub fn load(args: NodeArgs) -> Result<Config, ConfigError> {
         let mut values = match &args.config {
-            Some(path) => sources::read_file(path)?,
+            Some(path) => billing_settings::read_file(&settings::command(), path)?,
             None => Values::new(),
         };
         values.extend(args.given.0);
         let mut config = Config {
-            settings: sources::parse(&mut values)?,
+            settings: billing_settings::parse(&mut values)?,
             bootstrap: args.bootstrap.then_some(Bootstrap {
                 no_prior_charges: args.no_prior_charges,
                 ttl_max: args.ttl_max,
@@ -94,15 +99,12 @@ impl Config {
         let own = self.own();
         let settings = &mut self.settings;
         if !self.values.contains_key("peers") {
-            let value = Value {
-                texts: vec![own.to_string().into()],
-                source: Source::Default,
-            };
+            let value = Value::new(own.to_string(), Source::Default);
             self.values.insert("peers".to_owned(), value);
             settings.peers = vec![own];
         // A node that joins may be missing in `peers`.
         } else if settings.peers.contains(&own) {
-            self.listen_by_default(own.client, own.raft, &Source::Peers);
+            self.listen_by_default(own.client, own.raft, &FROM_PEERS);
         }
     }
 
@@ -115,10 +117,7 @@ impl Config {
         ] {
             let value = self.values.get_mut(key);
             if let Some(value) = value.filter(|value| value.source == Source::Default) {
-                *value = Value {
-                    texts: vec![default.clone().into()],
-                    source: source.clone(),
-                };
+                *value = Value::new(&default, source.clone());
                 *address = default;
             }
         }
@@ -136,7 +135,7 @@ impl Config {
     /// Makes the node listen at `known`, its address in the membership. An address that was given
     /// stays.
     pub fn listen_as_member(&mut self, known: raft::Peer) -> Result<(), ConfigError> {
-        self.listen_by_default(known.client, known.raft, &Source::Membership);
+        self.listen_by_default(known.client, known.raft, &FROM_MEMBERSHIP);
         self.settings.peers.clear();
         self.settings.peers = vec![self.own()];
         self.check()
@@ -165,7 +164,7 @@ impl Config {
             self.source("peers") != Some(&Source::Default) && self.settings.peers.contains(&own);
         let recorded = ["listen", "raft_listen"]
             .iter()
-            .all(|key| self.source(key) == Some(&Source::Membership));
+            .all(|key| self.source(key) == Some(&FROM_MEMBERSHIP));
         (listed || recorded).then_some(own)
     }
 
@@ -301,14 +300,14 @@ impl Config {
 
     /// The settings as a TOML file that gives the same settings again, each line with its source.
     pub fn explain(&self) -> String {
-        let mut lines = sources::as_toml(&self.values);
+        let mut lines = billing_settings::as_toml(&settings::command(), &self.values);
         if let Some(bootstrap) = &self.bootstrap {
             let charges = match bootstrap.no_prior_charges {
                 true => "no prior charges",
                 false => "charges are refused until AllowCharges",
             };
             lines.push((
-                "# founds a new cluster".into(),
+                "# bootstraps a new cluster".into(),
                 format!("--bootstrap, {charges}"),
             ));
         }

@@ -24,12 +24,12 @@ pub const DISK: u8 = 6;
 pub const CONTRADICTED: u8 = 7;
 /// The cluster cannot be joined: no node answers, or the cluster refuses.
 pub const NOT_JOINED: u8 = 9;
-/// A second signal ended the node at once, with calls in flight.
+/// The node exited at once after a second signal, with calls in flight.
 pub const HURRIED: u8 = 8;
 /// A bug in billingd.
 pub const BUG: u8 = 70;
 
-/// Why the process cannot start, or must end.
+/// Why the process cannot start, or must exit.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
     #[error("{0}")]

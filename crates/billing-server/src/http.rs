@@ -1,4 +1,4 @@
-//! The HTTP port of a node: probes from the start of the process, and metrics and the page once
+//! The HTTP port of a node: probes from the start of the process, and metrics and the web UI once
 //! the node runs. See docs/operate/monitor.md.
 
 use std::sync::{Arc, OnceLock};
@@ -23,7 +23,8 @@ use crate::config::Config;
 use crate::exit::Fatal;
 use crate::metrics;
 use crate::open_files;
-use crate::server::{Readiness, STARTING, Serving};
+use crate::readiness::{Readiness, STARTING};
+use crate::server::Serving;
 use crate::settings::Settings;
 
 /// The default port is this far above the port for clients.
@@ -94,7 +95,7 @@ impl Http {
         })
     }
 
-    /// Serves the metrics and the page of a node that has started.
+    /// Serves the metrics and the web UI of a node that has started.
     pub(crate) fn serve(&mut self, serving: &Serving) {
         let Some(server) = &self.server else { return };
         // The membership may have nodes that the settings do not list.

@@ -27,12 +27,12 @@ mod open_files;
 #[cfg(feature = "program")]
 pub mod process;
 pub mod raft;
+mod readiness;
 mod recorded_address;
 pub mod restore;
 pub mod server;
 pub mod services;
 pub mod settings;
-pub mod sources;
 #[cfg(feature = "program")]
 mod systemd;
 pub mod telemetry;

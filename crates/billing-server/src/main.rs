@@ -1,4 +1,4 @@
-//! `billingd`: runs the command that the operator gives, and ends with the exit code that `--help`
+//! `billingd`: runs the command that the operator gives, and exits with the code that `--help`
 //! documents.
 
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The life of one `billingd` process: ports, data folder, node, services, signals, end.
+//! The life of one `billingd` process: ports, data folder, node, services, signals, exit.
 //!
 //! The ports come first, so that a second process with the same settings fails before it touches a
 //! folder. A node whose settings name no address opens its folder first, since the membership in it

@@ -1,5 +1,5 @@
-//! Serves one node to its clients: the gRPC services, their health, and an orderly end. Knows no
-//! flags, signals or folders; `process.rs` and the simulation bring those.
+//! Serves one node to its clients: the gRPC services, their health, and an orderly shutdown. Knows
+//! no flags, signals or folders; `process.rs` and the simulation bring those.
 
 use std::io;
 use std::sync::Arc;
@@ -19,16 +19,14 @@ use tokio_util::sync::CancellationToken;
 use crate::node::bounds::{WATCH_LAG_MAX, WATCHERS_MAX};
 use crate::node::{Consistency, Node};
 use crate::raft::runtime::spawn;
+use crate::readiness::STARTING;
 use crate::services::{self, Backend, Searches, Watchers};
+
+pub use crate::readiness::Readiness;
 
 /// Time between two health checks while the node is serving, and while it is not.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const CHECK_EVERY_DOWN: Duration = Duration::from_millis(200);
-
-/// `Ok` while the health service says SERVING, else the reason why it does not.
-pub type Readiness = Result<(), &'static str>;
-
-pub(crate) const STARTING: &str = "the node is starting";
 
 /// Bounds of one client listener.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,6 @@ use std::time::Duration;
 use billing_core::LedgerId;
 use clap::{Args, Command, value_parser};
 
-use crate::access::AccessSettings;
 use crate::address::{HttpListen, Peer, host_and_port};
 use crate::telemetry::{self, LogFormat};
 use crate::tls::TlsSettings;
@@ -37,9 +36,9 @@ pub struct Settings {
           value_parser = host_and_port)]
     pub raft_listen: String,
 
-    /// Address for the web page, /metrics, /livez and /readyz, or `off`. By default the address for
+    /// Address for the web UI, /metrics, /livez and /readyz, or `off`. By default the address for
     /// clients with its port + 1000, if that port is free. With --insecure, the default address
-    /// serves no page
+    /// serves no web UI
     #[arg(long, value_name = "HOST:PORT", env = "BILLINGD_HTTP_LISTEN")]
     pub http_listen: Option<HttpListen>,
 
@@ -139,12 +138,25 @@ pub struct Settings {
     pub otlp_endpoint: Option<String>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct AccessSettings {
+    /// The hashes of bearer tokens, from `billingctl token create`. Every caller then needs a token
+    /// or a certificate. The node reloads the file when it changes
+    #[arg(long, value_name = "FILE", env = "BILLINGD_TOKEN_HASHES")]
+    pub token_hashes: Option<PathBuf>,
+
+    /// For one machine without certificates: keep a token in the data folder, and let callers
+    /// without it only read, lease and charge. billingctl finds it if its user can read the folder
+    #[arg(long, env = "BILLINGD_OPERATOR_TOKEN")]
+    pub operator_token: bool,
+}
+
 /// A cluster that waits longer than this for a new leader looks dead to its clients.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 /// The settings as arguments of an otherwise empty command.
 pub(crate) fn command() -> Command {
-    Settings::augment_args(Command::new("settings"))
+    billing_settings::command::<Settings>()
 }
 
 /// One setting, for a reference page.

@@ -11,7 +11,7 @@ use crate::exit::Fatal;
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct TlsSettings {
-    /// The authorities whose certificates this node trusts, as a PEM file. With --cert and --key it
+    /// The CAs whose certificates this node trusts, as a PEM file. With --cert and --key it
     /// switches on TLS on all ports, and roles. The three files are reloaded when they change
     #[arg(long, value_name = "FILE", env = "BILLINGD_CACERT")]
     pub cacert: Option<PathBuf>,

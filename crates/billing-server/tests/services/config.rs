@@ -101,7 +101,7 @@ fn an_error_in_the_file_is_refused_with_its_line() {
         "--config {file}",
         &["line 3", "calls_max", "1..=1000000"],
     );
-    // In a file, `bootstrap` would found a new cluster at every start.
+    // In a file, `bootstrap` would create a new cluster at every start.
     refused(
         "bootstrap = true\n",
         "--config {file}",
