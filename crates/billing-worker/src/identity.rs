@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use billing_client::Client;
+use billing_env::within;
 
 /// A worker must also start while the cluster is down. The nodes check each later call anyway.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Fails if the nodes let this worker charge, but refuse the corrections that `flag` makes.
 pub async fn require_for(flag: &str, client: &Client) -> anyhow::Result<()> {
-    let Ok(Ok(caller)) = tokio::time::timeout(ANSWER_WITHIN, client.identity()).await else {
+    let Some(Ok(caller)) = within(&*client.env().clock, ANSWER_WITHIN, client.identity()).await
+    else {
         return Ok(());
     };
     let is_anonymous_gate =

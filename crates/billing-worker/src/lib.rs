@@ -1,12 +1,36 @@
-//! The charge run: when to claim invoices, how many to charge at once, when to pause and when to
-//! stop. The gate makes the charges, and checks the lease before each request.
+//! The worker as a library: when to claim invoices, how many to charge at once, when to pause and
+//! when to stop. The gate makes the charges, and checks the lease before each request.
+//!
+//! | feature | what it adds |
+//! |---|---|
+//! | none | [`Run`] and [`serve_webhooks`] |
+//! | `full` | `start`, which runs a whole worker, and `payers`, `source`, `reconcile`, `statement` |
+//! | `program` | `program`: the process of `billing-worker` |
+//!
+//! Only `program` builds a runtime, handles signals, installs a logger, uses the terminal or exits.
 
 mod check;
+#[cfg(feature = "full")]
+mod identity;
+#[cfg(feature = "full")]
+pub mod payers;
+#[cfg(feature = "program")]
+pub mod program;
+#[cfg(feature = "full")]
+pub mod reconcile;
 mod run;
+#[cfg(feature = "full")]
+pub mod source;
+#[cfg(feature = "full")]
+pub mod statement;
 mod stop;
 mod tally;
+#[cfg(all(test, feature = "full"))]
+mod tests;
 mod webhooks;
 mod without_payer;
+#[cfg(feature = "full")]
+mod worker;
 
 pub use check::{ChargeCheck, Clearance};
 pub use run::{Ending, Run, RunOptions};
@@ -14,3 +38,5 @@ pub use stop::{StopSignal, Stopper};
 pub use tally::{RunPhase, Tally, Totals};
 pub use webhooks::serve_webhooks;
 pub use without_payer::InvoicesWithoutPayer;
+#[cfg(feature = "full")]
+pub use worker::{Config, Handle, OpenWorker, WebhookOptions, Worker, start};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,16 +11,17 @@ use billing_client::Client;
 use billing_core::CustomerId;
 use billing_gate::{Gate, Payer, Payers};
 use billing_sheets::{
-    Broken, CUSTOMER_ID, Column, Encoding, Entry, Mapping, Options, Row, Table, Unreadable,
-    customer_id,
+    Broken, CUSTOMER_ID, Column, Entry, Options, Row, Table, Unreadable, customer_id,
 };
-use billing_worker::InvoicesWithoutPayer;
+
+use crate::without_payer::InvoicesWithoutPayer;
 
 /// How often the file is checked for changes.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Why a payers file was not used.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum PayersError {
     #[error("payers file {path}: {what}")]
     Malformed { path: String, what: Unreadable },
@@ -43,103 +44,71 @@ const COLUMNS: [Column; 4] = [
     Column::optional("mandate"),
 ];
 
-// The flags that say how to read the payers file.
-#[derive(Debug, clap::Args)]
-pub struct PayersSheet {
-    /// The payers file's headings, such as 'customer_id=Name,provider_customer=Stripe ID'. Nothing
-    /// after the = means that the file has no such column.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PAYERS_COLUMNS",
-        value_name = "COLUMN=HEADING,...",
-        requires = "payers",
-        help_heading = "Provider"
-    )]
-    payers_columns: Option<Mapping>,
-    /// The code page of a payers file that is neither UTF-8 nor UTF-16, such as windows-1252.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PAYERS_ENCODING",
-        value_name = "NAME",
-        requires = "payers",
-        help_heading = "Provider"
-    )]
-    payers_encoding: Option<Encoding>,
-    /// The sheet to read, if the payers file is a workbook with several.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PAYERS_SHEET",
-        value_name = "NAME",
-        requires = "payers",
-        help_heading = "Provider"
-    )]
-    payers_sheet: Option<String>,
-}
-
-impl PayersSheet {
-    pub fn options(&self) -> Options {
-        Options {
-            columns: self.payers_columns.clone().unwrap_or_default(),
-            encoding: self.payers_encoding,
-            sheet: self.payers_sheet.clone(),
-            flag_prefix: "payers-",
-        }
-    }
-}
-
-/// Reads a CSV file with the columns `customer_id`, `provider_customer` and `payment_method`. One
-/// of the last two may be empty: a test card belongs to no customer of the provider, and without a
-/// payment method the customer's default one is charged. The column `mandate` is optional.
-pub fn read(path: &Path, options: &Options) -> Result<Payers, PayersError> {
-    let shown = path.display().to_string();
-    let file = billing_sheets::open_file(path).map_err(|error| PayersError::Malformed {
-        path: shown.clone(),
-        what: error.into(),
-    })?;
-    parse(file, &shown, options)
-}
-
-/// Reads the file again whenever it changes, and lets the ledger offer the invoices whose customers
-/// can pay now. A file with an error is ignored. Never returns.
-pub async fn follow(
+/// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the last
+/// two may be empty: a test card belongs to no customer of the provider, and without a payment
+/// method the customer's default one is charged. The column `mandate` is optional.
+#[derive(Clone, Debug)]
+pub struct PayersFile {
     path: PathBuf,
     options: Options,
-    client: Client,
-    gate: Arc<Gate>,
-    without_payer: Arc<InvoicesWithoutPayer>,
-) {
-    let version = || {
-        let metadata = std::fs::metadata(&path).ok()?;
-        Some((metadata.modified().ok()?, metadata.len()))
-    };
-    let mut in_use = version();
-    let mut previous = in_use;
-    let mut checks = tokio::time::interval(CHECK_EVERY);
-    loop {
-        checks.tick().await;
-        let current = version();
-        // While an editor saves the file, it may be missing or incomplete.
-        let complete = current.is_some() && current == previous;
-        previous = current;
-        if !complete || current == in_use {
-            continue;
-        }
-        in_use = current;
-        match read(&path, &options) {
-            Ok(payers) => gate.set_payers(payers),
-            Err(error) => {
-                tracing::error!(%error, "the changed payers are not used; the previous ones still apply");
+}
+
+impl PayersFile {
+    pub fn new(path: impl Into<PathBuf>, options: Options) -> PayersFile {
+        let path = path.into();
+        PayersFile { path, options }
+    }
+
+    pub fn read(&self) -> Result<Payers, PayersError> {
+        let shown = self.path.display().to_string();
+        let file =
+            billing_sheets::open_file(&self.path).map_err(|error| PayersError::Malformed {
+                path: shown.clone(),
+                what: error.into(),
+            })?;
+        parse(file, &shown, &self.options)
+    }
+
+    /// Reads the file again whenever it changes, and lets the ledger offer the invoices whose
+    /// customers can pay now. A file with an error is ignored. Never returns.
+    pub async fn follow(
+        self,
+        client: Client,
+        gate: Arc<Gate>,
+        without_payer: Arc<InvoicesWithoutPayer>,
+    ) {
+        let version = || {
+            let metadata = std::fs::metadata(&self.path).ok()?;
+            Some((metadata.modified().ok()?, metadata.len()))
+        };
+        let mut in_use = version();
+        let mut previous = in_use;
+        loop {
+            client.env().clock.sleep(CHECK_EVERY).await;
+            let current = version();
+            // While an editor saves the file, it may be missing or incomplete.
+            let complete = current.is_some() && current == previous;
+            previous = current;
+            if !complete || current == in_use {
                 continue;
             }
-        }
-        let payable = without_payer.take_payable(|customer| gate.knows_payer(customer));
-        tracing::info!(file = %path.display(), payable = payable.len(), "payers read again");
-        for invoice in payable {
-            if let Err(failure) = client
-                .retry_waiting_invoice(invoice.as_str(), "the payers changed")
-                .await
-            {
-                tracing::info!(%invoice, %failure, "cannot retry the invoice now; a worker charges it after its usual wait");
+            in_use = current;
+            match self.read() {
+                Ok(payers) => gate.set_payers(payers),
+                Err(error) => {
+                    tracing::error!(%error, "the changed payers are not used; the previous ones still apply");
+                    continue;
+                }
+            }
+            let payable = without_payer.take_payable(|customer| gate.knows_payer(customer));
+            tracing::info!(file = %self.path.display(), payable = payable.len(), "payers read again");
+            for invoice in payable {
+                if let Err(failure) = client
+                    .retry_waiting_invoice(invoice.as_str(), "the payers changed")
+                    .await
+                {
+                    tracing::info!(%invoice, %failure, "cannot retry the invoice now; a worker charges it after its usual wait");
+                }
             }
         }
     }
@@ -248,12 +217,13 @@ mod tests {
         let file =
             b"Kunden\r\nKunde;Ort;Stripe-ID\r\nM\xfcller AG;K\xf6ln;cus_1\r\n;;\r\nSumme;1;\r\n";
         let read = |columns: &str, encoding: &str| {
-            let sheet = PayersSheet {
-                payers_columns: columns.parse().ok(),
-                payers_encoding: encoding.parse().ok(),
-                payers_sheet: None,
+            let options = Options {
+                columns: columns.parse().unwrap_or_default(),
+                encoding: encoding.parse().ok(),
+                sheet: None,
+                flag_prefix: "payers-",
             };
-            parse(&file[..], "export", &sheet.options()).map_err(|error| error.to_string())
+            parse(&file[..], "export", &options).map_err(|error| error.to_string())
         };
         let columns = "payment_method=,customer_id=Kunde,provider_customer=Stripe-ID";
         for (columns, advice) in [
@@ -289,7 +259,7 @@ mod tests {
         let path = folder.path().join("payers.csv");
         let read_text = |text: &str| {
             std::fs::write(&path, text).expect("written");
-            read(&path, &Options::default())
+            PayersFile::new(&path, Options::default()).read()
         };
         let head = "customer_id,provider_customer,payment_method\n";
         let payers =

@@ -662,7 +662,7 @@ async fn charge(
     }
 }
 
-/// `took`: the time from the begin of the charge until its outcome was recorded.
+/// `took`: the time from the start of the charge until its outcome was recorded.
 fn log_outcome(invoice: &InvoiceId, outcome: &Outcome, took: Duration) {
     match outcome {
         Outcome::Charged {

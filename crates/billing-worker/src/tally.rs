@@ -1,9 +1,9 @@
 //! Counts the outcomes of charges, for the progress line, the summary and the metrics.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use billing_gate::Outcome;
+use parking_lot::Mutex;
 
 /// The counters of a run that is in progress.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub struct Totals {
 
 impl Tally {
     pub fn count(&self, outcome: &Outcome) {
-        let mut totals = self.lock();
+        let mut totals = self.totals.lock();
         let counter = match outcome {
             Outcome::Charged { earlier, .. } => {
                 totals.earlier += u64::from(*earlier);
@@ -69,28 +69,24 @@ impl Tally {
     }
 
     pub fn count_lost_session(&self) {
-        self.lock().sessions_lost += 1;
+        self.totals.lock().sessions_lost += 1;
     }
 
     /// Counts an invoice that this version cannot read.
     pub fn count_unreadable(&self) {
-        self.lock().refused += 1;
+        self.totals.lock().refused += 1;
     }
 
     pub fn totals(&self) -> Totals {
-        *self.lock()
+        *self.totals.lock()
     }
 
     pub fn phase(&self) -> RunPhase {
-        *self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.phase.lock()
     }
 
     pub(crate) fn enter(&self, phase: RunPhase) {
-        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Totals> {
-        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.phase.lock() = phase;
     }
 }
 

@@ -2,9 +2,9 @@
 //! soon as the operator adds one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use billing_core::{CustomerId, InvoiceId};
+use parking_lot::Mutex;
 
 /// When more are added, the lowest id is forgotten. The ledger still offers that invoice again,
 /// after its usual wait.
@@ -15,12 +15,8 @@ const REMEMBERED_MAX: usize = 100_000;
 pub struct InvoicesWithoutPayer(Mutex<BTreeMap<InvoiceId, CustomerId>>);
 
 impl InvoicesWithoutPayer {
-    fn customers(&self) -> MutexGuard<'_, BTreeMap<InvoiceId, CustomerId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn add(&self, invoice: InvoiceId, customer: CustomerId) {
-        let mut customers = self.customers();
+        let mut customers = self.0.lock();
         customers.insert(invoice, customer);
         if customers.len() > REMEMBERED_MAX {
             customers.pop_first();
@@ -28,12 +24,12 @@ impl InvoicesWithoutPayer {
     }
 
     pub fn remove(&self, invoice: &InvoiceId) {
-        self.customers().remove(invoice);
+        self.0.lock().remove(invoice);
     }
 
     /// Removes and returns the invoices whose customers can pay now.
     pub fn take_payable(&self, can_pay: impl Fn(&CustomerId) -> bool) -> Vec<InvoiceId> {
-        let mut customers = self.customers();
+        let mut customers = self.0.lock();
         let payable = customers.iter().filter(|(_, customer)| can_pay(customer));
         let payable: Vec<InvoiceId> = payable.map(|(invoice, _)| invoice.clone()).collect();
         customers.retain(|invoice, _| payable.binary_search(invoice).is_err());

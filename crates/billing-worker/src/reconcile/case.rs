@@ -2,11 +2,11 @@
 //! prove. Does no I/O.
 
 use billing_client::v1::{self, InvoiceStatus};
-use billing_core::{Currency, InvoiceId};
+use billing_core::{Currency, InvoiceId, Money};
 use billing_gate::{ChargeState, ProviderCharge, UNCOUNTED_PAYMENT};
-use billing_sheets::Money;
+use jiff::Timestamp;
 
-use super::report::{Finding, FindingKind};
+use super::report::{Finding, FindingKind, Payment, PaymentState};
 
 /// References in one finding. The finding's text has the full count.
 const REFERENCES_MAX: usize = 20;
@@ -241,6 +241,58 @@ fn pays(charge: &ProviderCharge, bill: &v1::Invoice) -> bool {
     let kept = charge.amount_minor.saturating_sub(charge.refunded_minor);
     charge.currency.as_str() == bill.currency
         && [charge.amount_minor, kept].contains(&bill.amount_minor.unsigned_abs())
+}
+
+impl Payment {
+    /// A payment that only the ledger knows.
+    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Payment {
+        let (state, paid) = match why {
+            Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
+            Unmatched::NotFound | Unmatched::OfInvoice(_) => (PaymentState::Missing, None),
+        };
+        Payment {
+            paid,
+            ..Payment::new(case, reference, state)
+        }
+    }
+
+    pub fn of_charge(case: &Case, charge: &ProviderCharge) -> anyhow::Result<Payment> {
+        let (state, returned_minor) = match charge.state {
+            ChargeState::Succeeded => (PaymentState::Succeeded, charge.refunded_minor),
+            ChargeState::Pending => (PaymentState::Pending, 0),
+            ChargeState::Refunded => (PaymentState::Refunded, charge.amount_minor),
+            ChargeState::DisputeOpen | ChargeState::Disputed => {
+                (PaymentState::Disputed, charge.amount_minor)
+            }
+        };
+        Ok(Payment {
+            charge_id: Some(charge.id.clone()),
+            charged_at: Some(Timestamp::from_second(charge.created.try_into()?)?),
+            amount_minor: charge.amount_minor,
+            returned_minor,
+            currency: Some(charge.currency),
+            ..Payment::new(case, charge.reference(), state)
+        })
+    }
+
+    fn new(case: &Case, reference: &str, state: PaymentState) -> Payment {
+        let bill = case.bill();
+        Payment {
+            invoice_id: case.id.clone(),
+            customer_id: bill.map(|bill| bill.customer_id.clone()),
+            invoice_status: bill.map(|_| case.status()),
+            reference: reference.to_owned(),
+            charge_id: None,
+            charged_at: None,
+            state,
+            paid: None,
+            amount_minor: bill.map_or(0, |bill| bill.amount_minor.unsigned_abs()),
+            returned_minor: 0,
+            currency: bill.and_then(|bill| Currency::new(&bill.currency).ok()),
+            charged_in_period: false,
+            recorded_in_period: false,
+        }
+    }
 }
 
 #[cfg(test)]

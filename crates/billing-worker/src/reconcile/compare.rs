@@ -27,9 +27,10 @@ const CHECKS_MAX: u32 = 10;
 /// The built-in profiles that share one list of charges.
 const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
 
-/// The flags that decide how to compare.
-#[derive(Debug, clap::Args)]
-pub struct CompareArgs {
+/// How to compare. These are also flags of `billing-worker reconcile`.
+#[derive(Debug, PartialEq, Eq, clap::Args)]
+#[non_exhaustive]
+pub struct CompareOptions {
     /// Make an invoice PAID if exactly one charge provably pays it. Changes nothing at the
     /// provider.
     #[arg(long)]
@@ -47,7 +48,19 @@ pub struct CompareArgs {
     pub ignore_unnamed: bool,
     /// Accept that the ledger's payments all went through other accounts than --account.
     #[arg(long)]
-    allow_idle_account: bool,
+    pub allow_idle_account: bool,
+}
+
+impl Default for CompareOptions {
+    fn default() -> CompareOptions {
+        CompareOptions {
+            fix: false,
+            look_back: Duration::from_secs(60 * 86_400),
+            wait: Duration::from_secs(15),
+            ignore_unnamed: false,
+            allow_idle_account: false,
+        }
+    }
 }
 
 /// Calls `compared` for each charge without an invoice, then for each invoice in order of its id.
@@ -56,7 +69,7 @@ pub async fn compare(
     gate: &Gate,
     source: Option<&Source>,
     scope: &Scope,
-    args: &CompareArgs,
+    options: &CompareOptions,
     steps: &Steps,
     mut compared: impl FnMut(Compared) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
@@ -66,11 +79,13 @@ pub async fn compare(
 
     steps.begin("reading the provider's charges", None);
     let mut listed = Vec::new();
-    let from = seconds.start.saturating_sub(args.look_back.as_secs());
+    let from = seconds.start.saturating_sub(options.look_back.as_secs());
     gate.list_charges(from..seconds.end, |mut charge| {
         steps.advance();
         charge.invoice = recorded.invoice_of(&charge);
-        if charge.invoice.is_some() || (!args.ignore_unnamed && seconds.contains(&charge.created)) {
+        if charge.invoice.is_some()
+            || (!options.ignore_unnamed && seconds.contains(&charge.created))
+        {
             listed.push(charge);
         }
     })
@@ -94,7 +109,7 @@ pub async fn compare(
         gate,
         source,
         scope,
-        args,
+        options,
         recorded: &recorded,
         listed: &listed,
         listed_at: client.env().clock.monotonic(),
@@ -118,7 +133,7 @@ pub async fn compare(
     }
     if let Some(other) = comparison.other_account.get()
         && !comparison.account_used.get()
-        && !args.allow_idle_account
+        && !options.allow_idle_account
     {
         bail!(
             "the ledger charged through {other}, and nothing through {}/{}: correct --account, or pass --allow-idle-account",
@@ -134,7 +149,7 @@ struct Comparison<'a> {
     gate: &'a Gate,
     source: Option<&'a Source>,
     scope: &'a Scope,
-    args: &'a CompareArgs,
+    options: &'a CompareOptions,
     recorded: &'a RecordedPayments,
     /// In order of invoice.
     listed: &'a [ProviderCharge],
@@ -176,7 +191,7 @@ impl Comparison<'_> {
         if !compared.is_in_period() && !case.lacks_outcome(&self.scope.ledger_id) {
             return Ok(None);
         }
-        if self.args.fix && self.fix(id, &case).await? {
+        if self.options.fix && self.fix(id, &case).await? {
             let before = compared.findings;
             let ledger = self.read_invoice(id).await?;
             compared = self.describe(&self.join(id, ledger, case.charges).await?)?;
@@ -192,7 +207,7 @@ impl Comparison<'_> {
         while matches!(
             ledger.status(),
             InvoiceStatus::Charging | InvoiceStatus::InDoubt
-        ) && clock.monotonic().since(self.listed_at) < self.args.wait
+        ) && clock.monotonic().since(self.listed_at) < self.options.wait
         {
             clock.sleep(POLL_EVERY).await;
             ledger = self.read_invoice(id).await?;

@@ -1,12 +1,15 @@
 //! Turns `--since` and `--until` into a range of time.
 
-use anyhow::{Context, bail, ensure};
-use jiff::civil::{Date, DateTime};
-use jiff::{Span, Timestamp, ToSpan, Zoned};
+use std::str::FromStr;
+
+use anyhow::{Context, ensure};
+use billing_sheets::TimeArg;
+use jiff::{Timestamp, Zoned};
 use serde::{Deserialize, Serialize};
 
 /// Whole seconds after 1970. Includes `since` and excludes `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Period {
     pub since: Timestamp,
     pub until: Timestamp,
@@ -15,11 +18,13 @@ pub struct Period {
 impl Period {
     /// Reads days and months in the time zone of `now`. Ends with the current second at the latest.
     pub fn parse(since: &str, until: Option<&str>, now: &Zoned) -> anyhow::Result<Period> {
-        let (since, _) = bounds(since, now).context("--since")?;
+        let start = TimeArg::from_str(since).and_then(|since| since.start(now));
+        let since = start.context("--since")?;
         let mut end = now.timestamp().as_second() + 1;
         ensure!(since.as_second() < end, "--since {since} is in the future");
         if let Some(until) = until {
-            end = end.min(bounds(until, now).context("--until")?.1.as_second());
+            let until = TimeArg::from_str(until).and_then(|until| until.end(now));
+            end = end.min(until.context("--until")?.as_second());
         }
         let start = since.as_second().max(0);
         ensure!(start < end, "--until must be later than --since");
@@ -32,42 +37,6 @@ impl Period {
     /// In Unix seconds.
     pub fn seconds(&self) -> std::ops::Range<u64> {
         self.since.as_second().unsigned_abs()..self.until.as_second().unsigned_abs()
-    }
-}
-
-/// The start and the end of a day or a month. For a time, both are that time.
-fn bounds(text: &str, now: &Zoned) -> anyhow::Result<(Timestamp, Timestamp)> {
-    let zone = now.time_zone();
-    let whole = |first: Date, length: Span| {
-        let start = |day: Date| zone.to_timestamp(day.into());
-        anyhow::Ok((start(first)?, start(first.checked_add(length)?)?))
-    };
-    match text {
-        "today" => return whole(now.date(), 1.day()),
-        "yesterday" => return whole(now.date().yesterday()?, 1.day()),
-        "last-month" => {
-            return whole(
-                now.date().first_of_month().checked_sub(1.month())?,
-                1.month(),
-            );
-        }
-        _ => {}
-    }
-    if let Ok(time) = text.parse::<Timestamp>() {
-        Ok((time, time))
-    } else if let Ok(local) = text.parse::<DateTime>() {
-        if !text.contains(['T', 't', ' ']) {
-            return whole(local.date(), 1.day());
-        }
-        let time = zone.to_ambiguous_timestamp(local).unambiguous();
-        let time = time.context("the clocks change at this time: add an offset such as +01:00")?;
-        Ok((time, time))
-    } else if let Ok(first) = format!("{text}-01").parse::<Date>() {
-        whole(first, 1.month())
-    } else {
-        bail!(
-            "{text:?} is no date: write today, yesterday, last-month, 2026-12, 2026-12-31 or 2026-12-31T18:00"
-        )
     }
 }
 

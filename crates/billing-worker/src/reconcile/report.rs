@@ -3,42 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
-use std::io::Write;
 
 use anyhow::ensure;
-use billing_core::{Currency, InvoiceId, ObjectId};
-use billing_gate::{ChargeState, ProviderCharge};
-use billing_sheets::{Money, Totals, grouped};
+use billing_core::money::grouped;
+use billing_core::{Currency, InvoiceId, Money, ObjectId};
+use billing_sheets::Totals;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::case::{Case, Unmatched};
 use super::period::Period;
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum OutputFormat {
-    Text,
-    Json,
-}
-
-impl OutputFormat {
-    pub fn write(
-        self,
-        to: &mut impl Write,
-        result: &(impl Display + Serialize),
-    ) -> std::io::Result<()> {
-        match self {
-            OutputFormat::Text => write!(to, "{result}"),
-            OutputFormat::Json => {
-                serde_json::to_writer(&mut *to, result)?;
-                writeln!(to)
-            }
-        }
-    }
-}
 
 /// The scope of a comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Scope {
     pub ledger_id: String,
     pub provider: String,
@@ -88,6 +65,7 @@ pub fn account_name(provider: &str, account: &str, live: bool) -> String {
 
 /// A difference between the ledger and the provider or the database.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Finding {
     pub kind: FindingKind,
     pub invoice_id: Option<InvoiceId>,
@@ -109,6 +87,7 @@ impl Display for Finding {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum FindingKind {
     Twice,
     Missing,
@@ -192,56 +171,6 @@ pub enum PaymentState {
 }
 
 impl Payment {
-    /// A payment that only the ledger knows.
-    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Payment {
-        let (state, paid) = match why {
-            Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
-            Unmatched::NotFound | Unmatched::OfInvoice(_) => (PaymentState::Missing, None),
-        };
-        Payment {
-            paid,
-            ..Payment::new(case, reference, state)
-        }
-    }
-
-    pub fn of_charge(case: &Case, charge: &ProviderCharge) -> anyhow::Result<Payment> {
-        let (state, returned_minor) = match charge.state {
-            ChargeState::Succeeded => (PaymentState::Succeeded, charge.refunded_minor),
-            ChargeState::Pending => (PaymentState::Pending, 0),
-            ChargeState::Refunded => (PaymentState::Refunded, charge.amount_minor),
-            ChargeState::DisputeOpen | ChargeState::Disputed => {
-                (PaymentState::Disputed, charge.amount_minor)
-            }
-        };
-        Ok(Payment {
-            charge_id: Some(charge.id.clone()),
-            charged_at: Some(Timestamp::from_second(charge.created.try_into()?)?),
-            amount_minor: charge.amount_minor,
-            returned_minor,
-            currency: Some(charge.currency),
-            ..Payment::new(case, charge.reference(), state)
-        })
-    }
-
-    fn new(case: &Case, reference: &str, state: PaymentState) -> Payment {
-        let bill = case.bill();
-        Payment {
-            invoice_id: case.id.clone(),
-            customer_id: bill.map(|bill| bill.customer_id.clone()),
-            invoice_status: bill.map(|_| case.status()),
-            reference: reference.to_owned(),
-            charge_id: None,
-            charged_at: None,
-            state,
-            paid: None,
-            amount_minor: bill.map_or(0, |bill| bill.amount_minor.unsigned_abs()),
-            returned_minor: 0,
-            currency: bill.and_then(|bill| Currency::new(&bill.currency).ok()),
-            charged_in_period: false,
-            recorded_in_period: false,
-        }
-    }
-
     fn is_in_period(&self) -> bool {
         self.charged_in_period || self.recorded_in_period
     }
@@ -299,6 +228,7 @@ struct TotalRow {
 
 /// The counts and totals of a reconciliation.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Summary {
     /// No finding is left.
     pub ok: bool,
@@ -361,20 +291,22 @@ impl Display for Summary {
 
 /// What `reconcile` prints. Keeps the findings, and only the totals of the payments.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Report {
     #[serde(flatten)]
-    scope: Scope,
+    pub scope: Scope,
     #[serde(flatten)]
     pub summary: Summary,
-    findings: Vec<Finding>,
-    fixes: Vec<Finding>,
+    pub findings: Vec<Finding>,
+    /// The findings that `--fix` has removed.
+    pub fixes: Vec<Finding>,
     pub statement_hash: Option<String>,
     #[serde(skip)]
     totals: BTreeMap<TotalKind, Totals>,
 }
 
 impl Report {
-    pub fn new(scope: Scope) -> Report {
+    pub(super) fn new(scope: Scope) -> Report {
         Report {
             scope,
             summary: Summary::default(),
@@ -385,7 +317,7 @@ impl Report {
         }
     }
 
-    pub fn add(&mut self, compared: Compared) {
+    pub(super) fn add(&mut self, compared: Compared) {
         let summary = &mut self.summary;
         for payment in compared.payments {
             let Some(kind) = payment.total_kind() else {
@@ -429,7 +361,7 @@ impl Report {
     }
 
     /// Completes the summary after the last `add`.
-    pub fn finish(&mut self) -> anyhow::Result<()> {
+    pub(super) fn finish(&mut self) -> anyhow::Result<()> {
         for (kind, totals) in std::mem::take(&mut self.totals) {
             for total in totals.iter() {
                 self.summary.totals.push(TotalRow {

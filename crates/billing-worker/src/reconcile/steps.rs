@@ -1,11 +1,8 @@
-//! Shows which step a reconciliation is in, and how far it is.
+//! Says which step a reconciliation is in, and how far it is.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 
 use billing_gate::{Gate, Slowed};
-
-use crate::progress;
 
 /// The current step.
 #[derive(Default)]
@@ -16,27 +13,25 @@ pub struct Steps {
 }
 
 impl Steps {
-    pub fn begin(&self, name: &'static str, total: Option<u64>) {
+    pub(super) fn begin(&self, name: &'static str, total: Option<u64>) {
         self.name.set(name);
         self.done.set(0);
         self.total.set(total);
     }
 
-    pub fn advance(&self) {
+    pub(super) fn advance(&self) {
         self.done.set(self.done.get() + 1);
     }
 
-    pub async fn show(&self, gate: &Gate) -> Infallible {
-        progress::show_line(|| {
-            let mut line = format!("{}: {}", self.name.get(), self.done.get());
-            if let Some(total) = self.total.get() {
-                line += &format!(" of {total}");
-            }
-            if let Some(Slowed::Paused { left, why }) = gate.slowed() {
-                line += &format!("; waiting {}s more: {why}", left.as_secs() + 1);
-            }
-            line
-        })
-        .await
+    /// A progress line for people.
+    pub fn line(&self, gate: &Gate) -> String {
+        let mut line = format!("{}: {}", self.name.get(), self.done.get());
+        if let Some(total) = self.total.get() {
+            line += &format!(" of {total}");
+        }
+        if let Some(Slowed::Paused { left, why }) = gate.slowed() {
+            line += &format!("; waiting {}s more: {why}", left.as_secs() + 1);
+        }
+        line
     }
 }

@@ -2,7 +2,8 @@
 //! read it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 /// A problem is logged once. Beyond this many in one scan, further ones are not logged.
 const PROBLEMS_MAX: usize = 10_000;
@@ -42,13 +43,10 @@ struct Facts {
 }
 
 impl Health {
-    fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails while the last try of a job has failed.
     pub fn check(&self) -> Result<(), &'static str> {
-        self.facts()
+        self.0
+            .lock()
             .failing
             .first()
             .map_or(Ok(()), |job| Err(job.failure()))
@@ -56,11 +54,11 @@ impl Health {
 
     /// The problems that the worker met from the end of one scan to the end of the next.
     pub fn problems(&self) -> u64 {
-        self.facts().reports_in_last_scan
+        self.0.lock().reports_in_last_scan
     }
 
     pub(super) fn record(&self, job: Job, succeeded: bool) {
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         if !succeeded {
             facts.failing.insert(job);
             return;
@@ -79,7 +77,7 @@ impl Health {
 
     /// Counts a charge, unless the write-back is too far behind.
     pub(super) fn try_add_charge(&self) -> bool {
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         let has_room = facts.backlog < BACKLOG_MAX;
         facts.backlog += usize::from(has_room);
         has_room
@@ -87,13 +85,13 @@ impl Health {
 
     /// Makes room for as many charges as the write-back has handled results.
     pub(super) fn count_results(&self, results: usize) {
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         facts.backlog = facts.backlog.saturating_sub(results);
     }
 
     /// Logs a problem with one row, once.
     pub(super) fn report(&self, id: &str, problem: &str) {
-        let (mut facts, line) = (self.facts(), format!("row {id:?}: {problem}"));
+        let (mut facts, line) = (self.0.lock(), format!("row {id:?}: {problem}"));
         facts.reports_in_this_scan += 1;
         facts.has_reported = true;
         if let Some(is_recent) = facts.logged.get_mut(&line) {
@@ -106,11 +104,11 @@ impl Health {
 
     /// Stores the number of due rows whose invoice is FAILED. Returns whether it has grown.
     pub(super) fn count_failed(&self, rows: u64) -> bool {
-        std::mem::replace(&mut self.facts().failed_rows, rows) < rows
+        std::mem::replace(&mut self.0.lock().failed_rows, rows) < rows
     }
 
     pub(super) fn has_reported(&self) -> bool {
-        self.facts().has_reported
+        self.0.lock().has_reported
     }
 }
 

@@ -5,24 +5,24 @@
 //! database.
 
 mod health;
-pub mod ledger;
+pub(crate) mod ledger;
 mod lost;
 mod row_check;
 mod scan;
 mod state;
 mod write_back;
 
-use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use billing_client::Client;
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
-use billing_worker::{Ending, Run, RunOptions, StopSignal};
 
+use crate::run::{Ending, Run, RunOptions};
+use crate::stop::StopSignal;
 pub use health::Health;
 use health::Job;
 use ledger::Recorded;
@@ -38,52 +38,39 @@ const LAST_WRITE_TRIES: u32 = 4;
 /// only these.
 const CANCEL_REASON: &str = "its row in the database is not open and due";
 
-#[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Database")]
-pub struct SourceArgs {
-    /// Charge the due rows of the database that this file describes, and write the results back.
-    /// `billingctl source init` writes the file.
-    #[arg(long, env = "BILLING_WORKER_SOURCE", value_name = "FILE")]
-    source: Option<PathBuf>,
-    /// Do not ask before the first submission.
-    #[arg(long, requires = "source")]
-    yes: bool,
+/// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows, as
+/// lines for the operator. After an error the worker submits nothing, and fails with that error.
+pub type Confirm = Box<dyn FnOnce(&str) -> Result<()> + Send>;
+
+/// The database from which a worker charges.
+#[non_exhaustive]
+pub struct SourceOptions {
+    /// The contents of `billing.toml`. The caller turns its `payers` into those of the gate.
+    pub config: Config,
+    /// Where the worker remembers the confirmation, and how far it has written results.
+    pub state_file: PathBuf,
+    pub confirm: Confirm,
     /// The shortest pause between two searches for due rows.
-    #[arg(long, env = "BILLING_WORKER_SOURCE_POLL", default_value = "5s", value_name = "TIME", value_parser = humantime::parse_duration)]
-    source_poll: Duration,
-    /// Where the worker remembers the confirmation, and how far it has written results [default:
-    /// the --source file, with .state appended].
-    #[arg(long, env = "BILLING_WORKER_SOURCE_STATE", value_name = "FILE")]
-    source_state: Option<PathBuf>,
-    /// Take a row for the ledger's invoice with its id, customer and amount, even if no due date
-    /// proves that. For one run after a restore of the database, when you know that no id was
-    /// given out twice.
-    #[arg(long, requires = "source")]
-    trust_row_ids: bool,
+    pub poll: Duration,
+    /// As `--trust-row-ids`.
+    pub trust_row_ids: bool,
 }
 
-impl SourceArgs {
-    /// `None`: the worker has no source.
-    pub fn config(&self) -> Result<Option<Config>> {
-        Ok(self.source.as_deref().map(Config::read).transpose()?)
-    }
-
-    /// `None`: the worker has no source.
-    pub fn health(&self) -> Option<Arc<Health>> {
-        self.source.as_ref().map(|_| Arc::default())
-    }
-
-    fn state_file(&self) -> io::Result<PathBuf> {
-        std::path::absolute(self.source_state.clone().unwrap_or_else(|| {
-            let mut path = self.source.clone().unwrap_or_default();
-            path.as_mut_os_string().push(".state");
-            path
-        }))
+impl SourceOptions {
+    /// With the defaults of the flags.
+    pub fn new(config: Config, state_file: PathBuf, confirm: Confirm) -> SourceOptions {
+        SourceOptions {
+            config,
+            state_file,
+            confirm,
+            poll: Duration::from_secs(5),
+            trust_row_ids: false,
+        }
     }
 }
 
 /// The database, and what the worker needs to keep it in step with the ledger.
-pub struct Source {
+pub(crate) struct Source {
     database: billing_source::Source,
     client: Client,
     gate: Arc<Gate>,
@@ -97,40 +84,39 @@ pub struct Source {
 }
 
 impl Source {
-    /// Opens the database, and asks the operator to confirm a new mapping. Call it before signals
-    /// are handled, so that Ctrl-C ends the question. `None`: the worker has no source.
+    /// Opens the database, and has a new mapping confirmed. `has_payers`: the gate knows each
+    /// customer's own payment method.
     pub async fn open(
-        args: &crate::Args,
+        options: SourceOptions,
         client: &Client,
         gate: &Arc<Gate>,
-        health: Option<Arc<Health>>,
-    ) -> Result<Option<Arc<Source>>> {
-        let Some((config, health)) = args.source.config()?.zip(health) else {
-            return Ok(None);
-        };
-        if let Some(question) = config.questions().first() {
+        run: RunOptions,
+        has_payers: bool,
+        health: Arc<Health>,
+    ) -> Result<Arc<Source>> {
+        if let Some(question) = options.config.questions().first() {
             bail!(
                 "nothing was submitted: the --source file has open questions. Answer each in the file, and delete it from `questions`. The first: {question}"
             );
         }
         crate::identity::require_for("--source", client).await?;
-        let database = billing_source::Source::open(config).await?;
+        let database = billing_source::Source::open(options.config).await?;
         database.check_writable().await?;
         let source = Source {
-            payers_only_in_rows: database.has_payer_columns() && args.payers.is_none(),
+            payers_only_in_rows: database.has_payer_columns() && !has_payers,
             database,
             client: client.clone(),
             gate: gate.clone(),
-            options: args.run_options()?,
-            poll: args.source.source_poll,
-            trust_row_ids: args.source.trust_row_ids,
-            state_file: args.source.state_file()?,
+            options: run,
+            poll: options.poll,
+            trust_row_ids: options.trust_row_ids,
+            state_file: std::path::absolute(options.state_file)?,
             health,
         };
-        source.confirm(args.source.yes).await?;
+        source.confirm(options.confirm).await?;
         source.database.create_tables().await?;
         source.database.check_writable().await?;
-        Ok(Some(Arc::new(source)))
+        Ok(Arc::new(source))
     }
 
     fn read_state(&self) -> Result<State> {
@@ -143,7 +129,7 @@ impl Source {
         self.state_file.parent().unwrap_or(&self.state_file)
     }
 
-    async fn confirm(&self, yes: bool) -> Result<()> {
+    async fn confirm(&self, confirm: Confirm) -> Result<()> {
         let mut state = self.read_state()?;
         if state.confirmed {
             return Ok(());
@@ -152,32 +138,19 @@ impl Source {
         let can_pay = |row: &Row, debt: &Debt| self.can_pay(row, debt);
         while survey.next(can_pay).await?.is_some() {}
         let summary = survey.summary;
-        eprintln!("{summary}");
-        for line in summary
-            .details()
-            .iter()
-            .chain(&self.database.notes().await?)
-        {
-            eprintln!("{line}");
-        }
+        let mut lines = vec![summary.to_string()];
+        lines.extend(summary.details());
+        lines.extend(self.database.notes().await?);
         if let Some(limit) = self.options.limit {
-            eprintln!("This run charges at most {limit} of them.");
+            lines.push(format!("This run charges at most {limit} of them."));
         }
-        match self.gate.is_live() {
-            true => eprintln!("LIVE MODE: this charges real money."),
-            false => eprintln!("Test mode: no money moves, but the worker marks the rows as paid."),
-        }
-        if !yes {
-            ensure!(
-                io::stdin().is_terminal(),
-                "nothing was submitted: this mapping is not confirmed yet, and stdin is not a terminal; check the totals, then pass --yes"
-            );
-            eprint!("Charge these rows, and those that become due later? [y/N] ");
-            let mut answer = String::new();
-            io::stdin().read_line(&mut answer)?;
-            let confirmed = matches!(answer.trim().to_lowercase().as_str(), "y" | "yes");
-            ensure!(confirmed, "not confirmed; nothing was submitted");
-        }
+        let mode = if self.gate.is_live() {
+            "LIVE MODE: this charges real money."
+        } else {
+            "Test mode: no money moves, but the worker marks the rows as paid."
+        };
+        lines.push(mode.to_owned());
+        confirm(&lines.join("\n"))?;
         // Totals of no rows say nothing about the mapping.
         state.confirmed = summary.totals.count() > 0;
         state.write(&self.state_file)
@@ -268,7 +241,7 @@ impl Source {
         row.names_payer() || (!self.payers_only_in_rows && self.gate.knows_payer(&debt.customer))
     }
 
-    /// Says why the ledger's outcome does not belong into this row. `None`: it does.
+    /// Says why the ledger's outcome does not belong in this row. `None`: it does.
     fn foreign_outcome(&self, row: &Row, recorded: &Recorded) -> Option<String> {
         let reused = recorded.reused_id(row).filter(|_| !self.trust_row_ids);
         recorded.rehearsal(self.gate.is_live()).or(reused)

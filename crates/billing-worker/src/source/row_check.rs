@@ -10,11 +10,12 @@ use billing_client::LeaseGuard;
 use billing_core::Bill;
 use billing_gate::{Payer, PayerChoice};
 use billing_source::{Debt, Error, Row, RowState};
-use billing_worker::{ChargeCheck, Clearance, StopSignal};
 use futures::future::BoxFuture;
 
 use super::ledger::{Recorded, submission, submitted_due_s};
 use super::{CANCEL_REASON, FAILED_PAUSE, Source};
+use crate::check::{ChargeCheck, Clearance};
+use crate::stop::StopSignal;
 
 /// How long an invoice waits whose row needs an operator. Longer than the default of `--patience`,
 /// so that `--until-empty` does not wait for it.

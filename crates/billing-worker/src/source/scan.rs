@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::Failure;
 use billing_client::v1::InvoiceStatus;
-use billing_sheets::grouped;
+use billing_core::money::grouped;
 use billing_source::{Debt, Row, RowState};
 
 use super::ledger::{Recorded, history, submission};

@@ -1,14 +1,12 @@
-//! The flags for webhooks, and the start of their server. The signing secret is never a flag.
+//! The flags for webhooks. The signing secret is never a flag.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use billing_client::Client;
 use billing_env::loopback_or_insecure;
-use billing_gate::{EventRecorder, Gate, WebhookSecrets};
-use billing_worker::{RunOptions, Stopper, serve_webhooks};
-use tokio::task::JoinHandle;
+use billing_gate::WebhookSecrets;
+
+use crate::worker::WebhookOptions;
 
 const SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
 
@@ -34,38 +32,12 @@ pub struct WebhookArgs {
     webhook_secret_file: Option<PathBuf>,
 }
 
-/// The running server for webhooks.
-pub struct RunningWebhooks {
-    stopper: Stopper,
-    server: JoinHandle<()>,
-}
-
-impl RunningWebhooks {
-    /// Returns when the events that have arrived are answered.
-    pub async fn stop(self) {
-        self.stopper.stop();
-        if let Err(error) = self.server.await {
-            tracing::error!(%error, "the server for webhooks panicked");
-        }
-    }
-}
-
 impl WebhookArgs {
     /// Returns None without `--webhook-listen`.
-    pub async fn start(
-        &self,
-        client: &Client,
-        gate: &Arc<Gate>,
-        options: &RunOptions,
-        insecure: bool,
-    ) -> anyhow::Result<Option<RunningWebhooks>> {
+    pub fn options(&self, insecure: bool) -> anyhow::Result<Option<WebhookOptions>> {
         let Some(address) = &self.webhook_listen else {
             return Ok(None);
         };
-        ensure!(
-            gate.is_stripe(),
-            "--webhook-listen reads Stripe's events, and --provider names another API"
-        );
         ensure!(
             address.rfind(':').is_some_and(|colon| colon > 0) && !address.contains('/'),
             "--webhook-listen needs HOST:PORT, such as 127.0.0.1:7401"
@@ -74,20 +46,7 @@ impl WebhookArgs {
             loopback_or_insecure(address, insecure).is_ok(),
             "--webhook-listen {address} would receive customers' data in plain text from other machines: listen on 127.0.0.1, or pass --insecure if you trust the network to your proxy"
         );
-        let recorder = EventRecorder {
-            gate: gate.clone(),
-            client: client.clone(),
-            secrets: self.secrets()?,
-            holder: options.holder.clone(),
-            lease_ttl: options.session_ttl,
-        };
-        crate::identity::require_for("--webhook-listen", client).await?;
-        let listener = client.env().net.listen(address).await;
-        let listener = listener.with_context(|| format!("--webhook-listen {address}"))?;
-        tracing::info!("receiving webhooks at http://{}", listener.local_addr()?);
-        let (stopper, stop) = Stopper::new();
-        let server = tokio::spawn(serve_webhooks(listener, recorder, stop));
-        Ok(Some(RunningWebhooks { stopper, server }))
+        Ok(Some(WebhookOptions::new(address, self.secrets()?)))
     }
 
     fn secrets(&self) -> anyhow::Result<WebhookSecrets> {

@@ -9,9 +9,13 @@ use std::time::Duration;
 use billing_client::{Client, v1};
 use billing_env::MonoTime;
 use billing_gate::{Gate, Slowed};
-use billing_worker::Tally;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::tally::Tally;
+use crate::worker::Handle;
+
+/// The name by which `--log` selects the progress lines.
+const LOG_TARGET: &str = "billing_worker::progress";
 const REDRAW_EVERY: Duration = Duration::from_millis(200);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 /// How often the pace and the number of pending invoices are measured.
@@ -41,7 +45,13 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(tally: Arc<Tally>, gate: Arc<Gate>, client: Client) -> Progress {
+    pub fn new(worker: Handle) -> Progress {
+        let Handle {
+            client,
+            gate,
+            tally,
+            ..
+        } = worker;
         Progress {
             measured_at: client.env().clock.monotonic(),
             tally,
@@ -79,8 +89,8 @@ impl Progress {
                 }
                 None => {
                     let line = self.line();
-                    tracing::info!(live = self.gate.is_live(), "{line}");
-                    crate::systemd::status(&line);
+                    tracing::info!(target: LOG_TARGET, live = self.gate.is_live(), "{line}");
+                    super::systemd::status(&line);
                 }
             }
         }
@@ -144,7 +154,7 @@ pub async fn show_line(line: impl Fn() -> String) -> std::convert::Infallible {
             }
             None => {
                 tokio::time::sleep(LOG_EVERY).await;
-                tracing::info!("{}", line());
+                tracing::info!(target: LOG_TARGET, "{}", line());
             }
         }
     }

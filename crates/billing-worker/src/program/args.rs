@@ -1,49 +1,31 @@
 //! The flags and environment variables of `billing-worker`. The provider's key is never a flag:
 //! other users of the machine can read a process's arguments.
+//!
+//! A flag with a variable is also a key of the `--config` file. A flag that confirms a risk or ends
+//! one run must have no variable, so that only the command line can give it.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use billing_client::Client;
+use billing_client::{Client, ClientBuilder};
 use billing_env::loopback_or_insecure;
 use billing_gate::{Api, Endpoint, GateConfig, Payer, Payers, Profile, SHIPPED, SecretKey};
+use billing_sheets::{Encoding, Mapping, Options};
 use billing_tls::{ClientFlags, ClientVariables};
-use billing_worker::RunOptions;
-use clap::Parser;
 
-use crate::payers;
-use crate::webhook_args::WebhookArgs;
+use super::http::HttpArgs;
+use super::source_args::SourceArgs;
+use super::webhook_args::WebhookArgs;
+use crate::payers::PayersFile;
+use crate::run::RunOptions;
+use crate::worker::Config;
 
 /// The value of `--payers` that names no file.
-const PAYERS_AT_PROVIDER: &str = "stripe";
+pub const PAYERS_AT_PROVIDER: &str = "stripe";
 
-const ABOUT: &str = "Charges the due invoices of a cluster through a payment provider.";
-
-const LONG_ABOUT: &str = "\
-Charges the due invoices of a cluster through a payment provider. It claims invoices, charges them, and releases their leases. \
-Run as many workers as you like, on any machines: the cluster makes sure that each invoice is charged once. If the outcome of a \
-charge is unknown, this worker or another one continues it with the same idempotency key.";
-
-const AFTER_HELP: &str = "\
-Examples:
-  BILLING_PROVIDER_KEY=sk_test_sandbox billing-worker --until-empty     # charge the due invoices, then end
-  billing-worker --provider-key-file /run/secrets/stripe
-  billing-worker --payers payers.csv --until-empty                      # each customer's own payment method
-  billing-worker --live --provider-url https://api.stripe.com --provider-key-file KEY --payers stripe --limit 1 --until-empty
-                                                                        # one real charge
-
-Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
-its other leases. A second signal ends it at once.
-
-Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or are in doubt for longer than --patience, or the \
-cluster denies the worker; 2 failed.";
-
-#[derive(Debug, Parser)]
-#[command(name = "billing-worker", version, about = ABOUT, long_about = LONG_ABOUT, after_help = AFTER_HELP)]
+#[derive(Debug, clap::Args)]
 pub struct Args {
-    #[command(subcommand)]
-    pub command: Option<crate::commands::Command>,
     /// Addresses of some or all nodes of the cluster, separated by commas.
     #[arg(
         long,
@@ -67,7 +49,7 @@ pub struct Args {
         value_name = "N"
     )]
     concurrency: u16,
-    /// End when no submitted invoice is due, in doubt, or leased by another worker.
+    /// Exit when no submitted invoice is due, in doubt, or leased by another worker.
     #[arg(long)]
     until_empty: bool,
     /// With --until-empty: wait for invoices that become due within this time, and as long for a
@@ -111,8 +93,8 @@ pub struct Args {
     provider_url: String,
     /// Allow plain HTTP to a provider on another machine, and for webhooks from other machines.
     #[arg(long, help_heading = "Provider")]
-    pub insecure: bool,
-    /// Trust the certificates in this PEM file instead of the public authorities.
+    insecure: bool,
+    /// Trust the certificates in this PEM file instead of the public CAs.
     #[arg(
         long,
         env = "BILLING_WORKER_PROVIDER_CA",
@@ -123,7 +105,7 @@ pub struct Args {
     /// Charge real money. A live key needs it, a test key refuses it, and the URL must be https.
     #[arg(long, help_heading = "Provider")]
     live: bool,
-    /// End after charging N invoices. If fewer are due, the worker waits for more, unless you pass
+    /// Exit after charging N invoices. If fewer are due, the worker waits for more, unless you pass
     /// --until-empty.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Provider")]
     limit: Option<u64>,
@@ -180,9 +162,9 @@ pub struct Args {
         conflicts_with = "payment_method",
         help_heading = "Provider"
     )]
-    pub payers: Option<PathBuf>,
+    payers: Option<PathBuf>,
     #[command(flatten)]
-    pub payers_sheet: payers::PayersSheet,
+    payers_sheet: PayersSheet,
     /// Without --payers: the payment method of all customers, such as a test card.
     #[arg(
         long,
@@ -197,13 +179,57 @@ pub struct Args {
     credentials: ClientFlags<Variables>,
 
     #[command(flatten)]
-    pub source: crate::source::SourceArgs,
+    source: SourceArgs,
 
     #[command(flatten)]
-    pub webhooks: WebhookArgs,
+    webhooks: WebhookArgs,
 
     #[command(flatten)]
-    pub http: crate::http::HttpArgs,
+    pub http: HttpArgs,
+}
+
+// The flags that say how to read the payers file.
+#[derive(Debug, clap::Args)]
+struct PayersSheet {
+    /// The payers file's headings, such as 'customer_id=Name,provider_customer=Stripe ID'. Nothing
+    /// after the = means that the file has no such column.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYERS_COLUMNS",
+        value_name = "COLUMN=HEADING,...",
+        requires = "payers",
+        help_heading = "Provider"
+    )]
+    payers_columns: Option<Mapping>,
+    /// The code page of a payers file that is neither UTF-8 nor UTF-16, such as windows-1252.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYERS_ENCODING",
+        value_name = "NAME",
+        requires = "payers",
+        help_heading = "Provider"
+    )]
+    payers_encoding: Option<Encoding>,
+    /// The sheet to read, if the payers file is a workbook with several.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYERS_SHEET",
+        value_name = "NAME",
+        requires = "payers",
+        help_heading = "Provider"
+    )]
+    payers_sheet: Option<String>,
+}
+
+impl PayersSheet {
+    fn options(&self) -> Options {
+        Options {
+            columns: self.payers_columns.clone().unwrap_or_default(),
+            encoding: self.payers_encoding,
+            sheet: self.payers_sheet.clone(),
+            flag_prefix: "payers-",
+        }
+    }
 }
 
 /// The environment variables of the flags for TLS and identity.
@@ -218,12 +244,39 @@ impl ClientVariables for Variables {
 }
 
 impl Args {
-    pub fn client(&self) -> anyhow::Result<Client> {
+    /// Reads the files and the secrets that the flags name.
+    pub fn config(&self) -> anyhow::Result<Config> {
+        let source = self.source.options()?;
+        let of_source = source.as_ref().and_then(|source| source.config.payers());
+        let (payers, payers_file) = match self.payers.as_deref().or(of_source) {
+            Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => (Payers::AtProvider, None),
+            Some(path) => {
+                let file = PayersFile::new(path, self.payers_sheet.options());
+                (file.read()?, Some(file))
+            }
+            None => (self.same_payer_for_all(), None),
+        };
+        Ok(Config {
+            gate: self.gate(payers)?,
+            cluster: self.cluster()?,
+            run: self.run_options(),
+            payers_file,
+            source,
+            webhooks: self.webhooks.options(self.insecure)?,
+        })
+    }
+
+    /// For a command that charges nobody, and so needs no payers.
+    pub fn reading_gate(&self) -> anyhow::Result<GateConfig> {
+        self.gate(self.same_payer_for_all())
+    }
+
+    pub fn cluster(&self) -> anyhow::Result<ClientBuilder> {
         let mut builder = Client::builder().endpoints(self.endpoints.iter().cloned());
         if self.otlp_endpoint.is_some() {
             builder = builder.trace_parent(billing_observe::traces::trace_parent);
         }
-        Ok(builder.credentials(self.credentials.load()?).build()?)
+        Ok(builder.credentials(self.credentials.load()?))
     }
 
     /// The worker's name in leases and traces.
@@ -233,30 +286,18 @@ impl Args {
             .unwrap_or_else(|| format!("worker-{}", std::process::id()))
     }
 
-    /// Without `--payers`, takes the payers that the `--source` file names.
-    pub fn with_source_payers(mut self) -> anyhow::Result<Args> {
-        if self.payers.is_none() {
-            self.payers = self
-                .source
-                .config()?
-                .and_then(|config| config.payers().map(PathBuf::from));
-        }
-        Ok(self)
+    fn same_payer_for_all(&self) -> Payers {
+        Payers::Everyone(Payer {
+            provider_customer: None,
+            payment_method: self.payment_method.clone(),
+        })
     }
 
-    pub fn gate(&self) -> anyhow::Result<GateConfig> {
+    fn gate(&self, payers: Payers) -> anyhow::Result<GateConfig> {
         let table = match &self.profiles {
             None => SHIPPED.to_owned(),
             Some(path) => billing_env::read_small_text(path)
                 .with_context(|| format!("cannot read profiles {}", path.display()))?,
-        };
-        let payers = match &self.payers {
-            Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => Payers::AtProvider,
-            Some(path) => payers::read(path, &self.payers_sheet.options())?,
-            None => Payers::Everyone(Payer {
-                provider_customer: None,
-                payment_method: self.payment_method.clone(),
-            }),
         };
         let profile = Profile::named(&self.provider, &table)?;
         Ok(GateConfig {
@@ -271,12 +312,6 @@ impl Args {
             provider: self.provider.clone(),
             profile,
         })
-    }
-
-    /// The payers file, if there is one.
-    pub fn payers_file(&self) -> Option<PathBuf> {
-        let file = self.payers.clone();
-        file.filter(|path| path.as_os_str() != PAYERS_AT_PROVIDER)
     }
 
     fn key(&self, profile: &Profile) -> anyhow::Result<SecretKey> {
@@ -309,11 +344,8 @@ impl Args {
         Ok(endpoint)
     }
 
-    pub fn run_options(&self) -> anyhow::Result<RunOptions> {
-        if self.concurrency == 0 {
-            bail!("--concurrency must be 1 or more");
-        }
-        Ok(RunOptions {
+    fn run_options(&self) -> RunOptions {
+        RunOptions {
             holder: self.holder(),
             session_ttl: self.session_ttl,
             concurrency: self.concurrency.into(),
@@ -321,7 +353,7 @@ impl Args {
             patience: self.patience,
             grace: self.grace,
             limit: self.limit,
-        })
+        }
     }
 }
 
@@ -330,14 +362,9 @@ mod tests {
     use super::*;
 
     fn args(words: &[&str]) -> Args {
-        Args::try_parse_from(std::iter::once("billing-worker").chain(words.iter().copied()))
-            .expect("flags")
-    }
-
-    #[test]
-    fn the_flags_are_consistent() {
-        use clap::CommandFactory;
-        Args::command().debug_assert();
+        let command = billing_settings::command::<Args>().no_binary_name(true);
+        let matches = command.try_get_matches_from(words).expect("flags");
+        clap::FromArgMatches::from_arg_matches(&matches).expect("flags")
     }
 
     #[test]
@@ -371,10 +398,5 @@ mod tests {
         for wrong in ["http://pay.example:80", "127.0.0.1:9", "api.stripe.com"] {
             assert!(endpoint(&["--provider-url", wrong]).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn zero_concurrent_charges_are_refused() {
-        assert!(args(&["--concurrency", "0"]).run_options().is_err());
     }
 }

@@ -2,16 +2,15 @@
 //! docs/operate/monitor.md.
 
 use std::future::ready;
-use std::sync::Arc;
 
 use anyhow::Context;
 use axum::routing::get;
-use billing_client::Client;
 use billing_gate::{Gate, Slowed};
 use billing_observe::{HttpServer, Scrape, plain_connections, probes};
-use billing_worker::{RunPhase, Tally};
 
 use crate::source::Health;
+use crate::tally::{RunPhase, Tally};
+use crate::worker::Handle;
 
 const CONNECTIONS_MAX: usize = 64;
 
@@ -29,21 +28,20 @@ pub struct HttpArgs {
 }
 
 impl HttpArgs {
-    /// Returns None without `--http-listen`. `source`: the health of `--source`, if there is one.
-    pub async fn start(
-        &self,
-        client: &Client,
-        gate: &Arc<Gate>,
-        tally: &Arc<Tally>,
-        source: Option<Arc<Health>>,
-    ) -> anyhow::Result<Option<HttpServer>> {
+    /// Returns None without `--http-listen`.
+    pub async fn start(&self, worker: Handle) -> anyhow::Result<Option<HttpServer>> {
         let address = &self.http_listen;
         if address == "off" {
             return Ok(None);
         }
-        let started_unix_ms = client.env().clock.wall_ms();
-        let (gate, tally, probed) = (gate.clone(), tally.clone(), tally.clone());
-        let (tls, probed_source) = (client.tls().cloned(), source.clone());
+        let Handle {
+            client,
+            gate,
+            tally,
+            source,
+        } = worker;
+        let (started_unix_ms, tls) = (client.env().clock.wall_ms(), client.tls().cloned());
+        let (probed, probed_source) = (tally.clone(), source.clone());
         let metrics = move || {
             let mut scrape = Scrape::of_process(started_unix_ms);
             add_run(&mut scrape, &tally, source.as_deref());

@@ -1,0 +1,81 @@
+//! `billing-worker` without a subcommand: runs a worker, shows its progress, and turns its ending
+//! into an exit code.
+
+use std::io::Write;
+
+use anyhow::Result;
+use billing_env::Env;
+use tokio::task::JoinSet;
+
+use super::args::Args;
+use super::progress::{self, Progress};
+use super::signals::Signals;
+use super::{DONE, FAILED, REFUSED_OR_UNFINISHED, systemd};
+use crate::run::Ending;
+use crate::stop::Stopper;
+use crate::tally::Totals;
+use crate::worker::Worker;
+
+/// Returns the exit code.
+pub async fn run(args: &Args) -> Result<u8> {
+    let worker = Worker::new(args.config()?, Env::real())?;
+    let handle = worker.handle();
+    // The probes must answer while a new source is read, which may take long.
+    let http = args.http.start(handle.clone()).await?;
+    // Signals are not handled yet, so Ctrl-C ends the question about a new source.
+    let worker = worker.open().await?;
+    let (stopper, shutdown) = Stopper::new();
+    let mut background = JoinSet::new();
+    background.spawn(stop_on_signals(Signals::handle()?, stopper));
+    background.spawn(Progress::new(handle.clone()).show());
+    systemd::ready();
+    let ending = worker.run(shutdown).await;
+    if let Some(http) = http {
+        http.finish().await;
+    }
+    drop(background);
+    progress::clear();
+    let totals = handle.tally.totals();
+    writeln!(std::io::stdout(), "{totals}")?;
+    Ok(explain(ending?, &totals))
+}
+
+/// Says why the run has ended with work left. Returns the exit code.
+fn explain(ending: Ending, totals: &Totals) -> u8 {
+    match ending {
+        Ending::Empty | Ending::Stopped | Ending::LimitReached => {}
+        Ending::Unfinished { in_doubt: false } => {
+            tracing::info!("the remaining invoices are not due yet");
+        }
+        Ending::Unfinished { in_doubt: true } => {
+            tracing::warn!(
+                "some invoices are in doubt, and their next attempt is later than --patience allows: billingctl charge list --in-doubt"
+            );
+            return REFUSED_OR_UNFINISHED;
+        }
+        Ending::Refused(why) => {
+            eprintln!("billing-worker: refused: {why}");
+            return REFUSED_OR_UNFINISHED;
+        }
+    }
+    if totals.refused == 0 {
+        DONE
+    } else {
+        REFUSED_OR_UNFINISHED
+    }
+}
+
+/// The first signal stops the run. At the second, the process exits.
+async fn stop_on_signals(mut signals: Signals, stopper: Stopper) {
+    signals.next().await;
+    tracing::info!(
+        "stopping: finishing the charges that have begun, and releasing all other leases; a second signal ends the worker at once"
+    );
+    systemd::stopping();
+    stopper.stop();
+    signals.next().await;
+    eprintln!(
+        "billing-worker: ended at once; another worker continues the charges that are in doubt"
+    );
+    std::process::exit(FAILED.into());
+}

@@ -1,0 +1,98 @@
+//! The command line of `billing-worker`: its subcommands, and the flags that they share with a
+//! charge run.
+
+use std::path::PathBuf;
+
+use clap::{Arg, CommandFactory};
+
+use super::args::Args;
+use super::reconcile::ReconcileArgs;
+use super::statement::StatementCommand;
+
+const ABOUT: &str = "Charges the due invoices of a cluster through a payment provider.";
+
+const LONG_ABOUT: &str = "\
+Charges the due invoices of a cluster through a payment provider. It claims invoices, charges them, and releases their leases. \
+Run as many workers as you like, on any machines: the cluster makes sure that each invoice is charged once. If the outcome of a \
+charge is unknown, this worker or another one continues it with the same idempotency key.";
+
+const AFTER_HELP: &str = "\
+Examples:
+  BILLING_PROVIDER_KEY=sk_test_sandbox billing-worker --until-empty     # charge the due invoices, then exit
+  billing-worker --provider-key-file /run/secrets/stripe
+  billing-worker --config worker.toml                                   # settings from a file
+  billing-worker --payers payers.csv --until-empty                      # each customer's own payment method
+  billing-worker --live --provider-url https://api.stripe.com --provider-key-file KEY --payers stripe --limit 1 --until-empty
+                                                                        # one real charge
+
+Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
+its other leases. After a second signal it exits at once.
+
+Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or are in doubt for longer than --patience, or the \
+cluster denies the worker; 2 failed.";
+
+/// The fields of `Args` that may also follow a subcommand.
+const SHARED_FLAGS: &[&str] = &[
+    "endpoints",
+    "log",
+    "provider",
+    "provider_url",
+    "insecure",
+    "provider_ca",
+    "live",
+    "rate",
+    "provider_key_file",
+    "account",
+    "profiles",
+];
+
+#[derive(Debug, clap::Parser)]
+#[command(name = "billing-worker", version, about = ABOUT, long_about = LONG_ABOUT, after_help = AFTER_HELP)]
+pub struct Cli {
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// Settings as TOML. Each flag with a variable has a key: the flag with underscores. Flags and
+    /// variables win over the file. Paths in it are relative to its folder.
+    #[arg(
+        long,
+        global = true,
+        env = "BILLING_WORKER_CONFIG",
+        value_name = "FILE"
+    )]
+    pub config: Option<PathBuf>,
+    #[command(flatten)]
+    pub args: Args,
+}
+
+/// What to do instead of a charge run.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Compare the provider's charges with the ledger.
+    Reconcile(ReconcileArgs),
+    /// Create the key that signs statements, or verify statements offline.
+    #[command(subcommand)]
+    Statement(StatementCommand),
+}
+
+/// The declaration of [`Cli`], with the shared flags.
+pub fn command() -> clap::Command {
+    let command = Cli::command().mut_args(|flag| {
+        if SHARED_FLAGS.contains(&flag.get_id().as_str()) {
+            flag.global(true)
+        } else {
+            flag
+        }
+    });
+    // `statement` connects to nothing, so its help leaves these flags out.
+    let shared = command.get_arguments().filter(|flag| flag.is_global_set());
+    let hidden: Vec<Arg> = shared.map(|flag| flag.clone().hide(true)).collect();
+    command.mut_subcommand("statement", |statement| statement.args(hidden))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_flags_are_consistent() {
+        super::command().debug_assert();
+    }
+}

@@ -1,0 +1,80 @@
+//! The process of `billing-worker`: flags, log, runtime and exit codes.
+
+mod args;
+mod charge;
+mod commands;
+mod config_file;
+mod http;
+mod output;
+mod progress;
+mod reconcile;
+mod signals;
+mod source_args;
+mod statement;
+mod systemd;
+mod webhook_args;
+
+use std::io::IsTerminal;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use billing_observe::traces::Traces;
+use tokio::runtime::Runtime;
+use tracing_subscriber::{EnvFilter, prelude::*};
+
+use self::args::Args;
+use self::commands::{Cli, Command};
+
+const DONE: u8 = 0;
+const REFUSED_OR_UNFINISHED: u8 = 1;
+const FAILED: u8 = 2;
+
+/// Runs the command of this process's arguments.
+pub fn main() -> ExitCode {
+    let words = std::env::args_os().collect();
+    let result = config_file::parse(commands::command(), words).and_then(|(cli, from_file)| {
+        run(cli).map_err(|error| from_file.explain(&format!("{error:#}")))
+    });
+    ExitCode::from(result.unwrap_or_else(|error| {
+        if let Some(usage) = error.downcast_ref::<clap::Error>() {
+            usage.exit();
+        }
+        eprintln!("billing-worker: {error:#}");
+        FAILED
+    }))
+}
+
+/// Returns the exit code.
+fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
+    let _traces = start_telemetry(&args)?;
+    match command {
+        None => runtime()?.block_on(charge::run(&args)),
+        Some(Command::Reconcile(reconcile)) => reconcile.run(&args),
+        Some(Command::Statement(statement)) => statement.run(),
+    }
+}
+
+/// One thread is enough: the worker mostly waits for the network.
+fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+}
+
+/// Starts the log. Traces are exported until the result is dropped.
+fn start_telemetry(args: &Args) -> Result<Option<Traces>> {
+    let filter = EnvFilter::try_new(&args.log).context("--log is not a valid filter")?;
+    let traces = args
+        .otlp_endpoint
+        .as_deref()
+        .map(|to| Traces::start(to, "billing-worker", args.holder()))
+        .transpose()
+        .map_err(anyhow::Error::from_boxed)?;
+    let log = tracing_subscriber::fmt::layer()
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(progress::stderr);
+    let mut layers = vec![log.with_filter(filter).boxed()];
+    layers.extend(traces.as_ref().map(Traces::layer));
+    tracing_subscriber::registry().with(layers).init();
+    Ok(traces)
+}

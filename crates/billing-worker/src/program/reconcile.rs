@@ -1,0 +1,144 @@
+//! `billing-worker reconcile`: its flags, its progress line and its output.
+
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use billing_client::Client;
+use billing_env::Env;
+use billing_gate::Gate;
+use billing_source::Config;
+use jiff::tz::TimeZone;
+
+use super::args::Args;
+use super::output::OutputFormat;
+use super::signals::Signals;
+use super::{DONE, REFUSED_OR_UNFINISHED, progress, runtime};
+use crate::reconcile::{
+    CompareOptions, Options, Period, Report, StatementOptions, Steps, now, reconcile,
+};
+use crate::statement::SigningKey;
+
+const AFTER_HELP: &str = "\
+Examples:
+  billing-worker reconcile --since today
+  billing-worker reconcile --since 2026-12-01 --fix
+  billing-worker reconcile --since yesterday --source billing.toml
+  billing-worker reconcile --since 2026-12 --until 2026-12 --statement FILE --signing-key KEY
+
+It only reads at the provider, also with --live.
+
+Exit codes: 0 no difference is left; 1 the ledger differs from the provider or the database; 2 the comparison is incomplete.";
+
+/// The flags of `billing-worker reconcile`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct ReconcileArgs {
+    /// Start of the period: today, yesterday, last-month, 2026-12, 2026-12-01, a time such as
+    /// 2026-12-01T08:00, or 30d for 30 days ago.
+    #[arg(long, value_name = "DATE")]
+    since: String,
+    /// End of the period. A day or a month is included [default: now].
+    #[arg(long, value_name = "DATE")]
+    until: Option<String>,
+    /// Time zone of the dates, such as UTC or Europe/Berlin [default: that of this machine].
+    #[arg(long, value_name = "ZONE", value_parser = billing_sheets::time_zone)]
+    time_zone: Option<TimeZone>,
+    /// Also compare the database that this file describes. Needs only read access to it.
+    #[arg(long, value_name = "FILE")]
+    source: Option<PathBuf>,
+    #[command(flatten)]
+    compare: CompareOptions,
+    /// The form of the result.
+    #[arg(short, long, default_value = "text", value_name = "FORMAT")]
+    output: OutputFormat,
+    /// Write the payments and the result to this new file, as a signed statement.
+    #[arg(long, value_name = "FILE", help_heading = "Statement")]
+    statement: Option<PathBuf>,
+    /// The private key that signs the statement. `billing-worker statement key` creates it.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_SIGNING_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Statement"
+    )]
+    signing_key: Option<PathBuf>,
+    /// Link the statement to this one, which must end where --since begins.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "statement",
+        help_heading = "Statement"
+    )]
+    previous: Option<PathBuf>,
+}
+
+impl ReconcileArgs {
+    /// Returns the exit code. `worker` names the cluster and the provider.
+    pub fn run(self, worker: &Args) -> Result<u8> {
+        let env = Env::real();
+        let now = now(&env)?.to_zoned(self.time_zone.clone().unwrap_or_else(TimeZone::system));
+        let period = Period::parse(&self.since, self.until.as_deref(), &now)?;
+        let gate = Gate::new(env.clone(), worker.reading_gate()?)?;
+        gate.check_lists_charges()?;
+        let client = worker.cluster()?.env(env).build()?;
+        eprintln!("dates are in time zone {}", billing_sheets::zone_name(&now));
+        let output = self.output;
+        let report = runtime()?.block_on(self.compare(&client, &gate, period));
+        progress::clear();
+        let report = report.context("no result")?;
+        let mut stdout = BufWriter::new(std::io::stdout().lock());
+        output.write(&mut stdout, &report)?;
+        stdout.flush()?;
+        Ok(if report.summary.ok {
+            DONE
+        } else {
+            REFUSED_OR_UNFINISHED
+        })
+    }
+
+    /// Fails at the first signal.
+    async fn compare(self, client: &Client, gate: &Gate, period: Period) -> Result<Report> {
+        let options = Options {
+            period,
+            source: self.source.as_deref().map(Config::read).transpose()?,
+            statement: self.statement()?,
+            compare: self.compare,
+        };
+        let (mut signals, steps) = (Signals::handle()?, Steps::default());
+        tokio::select! {
+            report = reconcile(client, gate, options, &steps) => report,
+            never = progress::show_line(|| steps.line(gate)) => match never {},
+            effect = signals.next() => bail!(effect),
+        }
+    }
+
+    fn statement(&self) -> Result<Option<StatementOptions>> {
+        let Some(file) = self.statement.clone() else {
+            return Ok(None);
+        };
+        let key = SigningKey::read(self.signing_key.as_ref().context(
+            "--statement needs --signing-key FILE: create one with `billing-worker statement key FILE`",
+        )?)?;
+        let previous = self.previous.clone();
+        Ok(Some(StatementOptions {
+            file,
+            key,
+            previous,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches;
+
+    use super::*;
+
+    #[test]
+    fn the_library_compares_with_the_defaults_of_the_flags() {
+        let matches = billing_settings::command::<CompareOptions>().get_matches_from(["reconcile"]);
+        let of_flags = CompareOptions::from_arg_matches(&matches).expect("defaults");
+        assert_eq!(of_flags, CompareOptions::default());
+    }
+}

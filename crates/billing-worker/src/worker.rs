@@ -1,0 +1,238 @@
+//! Puts a whole worker together: client, gate, charge run, payers file, source and webhooks. Runs on
+//! the caller's runtime, and reads no flag and no terminal.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use billing_client::{Client, ClientBuilder};
+use billing_env::{Env, Listener};
+use billing_gate::{EventRecorder, Gate, GateConfig, Payers, WebhookSecrets};
+use tokio::task::JoinSet;
+
+use crate::payers::PayersFile;
+use crate::run::{Ending, Run, RunOptions};
+use crate::source::{Health, Source, SourceOptions};
+use crate::stop::{StopSignal, Stopper};
+use crate::tally::Tally;
+use crate::webhooks::serve_webhooks;
+use crate::without_payer::InvoicesWithoutPayer;
+
+/// All that a worker needs to know.
+#[non_exhaustive]
+pub struct Config {
+    /// How to reach the cluster. The worker sets the builder's [`Env`].
+    pub cluster: ClientBuilder,
+    pub gate: GateConfig,
+    pub run: RunOptions,
+    /// The file from which `gate.payers` was read. The worker reads it again when it changes.
+    pub payers_file: Option<PayersFile>,
+    pub source: Option<SourceOptions>,
+    pub webhooks: Option<WebhookOptions>,
+}
+
+impl Config {
+    /// A worker that only charges the submitted invoices.
+    pub fn new(cluster: ClientBuilder, gate: GateConfig, run: RunOptions) -> Config {
+        Config {
+            cluster,
+            gate,
+            run,
+            payers_file: None,
+            source: None,
+            webhooks: None,
+        }
+    }
+}
+
+/// Where the worker receives the provider's events.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WebhookOptions {
+    /// `HOST:PORT` for plain HTTP. The caller decides whether other machines may reach it.
+    pub listen: String,
+    pub secrets: WebhookSecrets,
+}
+
+impl WebhookOptions {
+    pub fn new(listen: impl Into<String>, secrets: WebhookSecrets) -> WebhookOptions {
+        let listen = listen.into();
+        WebhookOptions { listen, secrets }
+    }
+}
+
+/// Runs a worker until its work, its limit or `shutdown` ends it. Dropping the future stops all of
+/// its tasks, and charges that have begun stay in doubt.
+///
+/// The worker takes time, random numbers and its connections to cluster and provider from `env`.
+/// The database drivers use their own sockets and threads. The future is not `Send`: await it in
+/// `block_on` or on a `LocalSet`. To watch the worker, take the steps of [`Worker`] yourself.
+pub async fn start(config: Config, env: Env, mut shutdown: StopSignal) -> Result<Ending> {
+    let worker = Worker::new(config, env)?;
+    let worker = tokio::select! {
+        biased;
+        () = shutdown.received() => return Ok(Ending::Stopped),
+        worker = worker.open() => worker?,
+    };
+    worker.run(shutdown).await
+}
+
+/// The parts of a worker that its owner may use meanwhile, from any thread. Cheap to clone.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Handle {
+    pub client: Client,
+    pub gate: Arc<Gate>,
+    pub tally: Arc<Tally>,
+    /// `None`: the worker has no source.
+    pub source: Option<Arc<Health>>,
+}
+
+/// A worker with a valid configuration. It has connected to nothing yet.
+pub struct Worker {
+    handle: Handle,
+    options: RunOptions,
+    /// The configuration names each customer's payment method, not one for all.
+    has_payers: bool,
+    payers_file: Option<PayersFile>,
+    source: Option<SourceOptions>,
+    webhooks: Option<WebhookOptions>,
+}
+
+impl Worker {
+    pub fn new(config: Config, env: Env) -> Result<Worker> {
+        let has_payers = !matches!(config.gate.payers, Payers::Everyone(_));
+        let gate = Arc::new(Gate::new(env.clone(), config.gate)?);
+        let client = config.cluster.env(env).build()?;
+        ensure!(
+            config.run.concurrency > 0,
+            "--concurrency must be 1 or more"
+        );
+        ensure!(
+            config.webhooks.is_none() || gate.is_stripe(),
+            "--webhook-listen reads Stripe's events, and --provider names another API"
+        );
+        Ok(Worker {
+            handle: Handle {
+                client,
+                gate,
+                tally: Arc::default(),
+                source: config.source.as_ref().map(|_| Arc::default()),
+            },
+            options: config.run,
+            has_payers,
+            payers_file: config.payers_file,
+            source: config.source,
+            webhooks: config.webhooks,
+        })
+    }
+
+    pub fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
+    /// Opens the database, has a new mapping confirmed, and binds the port for webhooks. Submits and
+    /// charges nothing, so it is safe to cancel. With a new mapping it reads all due rows.
+    pub async fn open(self) -> Result<OpenWorker> {
+        let Handle { client, gate, .. } = &self.handle;
+        let mut source = None;
+        if let Some((options, health)) = self.source.zip(self.handle.source.clone()) {
+            let run = self.options.clone();
+            source = Some(Source::open(options, client, gate, run, self.has_payers, health).await?);
+        }
+        if gate.is_live() {
+            tracing::warn!("LIVE MODE: this run charges real money");
+        }
+        let mut webhooks = None;
+        if let Some(options) = self.webhooks {
+            webhooks = Some(Webhooks::bind(options, &self.handle, &self.options).await?);
+        }
+        Ok(OpenWorker {
+            handle: self.handle,
+            options: self.options,
+            payers_file: self.payers_file,
+            source,
+            webhooks,
+        })
+    }
+}
+
+/// A worker that is ready to charge.
+pub struct OpenWorker {
+    handle: Handle,
+    options: RunOptions,
+    payers_file: Option<PayersFile>,
+    source: Option<Arc<Source>>,
+    webhooks: Option<Webhooks>,
+}
+
+impl OpenWorker {
+    /// The address for webhooks, with the real port.
+    pub fn webhook_address(&self) -> Option<SocketAddr> {
+        self.webhooks.as_ref().map(|webhooks| webhooks.address)
+    }
+
+    /// Charges until the work, the limit or `shutdown` ends the run. Then answers the webhooks that
+    /// have arrived.
+    pub async fn run(self, shutdown: StopSignal) -> Result<Ending> {
+        let Handle {
+            client,
+            gate,
+            tally,
+            ..
+        } = self.handle;
+        let without_payer = Arc::new(InvoicesWithoutPayer::default());
+        // A panic in a task of its own interrupts no charge. A dropped set aborts its task.
+        let (mut follower, mut server) = (JoinSet::new(), JoinSet::new());
+        if let Some(file) = self.payers_file {
+            follower.spawn(file.follow(client.clone(), gate.clone(), without_payer.clone()));
+        }
+        let (server_stopper, server_stop) = Stopper::new();
+        if let Some(Webhooks {
+            listener, recorder, ..
+        }) = self.webhooks
+        {
+            server.spawn(serve_webhooks(listener, recorder, server_stop));
+        }
+        let run = Run::new(client, gate, tally, without_payer, self.options);
+        let ending = match self.source {
+            Some(source) => source.run(run, shutdown).await,
+            None => run.run(shutdown).await.map_err(Into::into),
+        };
+        server_stopper.stop();
+        if let Some(Err(error)) = server.join_next().await {
+            tracing::error!(%error, "the server for webhooks panicked");
+        }
+        ending
+    }
+}
+
+/// The bound port for webhooks.
+struct Webhooks {
+    listener: Box<dyn Listener>,
+    address: SocketAddr,
+    recorder: EventRecorder,
+}
+
+impl Webhooks {
+    async fn bind(options: WebhookOptions, worker: &Handle, run: &RunOptions) -> Result<Webhooks> {
+        let WebhookOptions { listen, secrets } = options;
+        crate::identity::require_for("--webhook-listen", &worker.client).await?;
+        let listener = worker.client.env().net.listen(&listen).await;
+        let listener = listener.with_context(|| format!("--webhook-listen {listen}"))?;
+        let address = listener.local_addr()?;
+        tracing::info!("receiving webhooks at http://{address}");
+        let recorder = EventRecorder {
+            gate: worker.gate.clone(),
+            client: worker.client.clone(),
+            secrets,
+            holder: run.holder.clone(),
+            lease_ttl: run.session_ttl,
+        };
+        Ok(Webhooks {
+            listener,
+            address,
+            recorder,
+        })
+    }
+}
