@@ -7,6 +7,7 @@ mod fake;
 mod leases;
 mod pipeline;
 mod released_api;
+mod released_items;
 mod sessions;
 mod streams;
 mod watches;

@@ -1,0 +1,287 @@
+//! What `billing-gate` exports: `Gate`, and the types and traits that its callers need.
+
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    fmt::{Debug, Display},
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::Arc,
+    time::Duration,
+};
+
+use billing_client::{Client, Failure, v1};
+use billing_core::{
+    AccountId, Bill, ChargeAttempt, Charged, Currency, CustomerId, DeclineCode, Detail,
+    FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds,
+    ProviderId, Rejection, Terms,
+};
+use billing_env::{BootTime, Env};
+use billing_gate::*;
+use serde::de::DeserializeOwned;
+
+use super::any;
+
+structs! {
+    ProviderCharge {
+        id: ObjectId, object: Option<ObjectId>, created: u64, invoice: Option<InvoiceId>,
+        customer: Option<CustomerId>, idempotency_key: Option<Box<str>>, amount_minor: u64,
+        refunded_minor: u64, currency: Currency, state: ChargeState,
+    }
+    GateConfig {
+        provider: String, profile: Profile, endpoint: Endpoint, authority: Option<PathBuf>,
+        account: String, key: SecretKey, live: bool, rate: Option<f64>,
+        look_for_earlier_payments: bool, payers: Payers,
+    }
+    Endpoint { host: String, port: u16, tls: bool, base_path: String }
+    EventRecorder {
+        gate: Arc<Gate>, client: Client, secrets: WebhookSecrets, holder: String,
+        lease_ttl: Duration,
+    }
+    Payer { provider_customer: Option<String>, payment_method: String }
+    Account { provider: ProviderId, account: AccountId, live: bool, by_key: bool }
+    Attempt {
+        key: IdempotencyKey, closing: bool, withdrawn: bool, object: Option<ObjectId>,
+        taken_over: bool, keeps_declines: bool, account: Option<Account>,
+    }
+    BegunAttempt { attempt: Attempt, send_until: BootTime }
+}
+
+enums! {
+    BooksError {
+        CannotList { 0: String },
+        Rejected { 0: String },
+        Unavailable { 0: String },
+    }
+    ChargeState { Succeeded, Pending, Refunded, DisputeOpen, Disputed, }
+    GateError {
+        NoProvider { 0: String },
+        LiveKeyInPlain { 0: Endpoint },
+        LiveKeyWithoutLive, TestKeyWithLive,
+        Terms { profile: String, source: OutOfBounds },
+        Profile { 0: ProfileError },
+        Tls { 0: _ },
+        Header { 0: _ },
+    }
+    BadUrl {
+        Malformed { 0: String },
+        CredentialOrQuery,
+    }
+    EventError {
+        Signature { 0: BadSignature },
+        Unusable { 0: String },
+        TryLater { 0: String },
+    }
+    Receipt {
+        Recorded,
+        Ignored { 0: &'static str },
+    }
+    ProviderProblem {
+        NotReached { 0: String },
+        KeyRefused { 0: String },
+        OtherServer { address: String, why: String },
+    }
+    Outcome {
+        Charged { charged: Charged, status: InvoiceStatus, earlier: bool },
+        Declined { code: DeclineCode, reason: Option<Detail>, status: InvoiceStatus },
+        Postponed { why: String },
+        NotHandled { why: String, key_refused: bool },
+        Pending { status: InvoiceStatus },
+        NothingFound { status: InvoiceStatus },
+        ObjectCancelled { status: InvoiceStatus },
+        InDoubt { why: String, settled: bool },
+        LeaseLost,
+        Refused { 0: Rejection },
+        NotBegun { 0: Failure },
+        ChargedUnsettled { charged: Charged, failure: Failure },
+    }
+    Slowed {
+        Paused { left: Duration, why: String },
+        ByRate,
+    }
+    PayerChoice {
+        Configured,
+        Given { 0: Payer },
+        Withheld { 0: String },
+    }
+    Payers {
+        Everyone { 0: Payer },
+        Listed { 0: BTreeMap<CustomerId, Payer> },
+        AtProvider,
+    }
+    Api { None, PaymentIntents, Charges, KeyedHttp, }
+    ProfileError {
+        Malformed { 0: _ },
+        Unknown { name: String, known: String },
+        Contradiction { name: String, what: String },
+    }
+    KeyMode { Live, Test, }
+    SecretError {
+        Unreadable { path: String, source: io::Error },
+        Empty, Malformed, UnknownKind,
+    }
+    BadSignature {
+        Malformed, NoMatch,
+        OutOfTolerance { 0: u64 },
+    }
+}
+
+functions! {
+    ChargeState: {
+        fn is_returned(this: This) -> bool;
+    }
+    ProviderCharge: {
+        fn reference(this: &This) -> &str;
+        fn has_certain_unit(this: &This) -> bool;
+        fn has_reference(this: &This, reference: &str) -> bool;
+    }
+    Endpoint: {
+        fn plain(address: &str) -> Result<Endpoint, BadUrl>;
+        fn address(this: &This) -> String;
+        fn host_header(this: &This) -> String;
+    }
+    EventRecorder: {
+        async fn receive(this: &This, signature: &str, body: &[u8]) -> Result<Receipt, EventError>;
+    }
+    Gate: {
+        fn account(this: &This) -> Account;
+        fn check_lists_charges(this: &This) -> Result<(), BooksError>;
+        fn is_payment_id(this: &This, reference: &str) -> bool;
+        fn new(env: Env, config: GateConfig) -> Result<Gate, GateError>;
+        fn is_live(this: &This) -> bool;
+        fn is_stripe(this: &This) -> bool;
+        fn slowed(this: &This) -> Option<Slowed>;
+        fn rate_limit(this: &This) -> Option<f64>;
+        fn metrics(this: &This) -> &GateMetrics;
+        fn set_payers(this: &This, payers: Payers);
+        fn knows_payer(this: &This, customer: &CustomerId) -> bool;
+        async fn find_charge(
+            this: &This, reference: &str,
+        ) -> Result<Option<ProviderCharge>, BooksError>;
+        async fn list_charges(
+            this: &This, created: Range<u64>, found: impl FnMut(ProviderCharge) + Send,
+        ) -> Result<(), BooksError>;
+        async fn check_provider(this: &This) -> Result<(), ProviderProblem>;
+        async fn charge(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            open_attempt: Option<&Attempt>,
+        ) -> Outcome;
+        async fn charge_payer(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            open_attempt: Option<&Attempt>, payer: PayerChoice,
+        ) -> Outcome;
+    }
+    GateMetrics: {
+        fn count_webhook(this: &This, received: &Result<Receipt, EventError>);
+    }
+    KindCounts: {
+        fn iter(this: &This) -> impl Iterator<Item = (&'static str, u64)>;
+    }
+    Outcome: {
+        fn name(this: &This) -> &'static str;
+        fn ended_the_lease(this: &This) -> bool;
+    }
+    Payers: {
+        fn of(this: &This, customer: &CustomerId) -> Option<Payer>;
+    }
+    Account: {
+        fn new(
+            provider: ProviderId, account: AccountId, live: bool, fingerprint: &Fingerprint,
+        ) -> Account;
+    }
+    Profile: {
+        fn named(name: &str, table: &str) -> Result<Profile, ProfileError>;
+        fn keeps_keys(this: &This) -> bool;
+        fn amount_max(this: &This) -> Option<u64>;
+        fn nothing_found_proves(this: &This) -> bool;
+    }
+    SecretKey: {
+        fn new(text: &str) -> Result<SecretKey, SecretError>;
+        fn of_any_provider(text: &str) -> Result<SecretKey, SecretError>;
+        fn read(path: &Path) -> Result<String, SecretError>;
+        fn mode(this: &This) -> Option<KeyMode>;
+    }
+    WebhookSecrets: {
+        fn new(text: &str) -> Result<WebhookSecrets, BadSecrets>;
+        fn verify(this: &This, header: &str, body: &[u8], now_s: u64) -> Result<(), BadSignature>;
+    }
+}
+
+// Each of these types is also `Send` and `Sync`.
+traits! {
+    BooksError, ProviderProblem, SecretError, BadSecrets: [Error];
+    ChargeState, Receipt, KeyMode: [Copy + Debug + Eq];
+    ProviderCharge, Slowed, Payer: [Clone + Debug + Eq];
+    GateConfig, PayerChoice, Payers, BegunAttempt, SecretKey, WebhookSecrets: [Clone + Debug];
+    GateError: [Error + From<ProfileError>];
+    BadUrl: [Clone + Eq + Error];
+    Endpoint: [Clone + Debug + Display + Eq + FromStr];
+    EventError: [Error + From<BadSignature> + From<Failure>];
+    EventRecorder, Gate: [Sized];
+    GateMetrics, KindCounts, Outcome: [Debug];
+    Account: [Clone + Debug + Eq + for<'a> From<&'a Terms>];
+    Attempt: [Clone + Debug + Eq + for<'a> From<&'a ChargeAttempt> + for<'a> TryFrom<&'a
+        v1::ChargeAttempt>];
+    Api: [Copy + Debug + DeserializeOwned + Eq];
+    Profile: [Clone + Debug + DeserializeOwned + Eq];
+    ProfileError: [Error];
+    BadSignature: [Eq + Error];
+}
+
+const _: usize = ANSWER_BYTES_MAX;
+const _: usize = CONNECTIONS_MAX;
+const _: &str = SHIPPED;
+const _: fn(&v1::Invoice) -> Result<Bill, OutOfBounds> = bill_of;
+
+struct Program;
+
+impl HeldLease for Program {
+    fn token(&self) -> FencingToken {
+        any()
+    }
+    fn is_valid(&self) -> bool {
+        any()
+    }
+}
+
+impl LedgerPort for Program {
+    async fn begin(
+        &self,
+        _: &InvoiceId,
+        _: FencingToken,
+        _: &Terms,
+    ) -> Result<BegunAttempt, Failure> {
+        any()
+    }
+    async fn attach(
+        &self,
+        _: &InvoiceId,
+        _: FencingToken,
+        _: &ObjectId,
+    ) -> Result<ObjectId, Failure> {
+        any()
+    }
+    async fn settle(
+        &self,
+        _: &InvoiceId,
+        _: FencingToken,
+        _: &IdempotencyKey,
+        _: billing_core::Outcome,
+    ) -> Result<InvoiceStatus, Failure> {
+        any()
+    }
+    async fn is_struck(&self, _: &InvoiceId, _: &ObjectId) -> Result<bool, Failure> {
+        any()
+    }
+    async fn postpone(
+        &self,
+        _: &InvoiceId,
+        _: FencingToken,
+        _: &Detail,
+        _: Duration,
+    ) -> Result<InvoiceStatus, Failure> {
+        any()
+    }
+}
