@@ -3,10 +3,8 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use billing_env::Clock;
+use billing_env::{Clock, within};
 use tokio::{runtime::Handle, sync::watch};
-
-use crate::wait::within;
 
 #[derive(Debug, Default)]
 pub(crate) struct Background(Arc<watch::Sender<Count>>);

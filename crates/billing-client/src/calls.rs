@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use billing_core::rule;
-use billing_env::{BootTime, BoxFuture, Clock, MonoTime};
+use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
 use billing_proto::{
     Failure,
     status::{never_connected, not_applied},
@@ -23,7 +23,7 @@ use crate::{
     pipe::PipeResult,
     pipelined::Pipelined,
     unary::{self, Unary},
-    wait::{BackOff, within},
+    wait::BackOff,
 };
 
 /// No further attempt begins with less time left than this.

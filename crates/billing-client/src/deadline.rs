@@ -3,14 +3,12 @@
 //! The time counts from the instant before the request was sent, on a clock that also counts while
 //! the machine is suspended, minus the allowed clock drift. A loss is final.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use billing_core::Rejection;
 use billing_env::{BootTime, Clock};
 use billing_proto::Failure;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::Status;
 
@@ -128,7 +126,7 @@ impl Deadline {
 
     /// Changes the deadline, unless it was lost before: then it returns false.
     fn change(&self, new: impl FnOnce(BootTime) -> BootTime) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.loss_in(&mut state).is_some() {
             return false;
         }
@@ -140,7 +138,7 @@ impl Deadline {
 
     /// Ends it now. A loss that was noticed before keeps its reason.
     pub fn end(&self, loss: Loss) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.loss_in(&mut state).is_none() {
             state.loss = Some(loss);
         }
@@ -149,12 +147,12 @@ impl Deadline {
     }
 
     pub fn valid_until(&self) -> BootTime {
-        self.state().valid_until
+        self.state.lock().valid_until
     }
 
     /// `None`: not lost. A loss never changes afterwards.
     pub fn loss(&self) -> Option<Loss> {
-        self.loss_in(&mut self.state())
+        self.loss_in(&mut self.state.lock())
     }
 
     fn loss_in(&self, state: &mut State) -> Option<Loss> {
@@ -169,7 +167,7 @@ impl Deadline {
 
     /// How long it stays valid without a further renewal; zero when lost.
     pub fn remaining(&self) -> Duration {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match self.loss_in(&mut state) {
             Some(_) => Duration::ZERO,
             None => state.valid_until.since(self.clock.boottime()),
@@ -197,15 +195,11 @@ impl Deadline {
             }
         }
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl std::fmt::Debug for Deadline {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let state = self.state();
+        let state = self.state.lock();
         f.debug_struct("Deadline")
             .field("valid_until", &state.valid_until)
             .field("loss", &state.loss)
@@ -243,7 +237,7 @@ mod tests {
 
         /// The machine is suspended: only boot time moves.
         fn suspend(&self, by: Duration) {
-            *self.boot.lock().unwrap_or_else(PoisonError::into_inner) += by.as_nanos() as u64;
+            *self.boot.lock() += by.as_nanos() as u64;
         }
     }
 
@@ -252,7 +246,7 @@ mod tests {
             MonoTime(*self.mono.borrow())
         }
         fn boottime(&self) -> BootTime {
-            BootTime(*self.boot.lock().unwrap_or_else(PoisonError::into_inner))
+            BootTime(*self.boot.lock())
         }
         fn wall_ms(&self) -> u64 {
             0

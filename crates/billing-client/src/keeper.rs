@@ -13,7 +13,7 @@ use billing_core::{
     FencingToken, Rejection, SessionId,
     limits::{ANSWERS_KEPT_MAX, LEASES_PER_SESSION_MAX},
 };
-use billing_env::BootTime;
+use billing_env::{BootTime, within};
 use billing_proto::Failure;
 use tokio::sync::mpsc;
 
@@ -24,7 +24,6 @@ use crate::{
     deadline::{Deadline, Loss},
     leases::{by_seq, by_token},
     seqs::Seqs,
-    wait::within,
 };
 
 /// Room for every lease of a session and every unanswered request at once. What does not fit ends

@@ -3,16 +3,13 @@
 //!
 //! Does not use tonic's load balancer, which takes a dead endpoint for a ready one.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use billing_env::{Env, MonoTime};
+use billing_env::{Env, MonoTime, doubled};
 use billing_proto::status::LEADER_ADDRESS;
 use billing_tls::Credentials;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tonic::{
     metadata::MetadataMap,
     transport::{Endpoint, Uri},
@@ -47,7 +44,7 @@ pub(crate) struct Nodes {
 impl std::fmt::Debug for Nodes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Nodes")
-            .field("configured", &self.state().configured)
+            .field("configured", &self.state.lock().configured)
             .finish_non_exhaustive()
     }
 }
@@ -76,7 +73,7 @@ impl Avoidance {
         match known {
             Some(known) if now < known.until => known,
             Some(known) if now < known.forgotten_at() => {
-                Avoidance::new(now, (known.length * 2).min(AVOIDED_FOR_MAX))
+                Avoidance::new(now, doubled(known.length, 1, AVOIDED_FOR_MAX))
             }
             Some(_) | None => Avoidance::new(now, AVOIDED_FOR),
         }
@@ -185,7 +182,8 @@ impl Nodes {
     }
 
     pub fn configured(&self) -> Vec<String> {
-        self.state()
+        self.state
+            .lock()
             .configured
             .iter()
             .map(ToString::to_string)
@@ -193,7 +191,7 @@ impl Nodes {
     }
 
     pub fn leader(&self) -> Option<String> {
-        self.state().leader.as_ref().map(ToString::to_string)
+        self.state.lock().leader.as_ref().map(ToString::to_string)
     }
 
     /// The node for the next attempt, without its Pipeline.
@@ -208,7 +206,7 @@ impl Nodes {
     }
 
     fn choose(&self, pipelined: bool) -> Arc<Node> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.avoided.is_empty() {
             let now = self.env.clock.monotonic();
             state
@@ -224,7 +222,7 @@ impl Nodes {
 
     /// The node at this address, whether it leads or not.
     pub fn at(&self, address: &str) -> Arc<Node> {
-        self.connection(&mut self.state(), Arc::from(address), false)
+        self.connection(&mut self.state.lock(), Arc::from(address), false)
     }
 
     fn connection(&self, state: &mut State, address: Arc<str>, pipelined: bool) -> Arc<Node> {
@@ -270,7 +268,7 @@ impl Nodes {
     /// The node has no Pipeline, or does not take this request over it: from now on all requests go
     /// there as calls of their own.
     pub fn has_no_pipe(&self, node: &Node) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(connections) = state.connected.get_mut(&node.address)
             && connections.generation == node.generation
         {
@@ -326,7 +324,7 @@ impl Nodes {
             return false;
         }
         let now = self.env.clock.monotonic();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let known = state.leader.as_deref() == Some(address);
         let avoided = state.is_avoided(address, now);
         // With an invalid address every call would first fail to connect.
@@ -345,7 +343,7 @@ impl Nodes {
     /// connection.
     pub fn failed(&self, node: &Node) {
         let now = self.env.clock.monotonic();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.pass_over(&node.address);
         let known = state.avoided.get(&node.address).copied();
         let avoidance = Avoidance::after_failure(known, now);
@@ -364,12 +362,7 @@ impl Nodes {
     /// The node responded that it cannot serve now (it knows no leader, or its queue is full): the
     /// next attempt goes to another node.
     pub fn cannot_serve(&self, node: &Node) {
-        self.state().pass_over(&node.address);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Every change is complete before anything can panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().pass_over(&node.address);
     }
 }
 

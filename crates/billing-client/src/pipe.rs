@@ -7,12 +7,12 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Poll, Waker},
     time::Duration,
 };
 
-use billing_env::Clock;
+use billing_env::{Clock, within};
 use billing_proto::{
     Failure,
     status::{not_applied, queue_full},
@@ -23,6 +23,7 @@ use billing_proto::{
     },
 };
 use futures::{Stream, stream};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::{Code, Status, metadata::MetadataMap};
@@ -30,7 +31,6 @@ use tonic::{Code, Status, metadata::MetadataMap};
 use crate::{
     access::{Channel, denies},
     unary::missing,
-    wait::within,
 };
 
 /// Requests that are not sent yet. Full: the next one fails at once as not applied.
@@ -133,7 +133,7 @@ impl Pipe {
     }
 
     pub fn has_ended(&self) -> bool {
-        self.shared.state().end.is_some()
+        self.shared.state.lock().end.is_some()
     }
 
     /// Sends the request and waits for its response, for `timeout` at most. After a time-out, or
@@ -198,14 +198,9 @@ impl Drop for PendingRequest<'_> {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Every change is complete before anything can panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Changes the state, and wakes the connection if there is a message for it.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let changed = change(&mut state);
         let writer = if state.has_work() {
             state.writer.take()
@@ -289,7 +284,7 @@ impl Shared {
         let named = metadata
             .get(billing_proto::status::LEADER_ADDRESS)
             .and_then(|address| address.to_str().ok());
-        self.state().leader_address = named.map(str::to_owned);
+        self.state.lock().leader_address = named.map(str::to_owned);
     }
 
     /// Hands a response to its caller.
@@ -444,7 +439,7 @@ async fn run_stream(shared: Arc<Shared>, channel: Channel) {
 /// The stream from which the connection takes its messages.
 fn requests(shared: Arc<Shared>) -> impl Stream<Item = v1::PipelineRequest> + Send + 'static {
     stream::poll_fn(move |cx| {
-        let mut state = shared.state();
+        let mut state = shared.state.lock();
         if let Some(next) = state.next() {
             return Poll::Ready(Some(next));
         }

@@ -1,13 +1,12 @@
 //! Numbers the requests of a session, so that the cluster recognises a repeat. A number stays open
 //! until its response has arrived or the request is withdrawn. No number is used twice.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use billing_core::limits::ANSWERS_KEPT_MAX;
 use tokio::sync::Notify;
+
+use parking_lot::Mutex;
 
 /// The cluster keeps this many responses of a session. A request further ahead of the oldest open
 /// one would remove that one's response.
@@ -69,7 +68,7 @@ impl Seqs {
 
     /// `None`: too far ahead of the oldest open request.
     fn issued(&self, count: u64) -> Option<Issued> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.next - state.done_below() + count > SPAN_MAX {
             return None;
         }
@@ -84,13 +83,9 @@ impl Seqs {
 
     /// The response has arrived, or the request is withdrawn.
     pub fn done(&self, seq: u64) {
-        let was_open = self.state().open.remove(&seq);
+        let was_open = self.state.lock().open.remove(&seq);
         debug_assert!(was_open, "seq {seq} was done before");
         self.freed.notify_waiters();
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -128,7 +123,7 @@ mod tests {
             seqs.done(seq);
         }
         assert_eq!(batch.await.seq, 4);
-        assert_eq!(seqs.state().next, 4 + SPAN_MAX);
+        assert_eq!(seqs.state.lock().next, 4 + SPAN_MAX);
     }
 
     #[tokio::test]

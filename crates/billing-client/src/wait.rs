@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use billing_env::{Clock, RandomSource};
+use billing_env::{Clock, RandomSource, doubled, within};
 use tonic::Status;
 
 /// The first pause between two attempts of a call is at most this long; each later one at most
@@ -10,19 +10,6 @@ use tonic::Status;
 const BACK_OFF_FIRST: Duration = Duration::from_millis(25);
 /// Short enough that a client finds a new leader soon after its election.
 const BACK_OFF_MAX: Duration = Duration::from_millis(500);
-
-/// The future's value, or `None` after `limit`. The future is dropped then.
-pub(crate) async fn within<T>(
-    clock: &dyn Clock,
-    limit: Duration,
-    future: impl Future<Output = T>,
-) -> Option<T> {
-    tokio::select! {
-        biased;
-        value = future => Some(value),
-        () = clock.sleep(limit) => None,
-    }
-}
 
 /// As [`within`], for a response or a part of one. The error after a time-out begins with `missed`.
 pub(crate) async fn received_within<T>(
@@ -42,15 +29,13 @@ pub(crate) async fn received_within<T>(
 /// Pauses that double and are random in their second half.
 #[derive(Default)]
 pub(crate) struct BackOff {
-    at_most: Option<Duration>,
+    pauses: u32,
 }
 
 impl BackOff {
     pub fn next(&mut self, random: &dyn RandomSource) -> Duration {
-        let at_most = self
-            .at_most
-            .map_or(BACK_OFF_FIRST, |before| (before * 2).min(BACK_OFF_MAX));
-        self.at_most = Some(at_most);
+        let at_most = doubled(BACK_OFF_FIRST, self.pauses, BACK_OFF_MAX);
+        self.pauses = self.pauses.saturating_add(1);
         // Never zero: a node that refuses at once must not be called in a tight loop.
         at_most / 2 + random.jitter(at_most / 2)
     }

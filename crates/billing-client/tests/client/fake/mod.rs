@@ -9,7 +9,7 @@ use std::{
     future::Future,
     ops::Deref,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -25,6 +25,7 @@ use billing_proto::{
     status::{LEADER_ADDRESS, not_applied, outcome_unknown, refused},
     v1,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tonic::{Response, Status, transport::Server};
 
@@ -102,7 +103,7 @@ impl Cluster {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// One entry of one command, stamped with the time since the cluster began.
