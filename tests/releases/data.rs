@@ -1,28 +1,17 @@
 //! This version opens the data folders and backups of all released versions without loss.
 //! `tests/released/` has both for each version, and the expected invoices.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1;
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, free_ports, run};
 use serde_json::{Value, json};
 
+use crate::facts::releases;
+
 /// More than the number of invoices in any of these ledgers.
 const PAGE: u32 = 1_000;
-
-/// One folder for each version, named by its commit.
-fn releases() -> Result<Vec<PathBuf>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let releases = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let releases = releases.collect::<Result<Vec<_>>>()?;
-    ensure!(!releases.is_empty(), "no release is kept");
-    Ok(releases)
-}
 
 /// Starts a cluster of one node. `create_data` gets the path of its data folder and the value of
 /// `--peers`.
@@ -40,6 +29,18 @@ async fn start(
     fs::create_dir_all(folder)?;
     create_data(&folder.join("node-1"), &peers)?;
     Cluster::start(options).await
+}
+
+/// Starts a cluster of one node from a backup.
+pub async fn restore(backup: &Path, folder: &Path) -> Result<Cluster> {
+    start(folder, |node, peers| {
+        let mut restore = Command::new(binary("billingctl")?);
+        restore.args(["cluster", "restore"]).arg(backup);
+        restore.args(["--peers", peers, "--node"]);
+        run(restore.arg(format!("1={}", node.display())))?.expect(0, &[])?;
+        Ok(())
+    })
+    .await
 }
 
 /// An invoice in the format of `expected.json`.
@@ -117,14 +118,7 @@ async fn the_backup_of_every_release_is_restored_without_loss() -> Result<()> {
         let mut verify = Command::new(binary("billingctl")?);
         run(verify.args(["cluster", "verify"]).arg(&backup))?.expect(0, &["20 PAID"])?;
         let folder = tempfile::tempdir()?;
-        let mut cluster = start(folder.path(), |node, peers| {
-            let mut restore = Command::new(binary("billingctl")?);
-            restore.args(["cluster", "restore"]).arg(&backup);
-            restore.args(["--peers", peers, "--node"]);
-            run(restore.arg(format!("1={}", node.display())))?.expect(0, &[])?;
-            Ok(())
-        })
-        .await?;
+        let mut cluster = restore(&backup, folder.path()).await?;
         let restored = check_invoices(&cluster, &release).await;
         restored.with_context(|| release.display().to_string())?;
         cluster.stop().await?;

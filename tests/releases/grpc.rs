@@ -1,74 +1,117 @@
-//! Programs that were written for a released version work with this one: the gRPC API still has
-//! every method, field and enum value of every release.
+//! The gRPC API still has every method, field and enum value of every release, and Rust programs
+//! that use the generated code still compile.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use billing_proto::DESCRIPTORS;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-/// One line for each part of the API that a program depends on.
-fn api(descriptors: &[u8]) -> Result<BTreeSet<String>> {
-    let mut lines = BTreeSet::new();
-    for file in FileDescriptorSet::decode(descriptors)?.file {
+use crate::facts::{Facts, releases};
+
+/// Adds the members of each message, enum and service.
+fn add_api(api: &mut Facts, descriptors: &[u8]) -> Result<()> {
+    let files = FileDescriptorSet::decode(descriptors)?.file;
+    ensure!(!files.is_empty(), "no descriptors");
+    for file in files {
         let package = file.package();
         for message in &file.message_type {
-            add_message(&mut lines, package, message);
+            add_message(api, package, message);
         }
         for values in &file.enum_type {
-            add_enum(&mut lines, package, values);
+            add_enum(api, package, values);
         }
         for service in &file.service {
             for method in &service.method {
-                lines.insert(format!(
-                    "{package}.{}/{}({}, stream {}) returns ({}, stream {})",
-                    service.name(),
+                let signature = format!(
+                    "{}({}, stream {}) returns ({}, stream {})",
                     method.name(),
                     method.input_type(),
                     method.client_streaming(),
                     method.output_type(),
                     method.server_streaming()
-                ));
+                );
+                api.add(&format!("{package}.{}", service.name()), signature);
             }
         }
     }
-    Ok(lines)
+    Ok(())
 }
 
-fn add_message(lines: &mut BTreeSet<String>, scope: &str, message: &DescriptorProto) {
+fn add_message(api: &mut Facts, scope: &str, message: &DescriptorProto) {
     let scope = format!("{scope}.{}", message.name());
+    api.add(&scope, "message");
     for field in &message.field {
-        let (name, number) = (field.name(), field.number());
+        let (name, number, json) = (field.name(), field.number(), field.json_name());
         let (label, kind) = (field.label().as_str_name(), field.r#type().as_str_name());
         let of = field.type_name();
-        lines.insert(format!("{scope}.{name} = {number}: {label} {kind} {of}"));
+        // An `optional` field is in a oneof of its own.
+        let oneof = field.oneof_index.map(|index| index as usize);
+        let oneof = oneof.map(|index| message.oneof_decl[index].name());
+        let fact = format!("{name} = {number}: {label} {kind} {of}, JSON {json}, oneof {oneof:?}");
+        api.add(&scope, fact);
     }
     for nested in &message.nested_type {
-        add_message(lines, &scope, nested);
+        add_message(api, &scope, nested);
     }
     for values in &message.enum_type {
-        add_enum(lines, &scope, values);
+        add_enum(api, &scope, values);
     }
 }
 
-fn add_enum(lines: &mut BTreeSet<String>, scope: &str, values: &EnumDescriptorProto) {
+fn add_enum(api: &mut Facts, scope: &str, values: &EnumDescriptorProto) {
     for value in &values.value {
-        let (name, number) = (value.name(), value.number());
-        lines.insert(format!("{scope}.{}.{name} = {number}", values.name()));
+        let fact = format!("{} = {}", value.name(), value.number());
+        api.add(&format!("{scope}.{}", values.name()), fact);
     }
+}
+
+/// The API of all releases together, and today's.
+fn apis() -> Result<(Facts, Facts)> {
+    let (mut released, mut today) = (Facts::default(), Facts::default());
+    for release in releases()? {
+        add_api(&mut released, &fs::read(release.join("descriptors.binpb"))?)?;
+    }
+    add_api(&mut today, DESCRIPTORS)?;
+    Ok((released, today))
 }
 
 #[test]
 fn the_api_of_every_release_is_still_there() -> Result<()> {
-    let today = api(DESCRIPTORS)?;
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    for release in fs::read_dir(releases)? {
-        let release = release?.path();
-        let released = api(&fs::read(release.join("descriptors.binpb"))?)?;
-        ensure!(!released.is_empty(), "{} has no API", release.display());
-        let gone: Vec<_> = released.difference(&today).collect();
-        ensure!(gone.is_empty(), "{}: {gone:#?}", release.display());
-    }
+    let (released, today) = apis()?;
+    let gone = released.missing_in(&today);
+    ensure!(gone.is_empty(), "gone or changed: {gone:#?}");
     Ok(())
+}
+
+/// A new field breaks a struct literal, a new value a `match`, and a new method an `impl` of the
+/// service. New messages and services break nothing. `billing-client` exports only `billing.v1`.
+#[test]
+fn no_released_message_enum_or_service_has_a_new_member() -> Result<()> {
+    let (released, mut today) = apis()?;
+    let exported = |name: &str| name.starts_with("billing.v1.") && released.0.contains_key(name);
+    today.0.retain(|name, _| exported(name));
+    let new = today.missing_in(&released);
+    ensure!(new.is_empty(), "Rust programs stop compiling: {new:#?}");
+    Ok(())
+}
+
+/// The descriptors do not show what `build.rs` and prost decide: boxes, byte types, derived traits.
+#[test]
+fn generated_types_keep_their_fields_and_traits() -> Result<()> {
+    let code = include_str!(concat!(env!("OUT_DIR"), "/billing.v1.rs"));
+    let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+    let code: String = lines.flat_map(str::split_whitespace).collect();
+    let code = code.replace(",>", ">").replace(",)", ")");
+    let mut types = Facts::default();
+    for item in code.split("#[derive(").skip(1) {
+        let (traits, item) = item.split_once(")]").context("a list of traits")?;
+        let (name, item) = item.split_once('{').context("a name")?;
+        let (fields, _) = item.split_once('}').context("a body")?;
+        for fact in traits.split(',').chain(fields.split("#[prost").skip(1)) {
+            types.add(name, fact);
+        }
+    }
+    types.check_all("generated.txt")
 }

@@ -1,0 +1,106 @@
+//! The programs still have every released command and flag, with its short form, aliases, variable,
+//! default and possible values. Reads them from `--help`.
+
+use std::process::Command;
+
+use anyhow::Result;
+use billing_testkit::harness::{binary, run};
+
+use crate::facts::Facts;
+
+/// The entries of a help text, each with its section and on one line. An entry begins with an
+/// indentation of at most 6, and its description continues with more.
+fn entries(help: &str) -> Vec<(&str, String)> {
+    let (mut section, mut entries) = ("", Vec::<(&str, String)>::new());
+    for line in help.lines().filter(|line| !line.trim().is_empty()) {
+        let words = Vec::from_iter(line.split_whitespace()).join(" ");
+        match (line.len() - line.trim_start().len(), entries.last_mut()) {
+            (0, _) => section = line,
+            (7.., Some((_, entry))) => *entry += &format!(" {words}"),
+            _ => entries.push((section, words)),
+        }
+    }
+    entries
+}
+
+/// The text between `start` and the next `]`.
+fn bracket<'a>(entry: &'a str, start: &str) -> Option<&'a str> {
+    entry.split_once(start)?.1.split(']').next()
+}
+
+/// Adds what an entry says in brackets and in its list of values.
+fn add_details(facts: &mut Facts, subject: &str, entry: &str) {
+    if let Some(variable) = bracket(entry, "[env: ").and_then(|it| it.split('=').next()) {
+        facts.add(subject, format!("variable {variable}"));
+    }
+    // A default with a space is a sentence, whose words may change.
+    if let Some(default) = bracket(entry, "[default: ").filter(|it| !it.contains(' ')) {
+        facts.add(subject, format!("default {default}"));
+    }
+    for (start, kind) in [
+        ("[alias: ", "alias"),
+        ("[aliases: ", "alias"),
+        ("[possible values: ", "value"),
+    ] {
+        for item in bracket(entry, start).iter().flat_map(|it| it.split(", ")) {
+            facts.add(subject, format!("{kind} {item}"));
+        }
+    }
+    let (_, values) = entry.split_once("Possible values:").unwrap_or_default();
+    for value in values.split(" - ").skip(1) {
+        let value = value.split([':', ' ']).next().unwrap_or_default();
+        facts.add(subject, format!("value {value}"));
+    }
+}
+
+/// Adds a command and the commands below it.
+fn add_command(facts: &mut Facts, command: &str) -> Result<()> {
+    let mut words = command.split(' ');
+    let mut help = Command::new(binary(words.next().unwrap_or_default())?);
+    let help = run(help.args(words).arg("--help"))?.expect(0, &[])?;
+    facts.add(command, "command");
+    let mut arguments = 0;
+    for (section, entry) in entries(&help) {
+        let words = Vec::from_iter(entry.split(' '));
+        let (short, flag, next) = match (section, &words[..]) {
+            ("Commands:", [name, ..]) if *name != "help" => {
+                add_command(facts, &format!("{command} {name}"))?;
+                continue;
+            }
+            ("Arguments:", _) => {
+                arguments += 1;
+                let subject = format!("{command} argument {arguments}");
+                facts.add(&subject, "takes a value");
+                add_details(facts, &subject, &entry);
+                continue;
+            }
+            (_, [flag, next, ..]) if flag.starts_with("--") => (None, flag, next),
+            (_, [short, flag, next, ..]) if short.starts_with('-') && flag.starts_with("--") => {
+                (short.strip_suffix(','), flag, next)
+            }
+            _ => continue,
+        };
+        let subject = format!("{command} {flag}");
+        let takes = if next.starts_with('<') { "a" } else { "no" };
+        facts.add(&subject, format!("takes {takes} value"));
+        if let Some(short) = short {
+            facts.add(&subject, format!("short {short}"));
+        }
+        add_details(facts, &subject, &entry);
+    }
+    Ok(())
+}
+
+#[test]
+fn every_released_command_and_flag_is_still_there() -> Result<()> {
+    let mut facts = Facts::default();
+    for program in [
+        "billingd",
+        "billingctl",
+        "billing-worker",
+        "billing-sandbox",
+    ] {
+        add_command(&mut facts, program)?;
+    }
+    facts.check_all("flags.txt")
+}

@@ -1,0 +1,252 @@
+//! What scripts and monitors read stays as it was released: exit codes, JSON fields, CSV columns and
+//! metrics. The commands run on the release's own data, so a changed meaning shows as another value.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context, Result};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Provider, TEST_KEY, TIMEOUT, binary, copy_folder, run, wait_until,
+};
+use serde_json::Value;
+
+use crate::{
+    data::restore,
+    facts::{Facts, recorded_releases},
+};
+
+/// What is compared of a command's output.
+#[derive(Clone, Copy, PartialEq)]
+enum Compare {
+    /// Names, types and values, except the values of [`VARYING`].
+    Values,
+    /// Names and types. The values depend on the time or the machine.
+    Types,
+}
+
+/// Fields and columns whose values differ between runs, or are sentences for people.
+const VARYING: &str = "applied_index look_up_in_ms next_attempt_in_ms send_within_ms \
+    next_attempt_at next_attempt next summary text event reason";
+
+/// The formats, and the commands that run once in each, in this order. Their folder is a copy of the
+/// release's. A restored ledger grants no lease for minutes, so `NEW_NODE` is another cluster.
+const COMMANDS: [(Compare, &[&str], &[&str]); 5] = [
+    (
+        Compare::Values,
+        &["json", "csv"],
+        &[
+            "billingctl invoice list",
+            "billingctl invoice get inv-001",
+            "billingctl invoice get inv-034",
+            "billingctl invoice get inv-038",
+            "billingctl invoice get inv-unknown",
+            "billingctl invoice explain inv-021",
+            "billingctl invoice history inv-021",
+            "billingctl invoice history inv-034",
+            "billingctl invoice history inv-035",
+            "billingctl invoice history inv-038",
+            "billingctl charge list",
+            "billingctl audit read --limit 3",
+            "billingctl cluster verify ledger.backup",
+            "billingctl whoami",
+            "billingctl invoice submit new.csv --dry-run",
+            "billingctl invoice cancel --customer cus-3 --reason test --dry-run",
+        ],
+    ),
+    (
+        Compare::Values,
+        &["jsonl", "name"],
+        &[
+            "billingctl invoice list --unpaid --customer cus-3",
+            "billingctl invoice list --paid-since 2026-12-25 --customer cus-3",
+        ],
+    ),
+    (
+        Compare::Values,
+        &["json"],
+        &[
+            "billingctl cluster allow-charges --evidence test",
+            "billingctl invoice submit new.csv",
+            "billingctl invoice paid inv-040 --reference transfer-1",
+            "billingctl invoice paid --file paid.csv --yes",
+            "billingctl invoice cancel inv-042 --reason test",
+            "billingctl invoice requeue inv-035 --reason test",
+            "billingctl invoice retry inv-021",
+            "billingctl charge resolve inv-026 --charged ch_26 --evidence test",
+            "billingctl charge strike inv-034 --reference ch_34b --evidence test",
+            "billingctl cluster pause-charges --reason test",
+            "billingctl cluster resume-charges --reason test",
+            "billingctl source check",
+            "billing-worker statement verify statement.jsonl --public-key PUBLIC_KEY",
+        ],
+    ),
+    (
+        Compare::Types,
+        &["json", "csv"],
+        &[
+            "billingctl lease acquire FORMAT --holder ana --ttl 5m --endpoints NEW_NODE",
+            "billingctl lease get FORMAT --endpoints NEW_NODE",
+            "billingctl lease list --endpoints NEW_NODE",
+            "billingctl lease force-release FORMAT --reason test --endpoints NEW_NODE",
+            "billingctl cluster status",
+            "billingctl cluster members",
+            "billingctl cluster snapshot",
+            "billingctl cluster backup --out FORMAT.backup",
+            "billingctl audit verify",
+            "billingctl doctor",
+        ],
+    ),
+    (
+        Compare::Types,
+        &["json"],
+        &["billing-worker reconcile --since 2020-01-01 --allow-idle-account"],
+    ),
+];
+
+fn is_compared(name: &str, compare: Compare) -> bool {
+    compare == Compare::Values && !VARYING.split(' ').any(|varying| varying == name)
+}
+
+/// Adds a fact for each value below `path`. Each item of an array is a subject.
+fn add_json(facts: &mut Facts, subject: &str, path: &str, json: &Value, compare: Compare) {
+    let kind = match json {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                add_json(facts, subject, &format!("{path}.{name}"), field, compare);
+            }
+            return facts.add(subject, format!("{path}: object"));
+        }
+        Value::Array(items) => {
+            let index = |index: usize| match compare {
+                Compare::Values => index.to_string(),
+                Compare::Types => String::new(),
+            };
+            for (number, item) in items.iter().enumerate() {
+                let subject = format!("{subject} {path}[{}]", index(number));
+                add_json(facts, &subject, "", item, compare);
+            }
+            return facts.add(subject, format!("{path}: array[{}]", index(items.len())));
+        }
+    };
+    if is_compared(path.rsplit('.').next().unwrap_or_default(), compare) {
+        facts.add(subject, format!("{path}={json}"));
+    } else {
+        facts.add(subject, format!("{path}: {kind}"));
+    }
+}
+
+/// The cells of a line of CSV, with their quotes.
+fn cells(line: &str) -> impl Iterator<Item = &str> {
+    let mut quoted = false;
+    line.split(move |character| {
+        quoted ^= character == '"';
+        character == ',' && !quoted
+    })
+}
+
+/// Scripts select columns by name or by position, so a new column must be the last.
+fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
+    let mut lines = csv.lines();
+    let Some(header) = lines.next() else { return };
+    for (position, name) in (1..).zip(cells(header)) {
+        facts.add(subject, format!("column {position}: {name}"));
+    }
+    for (number, line) in (1..).zip(lines) {
+        for (name, cell) in cells(header).zip(cells(line)) {
+            if is_compared(name, compare) {
+                facts.add(&format!("{subject} row {number}"), format!("{name}={cell}"));
+            }
+        }
+    }
+}
+
+async fn outputs(release: &Path) -> Result<Facts> {
+    let folder = tempfile::tempdir()?;
+    let files = folder.path().join("files");
+    copy_folder(release, &files)?;
+    let invoices = "invoice_id,customer_id,amount_minor,currency\n\
+        inv-new,cus-1,500,EUR\ninv-001,cus-1,999,USD\ninv-broken,cus-1,many,EUR\n";
+    fs::write(files.join("new.csv"), invoices)?;
+    let paid = "invoice_id,reference\ninv-041,transfer-2\ninv-001,transfer-3\n";
+    fs::write(files.join("paid.csv"), paid)?;
+    let public_key = fs::read_to_string(files.join("statement.public"))?;
+    // The release's data folder has the same ledger, but sends clients to its original address.
+    let mut cluster = restore(&files.join("ledger.backup"), folder.path()).await?;
+    wait_until("the backup's lease has ended", TIMEOUT, async || {
+        Ok(cluster.client.get_lease("mutex-1", false).await?.is_none())
+    })
+    .await?;
+    let mut options = ClusterOptions::new(folder.path().join("new"));
+    options.nodes = 1;
+    let new = Cluster::start(options).await?;
+    let provider = Provider::start(folder.path(), &[]).await?;
+    let provider_url = format!("http://{}", provider.address());
+
+    let mut facts = Facts::default();
+    for (compare, formats, lines) in COMMANDS {
+        for (format, line) in formats
+            .iter()
+            .flat_map(|it| lines.iter().map(move |line| (*it, line)))
+        {
+            let subject = format!("{} -o {format}", line.replace("FORMAT", format));
+            let line = subject.replace("PUBLIC_KEY", public_key.trim());
+            let line = line.replace("NEW_NODE", &new.endpoint(1));
+            let (program, arguments) = line.split_once(' ').context("no arguments")?;
+            let finished = run(Command::new(binary(program)?)
+                .args(arguments.split(' '))
+                .current_dir(&files)
+                .env("TZ", "UTC")
+                .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1))
+                .env("BILLING_WORKER_ENDPOINTS", cluster.endpoint(1))
+                .env("BILLING_WORKER_PROVIDER_URL", &provider_url)
+                .env("BILLING_PROVIDER_KEY", TEST_KEY))?;
+            let code = finished.code.filter(|code| *code < 2);
+            let code = code.with_context(|| format!("neither done nor refused: {finished:?}"))?;
+            facts.add(&subject, format!("exit code {code}"));
+            match format {
+                "csv" => add_csv(&mut facts, &subject, &finished.stdout, compare),
+                "name" => facts.add(&subject, format!("{:?}", finished.stdout)),
+                _ => {
+                    let documents = serde_json::Deserializer::from_str(&finished.stdout);
+                    for (number, json) in (1..).zip(documents.into_iter()) {
+                        let json = json.with_context(|| format!("{finished:?}"))?;
+                        let subject = format!("{subject} #{number}");
+                        add_json(&mut facts, &subject, "", &json, compare);
+                    }
+                }
+            }
+        }
+    }
+    cluster.stop().await?;
+    Ok(facts)
+}
+
+#[tokio::test]
+async fn commands_print_what_the_release_printed_for_its_data() -> Result<()> {
+    for release in recorded_releases()? {
+        outputs(&release).await?.check(&release, "output.txt")?;
+    }
+    Ok(())
+}
+
+/// `process/metrics/prometheus.rs` checks that the page lists exactly the metrics that exist. A
+/// single scrape would lack those that appear only with TLS, webhooks or a paused provider.
+#[test]
+fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {
+    let mut facts = Facts::default();
+    for row in include_str!("../../docs/operate/monitor.md").lines() {
+        let cells = Vec::from_iter(row.split('|').map(|cell| cell.trim_matches([' ', '`'])));
+        if let ["", name, labels, ..] = cells[..]
+            && (name.starts_with("billingd_") || name.starts_with("process_"))
+        {
+            facts.add(name, "metric");
+            for label in labels.split("`, `").filter(|label| !label.is_empty()) {
+                facts.add(name, format!("label {label}"));
+            }
+        }
+    }
+    facts.check_all("metrics.txt")
+}
