@@ -1,8 +1,9 @@
-//! A cluster is upgraded from the released version node by node, while workers of both versions
-//! charge invoices. `make test-upgrade` runs this test, because it builds the released version
-//! first.
+//! A cluster is upgraded from each released version node by node, while workers of both versions
+//! charge invoices. `make test-upgrade` runs this test, because it builds the released versions
+//! first. `UPGRADE_FROM=COMMIT` selects one of them.
 
 use std::{
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -10,17 +11,33 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, Failure, v1::InvoiceStatus};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, ReleasedPrograms, Signal, TIMEOUT, binary,
-    free_ports, invoice, run, wait_for, wait_until,
+use billing_testkit::{
+    books,
+    harness::{
+        Cluster, ClusterOptions, NodeView, Process, Provider, ReleasedPrograms, Signal, TIMEOUT,
+        binary, free_ports, invoice, run, wait_for, wait_until,
+    },
 };
+use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
-const RELEASED: &str = "ff7b829";
+use crate::facts::{FIRST_RELEASE, releases};
+
+/// How many settled invoices a released node keeps in memory. It archives the older ones.
+const SETTLED_KEPT: usize = 50_000;
+/// How many invoices the test needs in the archive.
+const ARCHIVED: usize = 5;
+/// This node is killed, so the new version opens a folder that was not closed.
+const KILLED: usize = 1;
 /// Invoices that are submitted before each restart of a node.
 const PER_RESTART: usize = 60;
 /// How long a client repeats a call that the cluster does not carry out yet.
 const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Invoices that never had a lease are archived in the order of their ids.
+fn settled(number: usize) -> String {
+    format!("settled-{number:05}")
+}
 
 struct Upgrade {
     cluster: Cluster,
@@ -28,9 +45,78 @@ struct Upgrade {
     /// Invoices of customers who can pay, and of customers with a stolen card.
     solvent: usize,
     broke: usize,
+    /// Invoices that an operator has marked as paid.
+    paid_by_transfer: usize,
 }
 
 impl Upgrade {
+    /// Cancels so many invoices that the first ones are archived. Then each node writes a snapshot.
+    async fn fill_archive(&self) -> Result<()> {
+        let client = &self.cluster.client;
+        // After a change of the leader, only a read tells whether the invoice was cancelled.
+        let cancel = async |number| {
+            let id = settled(number);
+            wait_until("the invoice is cancelled", TIMEOUT, async || {
+                Ok(client.cancel_invoice(&id, "a test").await.is_ok()
+                    || client.get_invoice(&id, false).await?.status() == InvoiceStatus::Cancelled)
+            })
+            .await
+        };
+        let numbers = 0..ARCHIVED + SETTLED_KEPT;
+        let invoices = numbers.clone().map(|n| invoice(settled(n), "solvent", 700));
+        self.cluster.submit(invoices).await?;
+        let cancelled = stream::iter(numbers).map(cancel).buffer_unordered(64);
+        cancelled.try_collect::<()>().await?;
+        for node in 1..=3 {
+            let archive = self.cluster.data(node).join("archive");
+            wait_until("the first invoices are archived", TIMEOUT, async || {
+                let endpoint = self.cluster.endpoint(node);
+                client.take_snapshot_of(&endpoint, TIMEOUT).await?;
+                let stored = String::from_utf8_lossy(&fs::read(&archive)?).into_owned();
+                Ok((0..ARCHIVED).all(|number| stored.contains(&settled(number))))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a `billingctl` that knows only node `id`, and expects these words in its output.
+    fn billingctl(&self, program: &Path, id: usize, line: &str, words: &str) -> Result<()> {
+        let mut command = Command::new(program);
+        command.args(["--endpoints", &self.cluster.endpoint(id)]);
+        run(command.args(line.split(' ')))?.expect(0, &[words])?;
+        Ok(())
+    }
+
+    /// Node 1 is new and node 3 is old. Each leads in turn, and the other one forwards to it.
+    async fn correct_archived_invoices(&mut self, old_billingctl: &Path) -> Result<()> {
+        for (leader, follower) in [(3, 1), (1, 3)] {
+            self.cluster.client.transfer_leader(Some(leader)).await?;
+            for program in [old_billingctl, &binary("billingctl")?] {
+                self.paid_by_transfer += 1;
+                let id = settled(self.paid_by_transfer);
+                let requeue = format!("invoice requeue {id} --reason mistake");
+                self.billingctl(program, follower, &requeue, "PENDING")?;
+                let paid = format!("invoice paid {id} --reference transfer-{id}");
+                self.billingctl(program, follower, &paid, "PAID")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Node 1 is new, and node 3 runs the first release, which cannot read later commands.
+    async fn check_later_commands_are_refused(&self) -> Result<()> {
+        self.cluster.client.transfer_leader(Some(1)).await?;
+        let refused = self.client_of(1)?.pause_charges(true, "a test").await;
+        let refused = refused.err().context("an old node got a new command")?;
+        ensure!(
+            matches!(refused, Failure::NotApplied(_))
+                && refused.to_string().contains("node 3 runs an older release"),
+            "{refused}"
+        );
+        Ok(())
+    }
+
     /// Submits invoices. Every tenth customer has a stolen card.
     async fn submit(&mut self) -> Result<()> {
         let first = self.solvent + self.broke;
@@ -48,8 +134,12 @@ impl Upgrade {
         let charged = self.provider.charged().await?;
         self.submit().await?;
         self.provider.wait_for_charges(charged + 5).await?;
-        self.cluster.node(id)?.signal(Signal::TERM)?;
-        self.cluster.expect_exit(id, 0, &[]).await?;
+        if id == KILLED {
+            self.cluster.kill(id)?;
+        } else {
+            self.cluster.node(id)?.signal(Signal::TERM)?;
+            self.cluster.expect_exit(id, 0, &[]).await?;
+        }
         self.cluster
             .run_from_now_on(billingd.map(Path::to_path_buf));
         self.cluster.start_node(id)?;
@@ -67,7 +157,8 @@ impl Upgrade {
                 let found = counts.find(|count| count.status() == wanted);
                 found.map_or(0, |count| count.count)
             };
-            Ok(count(InvoiceStatus::Paid) == self.solvent as u64
+            let paid = self.solvent + self.paid_by_transfer;
+            Ok(count(InvoiceStatus::Paid) == paid as u64
                 && count(InvoiceStatus::Failed) == self.broke as u64)
         })
         .await
@@ -123,7 +214,7 @@ async fn exchange_snapshots(
     let old = Some(released.billingd.clone());
     let ports = free_ports(2)?;
     let peers = format!("1=127.0.0.1:{}/127.0.0.1:{}", ports[0], ports[1]);
-    std::fs::create_dir(folder)?;
+    fs::create_dir(folder)?;
     let mut restore = Command::new(&released.billingd);
     restore.arg("restore").arg(backup);
     restore.args(["--node-id", "1", "--peers", &peers, "--data-dir"]);
@@ -150,6 +241,12 @@ async fn exchange_snapshots(
         let (first, joined) = (cluster.view(1).await?, cluster.view(id).await?);
         ensure!(joined.snapshot_index > 0, "{joined:?}");
         ensure!(joined.invoices == first.invoices, "{joined:?}\n{first:?}");
+        if released.commit != FIRST_RELEASE {
+            let client = Client::builder().endpoints([cluster.endpoint(id)]);
+            let archived = client.build()?.get_invoice(&settled(0), true).await?;
+            let amount = archived.invoice.map(|invoice| invoice.amount_minor);
+            ensure!(amount == Some(700), "the snapshot lacks the archive");
+        }
         // The next node gets a snapshot that this release has written.
         let endpoint = cluster.endpoint(id);
         cluster.client.take_snapshot_of(&endpoint, TIMEOUT).await?;
@@ -158,9 +255,23 @@ async fn exchange_snapshots(
 }
 
 #[tokio::test]
-#[ignore = "builds the released version first: make test-upgrade"]
+#[ignore = "builds the released versions first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> {
-    let released = ReleasedPrograms::build(RELEASED)?;
+    let folders = releases()?;
+    let names = folders.iter().filter_map(|folder| folder.file_name());
+    let mut commits: Vec<_> = names.map(|name| name.display().to_string()).collect();
+    if let Ok(selected) = env::var("UPGRADE_FROM") {
+        ensure!(commits.contains(&selected), "the releases are {commits:?}");
+        commits = vec![selected];
+    }
+    for released in ReleasedPrograms::build(&commits)? {
+        let upgraded = upgrade_from(&released).await;
+        upgraded.with_context(|| format!("upgrade from {}", released.commit))?;
+    }
+    Ok(())
+}
+
+async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
     let old = Some(released.billingd.as_path());
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
@@ -172,10 +283,14 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
         provider: Provider::start(folder.path(), &["--delay-ms", "50..150"]).await?,
         solvent: 0,
         broke: 0,
+        paid_by_transfer: 0,
     };
+    if released.commit != FIRST_RELEASE {
+        test.fill_archive().await?;
+    }
     let payers = folder.path().join("payers.csv");
     let table = "customer_id,provider_customer,payment_method\nsolvent,,pm_card_visa\nbroke,,pm_card_visa_chargeDeclinedStolenCard\n";
-    std::fs::write(&payers, table)?;
+    fs::write(&payers, table)?;
     let payers = payers.display().to_string();
     let flags = ["--concurrency", "4", "--payers", &payers];
     let endpoints = test.cluster.endpoints();
@@ -196,7 +311,7 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     stop(&mut old_worker).await?;
     stop(&mut new_worker).await?;
     let backup = test.compare_nodes(folder.path()).await?;
-    exchange_snapshots(&released, &backup, &folder.path().join("restored")).await?;
+    exchange_snapshots(released, &backup, &folder.path().join("restored")).await?;
 
     // A new node forwards to an old leader.
     test.cluster.client.transfer_leader(Some(3)).await?;
@@ -206,15 +321,11 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     ensure!(submitted.submitted == 1, "{submitted:?}");
     test.solvent += 1;
 
-    // A new leader refuses what an old node cannot read.
-    test.cluster.client.transfer_leader(Some(1)).await?;
-    let refused = test.client_of(1)?.pause_charges(true, "a test").await;
-    let refused = refused.err().context("an old node got a new command")?;
-    ensure!(
-        matches!(refused, Failure::NotApplied(_))
-            && refused.to_string().contains("node 3 runs an older release"),
-        "{refused}"
-    );
+    if released.commit == FIRST_RELEASE {
+        test.check_later_commands_are_refused().await?;
+    } else {
+        test.correct_archived_invoices(&released.billingctl).await?;
+    }
 
     let mut old_worker = start_old_worker(&test.provider, "old-again")?;
     let mut new_worker = test.provider.worker("new-again", &endpoints, &flags)?;
@@ -222,7 +333,7 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     wait_until("the upgrade is finished", TIMEOUT, async || {
         test.cluster.all_running()?;
         let views = test.cluster.views().await;
-        let finished = |view: &billing_testkit::harness::NodeView| view.release_in_use == 2;
+        let finished = |view: &NodeView| view.release > 0 && view.release_in_use == view.release;
         Ok(views.iter().flatten().filter(|view| finished(view)).count() == 3)
     })
     .await?;
@@ -230,13 +341,32 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     test.wait_until_charged().await?;
     test.cluster.client.pause_charges(true, "a test").await?;
     test.cluster.client.pause_charges(false, "a test").await?;
+
+    // The old clients work with the upgraded cluster.
+    stop(&mut new_worker).await?;
     test.submit().await?;
     test.wait_until_charged().await?;
     stop(&mut old_worker).await?;
-    stop(&mut new_worker).await?;
+    for (line, words) in [
+        ("cluster status", "LEADER"),
+        ("invoice get inv-0", "PAID"),
+        ("invoice history inv-0", "charged"),
+        ("invoice list --customer broke --limit 1", "FAILED"),
+        ("audit verify", "holds"),
+        ("lease acquire report --holder ana --ttl 5m", "ana"),
+        ("lease force-release report --reason done", "ana"),
+    ] {
+        test.billingctl(&released.billingctl, 1, line, words)?;
+    }
+
     test.compare_nodes(folder.path()).await?;
-    test.provider
-        .expect_paid(&test.cluster.client, test.solvent)
-        .await?;
+    let mut ledger = books::ledger(&test.cluster.client).await?;
+    // A charge of one of these counts as a charge of an unknown invoice, which fails the test.
+    ledger.retain(|id, _| !id.starts_with("settled-"));
+    let compared = books::compare(&ledger, &test.provider.books().await?);
+    ensure!(
+        compared.holds() && compared.paid == test.solvent,
+        "{compared:?}"
+    );
     test.cluster.stop().await
 }

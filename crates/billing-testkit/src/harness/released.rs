@@ -13,37 +13,56 @@ use super::binary;
 /// The root of the repository.
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// `billingd` and `billing-worker` of a released version.
+/// The packages to build, and their programs.
+const PROGRAMS: [(&str, &str); 3] = [
+    ("billing-server", "billingd"),
+    ("billing-worker", "billing-worker"),
+    ("billingctl", "billingctl"),
+];
+
+/// The programs of a released version.
 #[derive(Debug)]
 pub struct ReleasedPrograms {
+    pub commit: String,
     pub billingd: PathBuf,
     pub worker: PathBuf,
+    pub billingctl: PathBuf,
 }
 
 impl ReleasedPrograms {
-    /// Builds the programs of this commit in `target/released/`, which takes minutes. Later calls
-    /// find them there.
-    pub fn build(commit: &str) -> Result<ReleasedPrograms> {
+    /// Builds the programs of these commits in `target/released/`, which takes minutes. Later calls
+    /// find them there. Dependencies that the commits have in common are compiled once.
+    pub fn build(commits: &[String]) -> Result<Vec<ReleasedPrograms>> {
         // Above `target/debug`, which contains the programs of this version.
         let target = binary("billingd")?;
         let target = target.ancestors().nth(2).context("a folder for builds")?;
-        let folder = target.join("released").join(commit);
-        let programs = ReleasedPrograms {
-            billingd: folder.join("billingd"),
-            worker: folder.join("billing-worker"),
-        };
-        if !programs.billingd.is_file() || !programs.worker.is_file() {
-            let work = folder.join("build");
-            fs::create_dir_all(&work)?;
-            write_source(commit, &work)?;
-            compile(&work)?;
-            for program in [&programs.worker, &programs.billingd] {
-                let name = program.file_name().context("a program has a name")?;
-                fs::rename(work.join("target/debug").join(name), program)?;
+        let work = target.join("released/build");
+        let mut built = Vec::new();
+        for commit in commits {
+            let folder = target.join("released").join(commit);
+            let programs = PROGRAMS.map(|(_, name)| folder.join(name));
+            if !programs.iter().all(|program| program.is_file()) {
+                let source = work.join(commit);
+                fs::create_dir_all(&source)?;
+                write_source(commit, &source)?;
+                compile(&source)?;
+                fs::create_dir_all(&folder)?;
+                for (_, name) in PROGRAMS {
+                    fs::rename(work.join("target/debug").join(name), folder.join(name))?;
+                }
             }
+            let [billingd, worker, billingctl] = programs;
+            built.push(ReleasedPrograms {
+                commit: commit.clone(),
+                billingd,
+                worker,
+                billingctl,
+            });
+        }
+        if work.exists() {
             fs::remove_dir_all(&work)?;
         }
-        Ok(programs)
+        Ok(built)
     }
 }
 
@@ -54,7 +73,11 @@ fn write_source(commit: &str, folder: &Path) -> Result<()> {
     let mut archive = git.stdout(Stdio::piped()).spawn().context("run git")?;
     let files = archive.stdout.take().context("the output of git")?;
     let mut tar = Command::new("tar");
-    tar.arg("-x").arg("-C").arg(folder).stdin(files);
+    // With the commit's file times, cargo would take another commit's build for up to date.
+    tar.args(["-x", "--touch"])
+        .arg("-C")
+        .arg(folder)
+        .stdin(files);
     let unpacked = tar.status().context("run tar")?;
     ensure!(
         archive.wait()?.success() && unpacked.success(),
@@ -63,14 +86,16 @@ fn write_source(commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Builds into the folder `target` beside `source`.
 fn compile(source: &Path) -> Result<()> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
     build
-        .args(["build", "--locked", "--target-dir", "target"])
-        .args(["-p", "billing-server", "-p", "billing-worker"])
+        .args(["build", "--locked", "--target-dir", "../target"])
+        .args(PROGRAMS.iter().flat_map(|(package, _)| ["-p", package]))
         .current_dir(source)
-        // Neither is of use for programs that are built once.
+        // None of these is of use for programs that are built once and run for a minute.
+        .args(["--config", "profile.dev.package.billing-core.opt-level=0"])
         .env("CARGO_PROFILE_DEV_DEBUG", "0")
         .env("CARGO_INCREMENTAL", "0");
     let built = build.status().context("run cargo")?;
