@@ -3,13 +3,14 @@
 //! afterwards. After a restart, a node applies the other entries again and archives the same records.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use billing_core::{
     Archived, ArchivedAudit, ArchivedInvoice, ArchivedRecord, AuditRecord, ChainHash, InvoiceId,
     Ledger,
 };
 use billing_store::{Archive, ArchivePosition, ArchiveRow, ArchiveTable, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -121,8 +122,7 @@ impl Archivist {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        let waiting = self.0.waiting.lock();
-        waiting.unwrap_or_else(PoisonError::into_inner)
+        self.0.waiting.lock()
     }
 
     /// Queues the records that one log entry has archived. Call it before the ledger is unlocked, so

@@ -2,12 +2,13 @@
 //! leadership, plus the monotonic time of this process since. No wall clock moves cluster time. See
 //! docs/internals/time.md.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use billing_core::{ClusterTime, Stamp, WallTime, rule};
 use billing_env::{Clock, MonoTime};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::bounds::WALL_OFF_MAX_MS;
@@ -68,11 +69,11 @@ impl LeaderClock {
     }
 
     fn base(&self) -> MutexGuard<'_, Option<Base>> {
-        self.base.lock().unwrap_or_else(PoisonError::into_inner)
+        self.base.lock()
     }
 
     fn anchor(&self) -> MutexGuard<'_, Option<Anchor>> {
-        self.anchor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.anchor.lock()
     }
 
     /// Call this after an entry of `leadership` was applied, with the ledger's time. This node's

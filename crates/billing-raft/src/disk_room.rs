@@ -3,9 +3,10 @@
 //! heartbeat.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use billing_store::DiskSpace;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// The metadata of an answer. Absent: there is enough room. The first releases neither send nor
@@ -64,8 +65,7 @@ pub struct DiskRooms(Arc<Mutex<BTreeMap<u64, Option<DiskRoom>>>>);
 
 impl DiskRooms {
     fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Option<DiskRoom>>> {
-        // No code panics while it holds this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Call this with the metadata of each answer to an append.

@@ -11,10 +11,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use billing_core::rule;
 use billing_store::{LogDisk, StoreError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, CodecError};
@@ -34,7 +35,7 @@ pub struct FolderId(pub [u8; 8]);
 
 impl fmt::Display for FolderId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -111,7 +112,7 @@ impl Folders {
     /// Resolves when the vote is durable.
     pub async fn save_vote(&self, vote: Vote) -> Result<(), StoreError> {
         if !rule!(VotePersisted) {
-            let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut record = self.record.lock();
             record.vote = Some(vote);
             return Ok(());
         }
@@ -153,7 +154,7 @@ impl Folders {
     }
 
     fn with<T>(&self, read: impl FnOnce(&Record) -> T) -> T {
-        read(&self.record.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&self.record.lock())
     }
 
     /// Publishes the changed record only once it is durable, because answers rest on it.
@@ -165,7 +166,7 @@ impl Folders {
             why: error.to_string(),
         })?;
         self.disk.save_vote(bytes).await?;
-        *self.record.lock().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.record.lock() = next;
         Ok(())
     }
 }

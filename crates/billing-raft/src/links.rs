@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use billing_core::limits;
-use billing_env::Env;
+use billing_env::{Env, within};
 use billing_proto::raft::Payload;
 use billing_proto::raft::raft_service_client::RaftServiceClient;
 use billing_rpc::Connector;
 use billing_tls::{HandshakeError, Tls};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
@@ -175,7 +176,7 @@ impl Links {
     }
 
     fn channel(&self, node: u64, address: &str, lane: Lane) -> Result<Channel, Status> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some((at, channel)) = channels.get(&(node, lane))
             && at == address
         {
@@ -233,13 +234,9 @@ fn plain_connector(env: Env, address: String) -> Connector {
         // Not tonic's own connect time-out, because its error does not say that the call was never
         // sent.
         async move {
-            tokio::select! {
-                biased;
-                connected = connecting => Ok(TokioIo::new(connected.map_err(NotConnected)?)),
-                () = clock.sleep(CONNECT_TIMEOUT) => {
-                    Err(NotConnected(io::ErrorKind::TimedOut.into()).into())
-                }
-            }
+            let connected = within(&*clock, CONNECT_TIMEOUT, connecting).await;
+            let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+            Ok(TokioIo::new(connected.map_err(NotConnected)?))
         }
     }))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use billing_core::rule;
 use billing_store::{LogDisk, StoreError};
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::codec::{self, CodecError};
 use super::fail_stop::FailStop;
@@ -61,8 +62,7 @@ impl LogStore {
     }
 
     fn purging(&self) -> MutexGuard<'_, Purging> {
-        // No code panics while it holds this lock.
-        self.purging.lock().unwrap_or_else(PoisonError::into_inner)
+        self.purging.lock()
     }
 
     /// Purges in small steps until the target is reached, also when the target moves meanwhile.
@@ -118,8 +118,7 @@ impl LogStore {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
-        // No code panics while it holds this lock, and the map is only a cache.
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     fn cached(&self, range: &Range<u64>) -> Option<Vec<Entry>> {

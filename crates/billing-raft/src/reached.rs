@@ -8,8 +8,9 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::{Request, Status};
@@ -35,7 +36,7 @@ pub struct Acknowledged(Arc<Mutex<BTreeMap<u64, Reached>>>);
 impl Acknowledged {
     /// Call this when `node` has acknowledged entries up to `said.index`.
     pub fn record(&self, node: u64, said: Reached) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let kept = all.entry(node).or_insert(said);
         if kept.vote != said.vote || kept.index < said.index {
             *kept = said;
@@ -44,7 +45,7 @@ impl Acknowledged {
 
     /// Adds the last acknowledgement of `node` to the request that opens a stream to it.
     pub fn remind<T>(&self, node: u64, request: &mut Request<T>) -> Result<(), Status> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         if let Some(reached) = all.get(&node) {
             let bytes = codec::encode("reached", reached)
                 .map_err(|error| Status::internal(error.to_string()))?;

@@ -117,6 +117,7 @@ fn keep(hashes: &mut VecDeque<StateHash>, hash: StateHash, at_most: usize) {
 
 /// This node's copy of the replicated state.
 pub struct Replica {
+    /// A lock of the standard library, because its poisoning reveals a panic during an apply.
     state: RwLock<State>,
     applied: watch::Sender<Option<u64>>,
     pub waiters: Waiters,

@@ -2,9 +2,10 @@
 //! accordingly. `node/succession.rs` in billing-server watches the port and decides when to
 //! campaign. See docs/internals/elections.md.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use openraft::raft::{VoteRequest, VoteResponse};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::types::{LeaderId, TypeConfig, Vote};
@@ -40,8 +41,7 @@ impl Succession {
     }
 
     fn campaign(&self) -> MutexGuard<'_, Option<LeaderId>> {
-        let campaign = self.0.campaign.lock();
-        campaign.unwrap_or_else(PoisonError::into_inner)
+        self.0.campaign.lock()
     }
 
     /// Changes an outgoing request for a vote. Only with the leader's agreement may voters ignore

@@ -2,9 +2,10 @@
 //! caller waits on the node that it called, whichever node leads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use billing_core::{Rejection, Reply, Seq, SessionId, WaiterAnswer};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::bounds::WAITERS_MAX;
@@ -45,7 +46,7 @@ pub struct WaiterPlace {
 
 impl Waiters {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Registers for the answer to (session, seq). Call this before the acquire is proposed: the

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
-use billing_env::Env;
+use billing_env::{Env, within};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
@@ -156,11 +156,11 @@ impl<'a> Members<'a> {
         let mut all_denied = true;
         for address in &self.addresses {
             let answered = match self.client(address) {
-                Ok(client) => tokio::select! {
-                    biased;
-                    answered = call(client, self.request(message.clone())) => answered,
-                    () = self.env.clock.sleep(timeout) => Err(Status::deadline_exceeded("no answer in time")),
-                },
+                Ok(client) => {
+                    let answered = call(client, self.request(message.clone()));
+                    let answered = within(&*self.env.clock, timeout, answered).await;
+                    answered.unwrap_or_else(|| Err(Status::deadline_exceeded("no answer in time")))
+                }
                 Err(status) => Err(status),
             };
             match answered {

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use crate::DiskSpace;
@@ -92,7 +92,7 @@ impl FolderSize {
     }
 
     pub(crate) fn get(&self) -> u64 {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         match *seen {
             Some((at, bytes)) if at.elapsed() < FOLDER_SIZE_MAX_AGE => bytes,
             Some(_) | None => {

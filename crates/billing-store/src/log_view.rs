@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::codec::ENTRY_BYTES_MAX;
@@ -70,9 +70,7 @@ impl SharedLog {
 
     /// The view without a check whether the log still works.
     pub(crate) fn view_unchecked(&self) -> MutexGuard<'_, LogView> {
-        // A panic cannot leave the view half changed in a way that matters: the store has failed
-        // then, and refuses every call.
-        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.lock()
     }
 
     /// The view, or an error if the log has failed or was closed.

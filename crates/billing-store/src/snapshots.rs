@@ -4,9 +4,10 @@
 //! folder. The file is a sequence of `length | record`: a head (index, serial, the caller's meta),
 //! numbered chunks, and an end of fixed length (bytes, index, checksum of the contents).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::codec::{
     self, FieldReader, FolderSeed, KIND_SNAPSHOT, KIND_SNAPSHOT_CHUNK, KIND_SNAPSHOT_END, Unsealed,
@@ -107,7 +108,7 @@ const DAMAGED_REPORTS_MAX: usize = 16;
 
 impl<F: SnapshotFiles> Inner<F> {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn damaged(&self, id: SnapshotId, what: &str) -> StoreError {

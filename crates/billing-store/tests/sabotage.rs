@@ -3,19 +3,19 @@
 
 mod common;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use billing_core::rules::{Rule, switch_all_on, switch_off};
 use billing_store::StoreError;
 use billing_store::sim::{Crash, Fault, SimDisk};
 use common::*;
+use parking_lot::{Mutex, MutexGuard};
 
 static TURN: Mutex<()> = Mutex::new(());
 
 /// Runs `scene` with the rule in force and with the rule switched off, and returns both results.
 fn both<T>(rule: Rule, scene: impl AsyncFn() -> T) -> (T, T) {
-    let _turn: MutexGuard<'_, ()> = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn: MutexGuard<'_, ()> = TURN.lock();
     let runtime = || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build().expect("a runtime")

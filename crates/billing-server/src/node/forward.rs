@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use billing_core::{Actor, Command};
+use billing_env::within;
 use billing_proto::raft::Payload;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::Semaphore;
@@ -158,12 +159,11 @@ pub(crate) async fn change(peers: &Peers, change: &Change) -> ChangeAnswer {
         Err(status) => return not_sent(status),
     };
     // The leader answers within one call time-out. This longer one is for a leader that is gone.
-    let answered = tokio::select! {
-        biased;
-        answered = link.client.change_membership(request) => answered,
-        () = node.env.clock.sleep(2 * node.config.call_timeout) => {
-            return ChangeAnswer::Failed(CallError::unknown(format!("node {leader} did not answer in time: look at the members")));
-        }
+    let answered = link.client.change_membership(request);
+    let Some(answered) = within(&*node.env.clock, 2 * node.config.call_timeout, answered).await
+    else {
+        let why = format!("node {leader} did not answer in time: look at the members");
+        return ChangeAnswer::Failed(CallError::unknown(why));
     };
     match answered {
         Ok(response) => body("word", response.get_ref())

@@ -38,7 +38,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::{AcquireLease, Actor, Command, FencingToken, Ledger, Rejection};
-use billing_env::{BoxFuture, Env, Listener, MonoTime};
+use billing_env::{BoxFuture, Env, Listener, MonoTime, within};
 use billing_store::{Disk, DiskFigures};
 use tokio::sync::watch;
 
@@ -173,15 +173,11 @@ impl Node {
         if consistency == Consistency::Linearizable {
             let index = self.running.reads.index().await?;
             let patience = node.config.election_timeout_max;
-            tokio::select! {
-                biased;
-                () = node.replica.wait_applied(index) => {}
-                () = node.env.clock.sleep(patience) => {
-                    return Err(CallError::not_applied(format!(
-                        "this node has not applied index {index} in time"
-                    )));
-                }
-            }
+            let applied =
+                within(&*node.env.clock, patience, node.replica.wait_applied(index)).await;
+            applied.ok_or_else(|| {
+                CallError::not_applied(format!("this node has not applied index {index} in time"))
+            })?;
         }
         if node.fail_stop.is_tripped() {
             return Err(CallError::not_applied("this node ends"));

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use billing_env::within;
 use billing_store::StoreError;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -79,13 +80,8 @@ impl Peers {
         let request = link.request(payload("greeting", greeting)?);
         let sent = clock.monotonic();
         let wall = clock.wall_ms();
-        let response = tokio::select! {
-            biased;
-            response = link.client.hello(request) => response?,
-            () = clock.sleep(GREETING_TIMEOUT) => {
-                return Err(Status::deadline_exceeded("no answer in time"));
-            }
-        };
+        let response = within(&**clock, GREETING_TIMEOUT, link.client.hello(request)).await;
+        let response = response.ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
         let greeted: Greeted = body("greeting", response.get_ref())?;
         // The other node read its clock about half a round trip ago.
         let round_trip = clock.monotonic().since(sent);

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use billing_core::{Actor, Command, Rejection, Reply};
-use billing_env::Env;
+use billing_env::{Env, within};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::raft_node::until_true;
@@ -77,11 +77,8 @@ pub(crate) struct PendingAnswer {
 impl PendingAnswer {
     /// Waits for the answer, `patience` at most.
     pub async fn answer(mut self, env: &Env, patience: Duration) -> Answer {
-        tokio::select! {
-            biased;
-            answer = poll_fn(|cx| self.poll_answer(cx)) => answer,
-            () = env.clock.sleep(patience) => Err(self.give_up("no answer in time")),
-        }
+        let answer = within(&*env.clock, patience, poll_fn(|cx| self.poll_answer(cx))).await;
+        answer.unwrap_or_else(|| Err(self.give_up("no answer in time")))
     }
 
     /// For a caller that waits for many answers under one time-out. Must not be polled again after

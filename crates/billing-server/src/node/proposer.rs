@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use billing_core::{Command, Reply};
+use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::impls::ProgressResponder;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
@@ -238,13 +239,9 @@ pub(crate) async fn ready_leadership(
             }
         }
     };
-    let leadership = tokio::select! {
-        biased;
-        leadership = ready => leadership?,
-        () = node.env.clock.sleep(patience) => {
-            return Err(CallError::not_applied("this node was elected and could not begin to lead"));
-        }
-    };
+    let late = || CallError::not_applied("this node was elected and could not begin to lead");
+    let leadership = within(&*node.env.clock, patience, ready).await;
+    let leadership = leadership.ok_or_else(late)??;
     if node.heard_ago().is_some_and(|ago| ago > patience) {
         return Err(CallError::not_applied(
             "this node leads without having heard from a majority lately",

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use billing_core::rule;
+use billing_env::within;
 use openraft::ReadPolicy;
 use tokio::sync::{mpsc, oneshot};
 
@@ -53,13 +54,10 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
         while let Ok(next) = pending.0.try_recv() {
             waiting.push(next);
         }
-        let index = tokio::select! {
-            biased;
-            index = round(&peers) => index,
-            () = node.env.clock.sleep(node.config.election_timeout_max) => {
-                Err(CallError::not_applied("no majority confirmed the leader in time"))
-            }
-        };
+        let patience = node.config.election_timeout_max;
+        let index = within(&*node.env.clock, patience, round(&peers)).await;
+        let late = || CallError::not_applied("no majority confirmed the leader in time");
+        let index = index.unwrap_or_else(|| Err(late()));
         for reply in waiting {
             let _ = reply.send(index.clone());
         }

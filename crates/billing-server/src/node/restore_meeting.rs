@@ -3,7 +3,8 @@
 //! greeted. docs/internals/elections.md proves that this keeps a node id from voting twice.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::raft::folders::Folders;
 use crate::raft::replica::Replica;
@@ -55,8 +56,7 @@ impl RestoreMeeting {
     }
 
     fn with<T>(&self, see: impl FnOnce(&mut Option<BTreeSet<u64>>) -> T) -> T {
-        // No closure panics in the middle of a change, so a poisoned value is whole.
-        see(&mut self.missing.lock().unwrap_or_else(PoisonError::into_inner))
+        see(&mut self.missing.lock())
     }
 }
 

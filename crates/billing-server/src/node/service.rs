@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use billing_env::within;
 use billing_proto::raft::Payload;
 use billing_proto::raft::raft_service_server::RaftService;
 use billing_store::{LogDisk, SnapshotStore, SnapshotSum, StoreError};
@@ -301,13 +302,10 @@ impl PeerService {
         loop {
             let after = (position.invoices, position.audit);
             let request = link.request(payload("position", &after)?);
-            let page = tokio::select! {
-                biased;
-                page = link.client.read_archive(request) => page,
-                () = self.peers.node.env.clock.sleep(patience) => {
-                    return Err(Status::deadline_exceeded("the sender's archive does not answer"));
-                }
-            };
+            let page = link.client.read_archive(request);
+            let page = within(&*self.peers.node.env.clock, patience, page).await;
+            let late = || Status::deadline_exceeded("the sender's archive does not answer");
+            let page = page.ok_or_else(late)?;
             let page: ArchivePage = match page {
                 Ok(page) => body("archive page", page.get_ref())?,
                 // A node of the first release has no archive.

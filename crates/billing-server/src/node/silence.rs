@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::MonoTime;
+use billing_env::{MonoTime, within};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -114,11 +114,9 @@ async fn majority_answers(peers: &Peers) -> bool {
     let answers = others.filter_map(|&id| Some((id, members.get(&id)?)));
     let answers = join_all(answers.map(async |(id, peer)| {
         let greeting = Greeting::default();
-        tokio::select! {
-            biased;
-            answer = peers.greet(id, peer, &greeting) => answer.is_ok(),
-            () = node.env.clock.sleep(node.config.heartbeat) => false,
-        }
+        let answer = peers.greet(id, peer, &greeting);
+        let answer = within(&*node.env.clock, node.config.heartbeat, answer).await;
+        answer.is_some_and(|answer| answer.is_ok())
     }));
     let answered = answers.await.into_iter().filter(|answered| *answered);
     let myself = usize::from(voters.contains(&node.config.node));

@@ -1,15 +1,16 @@
 //! Starts a node from its data folder, runs its tasks, and stops it in order.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use billing_env::{Env, Listener};
+use billing_env::{Env, Listener, within};
 use billing_rpc::{Acceptor, serve_nodes};
 use billing_store::{Disk, LogDisk, SnapshotStore};
 use billing_tls::Port;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Config, SnapshotPolicy};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
@@ -295,12 +296,11 @@ impl RunningNode {
     async fn answer_queued(&self) {
         let mut queues = taken(&self.queues);
         let all = futures::future::join_all(&mut queues);
-        tokio::select! {
-            biased;
-            _ = all => {}
-            () = self.node.env.clock.sleep(CLOSE_PATIENCE) => {
-                tracing::warn!("what was queued did not go out in time; what is left is refused");
-            }
+        if within(&*self.node.env.clock, CLOSE_PATIENCE, all)
+            .await
+            .is_none()
+        {
+            tracing::warn!("what was queued did not go out in time; what is left is refused");
         }
         for queue in queues {
             queue.abort();
@@ -309,7 +309,7 @@ impl RunningNode {
 }
 
 fn taken(tasks: &Mutex<Vec<JoinHandle<()>>>) -> Vec<JoinHandle<()>> {
-    std::mem::take(&mut *tasks.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut *tasks.lock())
 }
 
 /// Makes this node introduce itself by the address that the membership has for it, not by the one

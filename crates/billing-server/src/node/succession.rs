@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::BoxIo;
+use billing_env::{BoxIo, doubled, within};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Instant as _;
@@ -124,23 +124,16 @@ async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader
     let mut gone = false;
     loop {
         node.env.clock.sleep(pause).await;
-        pause = (pause * 2).clamp(LOOK_AGAIN, LOOK_AGAIN_MAX);
+        pause = doubled(pause, 1, LOOK_AGAIN_MAX).max(LOOK_AGAIN);
         let connecting = node.env.net.connect(&followed.leader.raft);
-        let connected = tokio::select! {
-            biased;
-            connected = connecting => connected,
-            () = node.env.clock.sleep(CONNECT_PATIENCE) => Err(io::ErrorKind::TimedOut.into()),
-        };
+        let connected = within(&*node.env.clock, CONNECT_PATIENCE, connecting).await;
+        let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
         match connected {
             Ok(io) => {
                 succession.saw(None);
                 gone = false;
                 let since = node.env.clock.monotonic();
-                tokio::select! {
-                    biased;
-                    () = ended(io) => {}
-                    () = node.env.clock.sleep(HELD_FOR) => {}
-                }
+                within(&*node.env.clock, HELD_FOR, ended(io)).await;
                 // A lost connection is replaced at once. But if the listener closes every
                 // connection, this loop must not spin.
                 if node.env.clock.monotonic().since(since) > LOOK_AGAIN_MAX {
@@ -195,7 +188,7 @@ async fn outlast(node: &RaftNode, followed: &FollowedLeader) {
             return std::future::pending().await;
         }
         node.env.clock.sleep(pause).await;
-        pause = (pause * 2).min(LOOK_AGAIN_MAX);
+        pause = doubled(pause, 1, LOOK_AGAIN_MAX);
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -20,6 +20,7 @@ use billing_server::node::{
 };
 use billing_server::raft::Peer;
 use billing_store::Identity;
+use parking_lot::Mutex;
 
 /// A slow machine needs less. After this the test has failed.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -80,10 +81,7 @@ pub struct Running {
 impl Running {
     /// Why the node ended by itself, if it did.
     pub fn ended(&self) -> Option<String> {
-        self.ended
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.ended.lock().clone()
     }
 }
 
@@ -220,7 +218,7 @@ impl Cluster {
                     billing_store::create(&folder, &identity)?
                 };
                 let fail_stop = FailStop::new(move |why| {
-                    *reason.lock().unwrap_or_else(PoisonError::into_inner) = Some(why.to_string());
+                    *reason.lock() = Some(why.to_string());
                 });
                 // A port that was just closed may take a moment.
                 let node = Node::start(config, env, disk, listener, fail_stop).await?;

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::{BoxFuture, BoxIo, Listener, Net, RealNet};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -41,10 +42,6 @@ struct Shared {
 #[derive(Default, Clone)]
 pub struct Wires(Arc<Shared>);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Wires {
     /// Closes connections and lets no new one open, as a broken network does.
     pub fn cut(&self, address: &str) {
@@ -65,23 +62,23 @@ impl Wires {
     /// Removes all faults.
     pub fn mend(&self) {
         self.0.closed.send_modify(BTreeMap::clear);
-        lock(&self.0.swallowing).clear();
-        lock(&self.0.deaf_to).clear();
-        lock(&self.0.slow_to).clear();
+        self.0.swallowing.lock().clear();
+        self.0.deaf_to.lock().clear();
+        self.0.slow_to.lock().clear();
     }
 
     /// Bytes to `address` arrive, but no answer comes back.
     pub fn lose_answers(&self, address: &str) {
-        lock(&self.0.deaf_to).insert(address.to_owned());
+        self.0.deaf_to.lock().insert(address.to_owned());
     }
 
     /// From now on each connection to `address` sends only [`SLOW_BYTES`] at a time.
     pub fn slow_down(&self, address: &str) {
-        lock(&self.0.slow_to).insert(address.to_owned());
+        self.0.slow_to.lock().insert(address.to_owned());
     }
 
     fn is_slow_to(&self, address: &str) -> bool {
-        lock(&self.0.slow_to).contains(address)
+        self.0.slow_to.lock().contains(address)
     }
 
     /// Once `marker` was sent to `address`, nothing arrives there any more. The sender does not
@@ -92,12 +89,15 @@ impl Wires {
             marked,
             seen: false,
         };
-        lock(&self.0.swallowing).insert(address.to_owned(), swallowing);
+        self.0
+            .swallowing
+            .lock()
+            .insert(address.to_owned(), swallowing);
     }
 
     /// Whether these bytes arrive.
     fn arrives(&self, address: &str, bytes: &[u8]) -> bool {
-        let mut all = lock(&self.0.swallowing);
+        let mut all = self.0.swallowing.lock();
         let Some(swallowing) = all.get_mut(address) else {
             return true;
         };
@@ -110,7 +110,7 @@ impl Wires {
     }
 
     fn is_deaf_to(&self, address: &str) -> bool {
-        lock(&self.0.deaf_to).contains(address)
+        self.0.deaf_to.lock().contains(address)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The order of writes, syncs and acknowledgements.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::codec::FolderSeed;
@@ -12,7 +11,7 @@ use super::*;
 type Steps = Arc<Mutex<Vec<&'static str>>>;
 
 fn step(steps: &Steps, name: &'static str) {
-    let mut steps = steps.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut steps = steps.lock();
     steps.push(name);
 }
 
@@ -89,7 +88,7 @@ impl LogMedium for RecordingMedium {
     }
 
     fn now(&self) -> Duration {
-        *self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.now.lock()
     }
 }
 
@@ -124,7 +123,7 @@ impl Scene {
     }
 
     fn later(&self, by: Duration) {
-        *self.now.lock().unwrap_or_else(PoisonError::into_inner) += by;
+        *self.now.lock() += by;
     }
 
     /// The calls for this change, with `acknowledged` or `refused` where its caller was
@@ -154,7 +153,7 @@ impl Scene {
     }
 
     fn done(&self) -> Vec<&'static str> {
-        std::mem::take(&mut *self.steps.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.steps.lock())
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
+use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
@@ -87,15 +88,12 @@ impl MembershipChanges {
                 answer
             })
         };
-        tokio::select! {
-            biased;
-            answer = changing => answer.unwrap_or_else(|_| {
-                ChangeAnswer::Failed(CallError::unknown("the node stopped in the middle of the change"))
-            }),
-            () = node.env.clock.sleep(node.config.call_timeout) => {
-                ChangeAnswer::Failed(CallError::unknown("the change has not ended in time: look at the members"))
-            }
-        }
+        let why = match within(&*node.env.clock, node.config.call_timeout, changing).await {
+            Some(Ok(answer)) => return answer,
+            Some(Err(_)) => "the node stopped in the middle of the change",
+            None => "the change has not ended in time: look at the members",
+        };
+        ChangeAnswer::Failed(CallError::unknown(why))
     }
 
     async fn make(&self, change: Change) -> ChangeAnswer {

@@ -1,6 +1,7 @@
 //! Hands the leadership to another voter: when an operator asks, before this leader loses its vote,
 //! and when this node stops.
 
+use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::rules::ClusterView;
@@ -43,13 +44,14 @@ pub(super) async fn hand_over(
     // openraft refuses a proposal during a transfer, and its caller could not tell whether it was
     // applied. So the proposer waits, with its queue, until the transfer has ended.
     let _paused = in_flight.pause();
-    let quiet = tokio::select! {
-        biased;
-        quiet = in_flight.all_but_the_proposers() => quiet,
-        () = node.env.clock.sleep(patience) => {
-            return Err(CallError::not_applied("commands in flight did not finish in time"));
-        }
-    };
+    let late = || CallError::not_applied("commands in flight did not finish in time");
+    let quiet = within(
+        &*node.env.clock,
+        patience,
+        in_flight.all_but_the_proposers(),
+    )
+    .await;
+    let quiet = quiet.ok_or_else(late)?;
     if node
         .raft
         .trigger()
@@ -59,12 +61,10 @@ pub(super) async fn hand_over(
     {
         return Err(CallError::not_applied("the consensus stopped"));
     }
-    let leads = tokio::select! {
-        biased;
-        leads = another_leads(node) => leads,
-        // The successor was not elected. The voters hold an election by themselves.
-        () = node.env.clock.sleep(2 * patience) => None,
-    };
+    // If the successor is not elected in time, the voters hold an election by themselves.
+    let leads = within(&*node.env.clock, 2 * patience, another_leads(node))
+        .await
+        .flatten();
     drop(quiet);
     leads.ok_or_else(|| {
         CallError::unknown(format!(
