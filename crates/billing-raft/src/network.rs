@@ -188,6 +188,25 @@ impl PeerClient {
     }
 }
 
+/// Reads a request of an append stream. Refuses one whose commit is from a later leadership than
+/// its vote.
+///
+/// openraft 0.10.0-alpha.37 checks that it still leads, and reads the commit afterwards. If that
+/// thread stalls in between while the node loses the leadership and wins a later one, the request
+/// has the old vote and the new commit. A follower of the old leadership would then apply entries
+/// that were replaced. A leader publishes only commits of its own entries, so the commit of such a
+/// request always names the later leadership. openraft 0.10.2 makes this check unnecessary.
+pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    let request: AppendEntriesRequest<TypeConfig> = body("append", message)?;
+    match request.leader_commit {
+        Some(commit) if commit.leader_id > request.vote.leader_id => Err(Status::aborted(format!(
+            "the commit {commit} is from a later leadership than the vote {}",
+            request.vote
+        ))),
+        Some(_) | None => Ok(request),
+    }
+}
+
 /// After Unreachable openraft backs off. After any other error it tries again soon.
 fn failure(status: Status) -> RPCError<TypeConfig> {
     match status.code() {
@@ -498,7 +517,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Entry, log_id_at as at};
+    use crate::types::{Entry, LeaderId, LogId, log_id_at as at};
 
     /// An append from the leader of `term` with `entries` after entry 7, committed up to `commit`.
     fn append(term: u64, entries: u64, commit: u64) -> AppendEntriesRequest<TypeConfig> {
@@ -520,6 +539,25 @@ mod tests {
             (request.vote.leader_id.term, request.entries.len(), commit)
         });
         requests.collect().await
+    }
+
+    #[test]
+    fn an_append_with_the_commit_of_a_later_leadership_is_refused() -> Result<(), Status> {
+        let commits = [
+            (None, true),
+            (Some((2, 3)), true),
+            (Some((3, 1)), true),
+            (Some((3, 2)), false),
+            (Some((5, 1)), false),
+        ];
+        for (leader, accepted) in commits {
+            let mut request = append(3, 1, 7);
+            request.leader_commit =
+                leader.map(|(term, node_id)| LogId::new(LeaderId { term, node_id }, 8));
+            let read = append_request(&payload("append", &request)?);
+            assert_eq!(read.is_ok(), accepted, "a commit of {leader:?}");
+        }
+        Ok(())
     }
 
     #[test]

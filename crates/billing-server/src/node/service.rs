@@ -9,7 +9,7 @@ use billing_proto::raft::raft_service_server::RaftService;
 use billing_store::{LogDisk, SnapshotStore, SnapshotSum, StoreError};
 use futures::StreamExt;
 use openraft::Snapshot;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::VoteRequest;
 use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -27,6 +27,7 @@ use crate::raft::archivist::{ArchivePage, Archivist};
 use crate::raft::disk_room::DiskRoom;
 use crate::raft::fail_stop::EndReason;
 use crate::raft::links::{Introduction, Lane, add_release, body, introduction, payload, release};
+use crate::raft::network::append_request;
 use crate::raft::reached::Reached;
 use crate::raft::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::raft::succession::Succession;
@@ -140,9 +141,7 @@ impl RaftService for PeerService {
             .scan((log, clock), |(log, clock), message| {
                 let (log, clock) = (log.clone(), clock.clone());
                 // An error ends this stream, and the leader opens a new one.
-                let request = message.and_then(|message| {
-                    body::<AppendEntriesRequest<TypeConfig>>("append", &message)
-                });
+                let request = message.and_then(|message| append_request(&message));
                 if let Err(status) = &request {
                     tracing::debug!(reason = status.message(), "an append stream ends");
                 }
