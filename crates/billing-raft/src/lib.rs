@@ -58,3 +58,8 @@ pub fn build(
 ) -> BoxFuture<'static, Result<Raft, Fatal<TypeConfig>>> {
     Box::pin(Raft::build(node, config, network, log, machine))
 }
+
+#[cfg(test)]
+mod released_bytes;
+#[cfg(test)]
+mod storage_suite;

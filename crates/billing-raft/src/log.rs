@@ -257,6 +257,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let state = self.disk.state().map_err(|error| self.failed(error))?;
         let purged: Option<LogId> =
             self.optional("purge marker", state.purged.map(|purged| purged.marker))?;
+        // A purge counts from the moment that it was accepted, also while it is still running.
+        let purged = purged.max(self.purging().through);
         let last = match state.last {
             None => None,
             Some(index) if purged.is_some_and(|purged| purged.index == index) => purged,

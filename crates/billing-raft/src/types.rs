@@ -11,6 +11,8 @@ use super::runtime::Runtime;
 
 /// The addresses of a member. Part of the replicated membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// openraft's storage test suite makes members without addresses.
+#[cfg_attr(test, derive(Default))]
 pub struct Peer {
     /// `host:port` of the listener for other nodes.
     pub raft: String,
