@@ -2,7 +2,7 @@
 //! unlisted currency has no limit of its own.
 
 use crate::error::ApiError;
-use crate::settings::AMOUNT_MAX;
+use crate::limits::AMOUNT_MAX;
 
 /// Stripe accepts up to 12 digits for most cards. American Express and bank debits accept fewer,
 /// which the sandbox does not check.

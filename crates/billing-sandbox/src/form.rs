@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::ApiError;
-use crate::settings::METADATA_PAIRS_MAX;
+use crate::limits::METADATA_PAIRS_MAX;
 
 /// The most parameters in one request. Requests with more are refused.
 const PARAMETERS_MAX: usize = 256;

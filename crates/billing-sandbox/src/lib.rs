@@ -17,21 +17,24 @@ mod journal;
 mod json_front;
 mod keys;
 mod late;
+mod limits;
 mod objects;
 mod operations;
 mod provider;
 mod rate;
+mod request;
 mod routes;
+mod server;
 mod service;
 mod settings;
 mod tls;
 mod unknown_payers;
 
 pub use faults::{Faults, RefuseAll};
-pub use service::{Sandbox, StartError, Witness, serve_connection};
-pub use settings::{
+pub use limits::{
     AMOUNT_MAX, BODY_BYTES_MAX, CONNECTIONS_MAX, IN_FLIGHT_MAX, KEY_LENGTH_MAX, METADATA_PAIRS_MAX,
-    Settings,
 };
+pub use server::{Sandbox, StartError, Witness, serve_connection};
+pub use settings::Settings;
 pub use tls::{Tls, TlsError};
 pub use unknown_payers::CreatePayers;

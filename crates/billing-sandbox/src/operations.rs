@@ -13,11 +13,11 @@ use crate::error::ApiError;
 use crate::expand::expand;
 use crate::faults::{FaultGenerator, Faults, parse_range, parse_share};
 use crate::form::Params;
+use crate::limits::{KEY_LENGTH_MAX, PAGE_MAX};
 use crate::provider::{
     Confirm, CustomerChange, DirectCharge, Moment, NewCustomer, NewIntent, NewRefund, Page,
     Provider, metadata_key,
 };
-use crate::settings::{KEY_LENGTH_MAX, PAGE_MAX};
 
 /// Parameters of charges and PaymentIntents that do not change what the customer pays.
 const IGNORED_PAYMENT_DETAILS: [&str; 8] = [

@@ -10,15 +10,15 @@ use axum::routing::{MethodFilter, get, on, post};
 use axum::{Extension, RequestPartsExt, Router};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Method};
 use serde_json::json;
 
 use crate::error::ApiError;
 use crate::form::Params;
 use crate::json_front;
+use crate::limits::BODY_BYTES_MAX;
 use crate::operations::{self as op, Call, Operation};
+use crate::request::ReceivedRequest;
 use crate::service::{IDEMPOTENCY_KEY, Service, plain_response};
-use crate::settings::BODY_BYTES_MAX;
 
 /// The response to GET /.
 const API_SUMMARY: &[&str] = &[
@@ -200,25 +200,6 @@ impl<S: Sync> FromRequestParts<S> for Call {
             operation: parts.extensions.get().copied().ok_or_else(no_route),
             id: id.map(|Path(id)| id).unwrap_or_default(),
         })
-    }
-}
-
-/// A completely received request.
-pub struct ReceivedRequest {
-    pub call: Call,
-    pub method: Method,
-    pub path: String,
-    pub query: String,
-    pub headers: HeaderMap,
-    pub body: Bytes,
-}
-
-impl ReceivedRequest {
-    /// The method and the path without its id. Each endpoint has a rate limit of its own.
-    pub fn endpoint(&self) -> String {
-        let segments = self.path.trim_end_matches('/').split('/');
-        let segments = segments.map(|segment| if segment == self.call.id { "" } else { segment });
-        format!("{} {}", self.method, segments.collect::<Vec<_>>().join("/"))
     }
 }
 

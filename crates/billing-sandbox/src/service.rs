@@ -1,25 +1,19 @@
 //! The HTTP service: checks the API key, the idempotency key and the faults, and then executes the
 //! request. A request is executed even if its client disconnects, as at a real provider.
 
-use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Router};
-use billing_env::{BoxIo, Env, Listener};
+use billing_env::Env;
 use bytes::Bytes;
-use futures::FutureExt;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
-use http::{Method, Request, StatusCode};
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use http::{Method, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::task::JoinHandle;
-use tower::ServiceExt;
+use tokio::sync::Semaphore;
 
 use crate::amounts::Limits;
 use crate::auth::{self, ApiKey};
@@ -29,11 +23,12 @@ use crate::form::Params;
 use crate::journal::Journal;
 use crate::keys::{KeyCheck, Keys, StoredResponse};
 use crate::late::{LateQueue, LateWork};
+use crate::limits::{IN_FLIGHT_MAX, KEY_LENGTH_MAX};
 use crate::operations::{Answer, Call, Context};
 use crate::provider::{Moment, Provider};
 use crate::rate::{RateLimiter, RateLimits};
-use crate::routes::{self, ReceivedRequest};
-use crate::settings::{CONNECTIONS_MAX, IN_FLIGHT_MAX, KEY_LENGTH_MAX, Settings};
+use crate::request::ReceivedRequest;
+use crate::settings::Settings;
 
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
@@ -45,85 +40,16 @@ const RATE_LIMITED_REASON: HeaderName = HeaderName::from_static("stripe-rate-lim
 /// because that would add to the load. The caller may retry later.
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("stripe-should-retry");
 
-/// Why a sandbox did not start. It does not listen.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error(
-        "cannot listen on {address} (another process there? --listen 127.0.0.1:0 takes a free port)"
-    )]
-    Listen { address: String, source: io::Error },
-    #[error("cannot append the books to {path}")]
-    Journal { path: String, source: io::Error },
-    #[error("live keys are accepted only over TLS (--live needs --tls-cert and --tls-key)")]
-    LiveWithoutTls,
-}
-
-/// A running sandbox. Dropping it stops it.
-pub struct Sandbox {
-    address: std::net::SocketAddr,
-    witness: Witness,
-    stop: oneshot::Sender<()>,
-    accepting: JoinHandle<()>,
-}
-
-impl Sandbox {
-    /// Listens on `address` (port 0 selects a free port) and serves requests on the current
-    /// runtime.
-    pub async fn start(env: Env, settings: Settings, address: &str) -> Result<Sandbox, StartError> {
-        let witness = Witness::new(env.clone(), settings)?;
-        let listen_error = |source| StartError::Listen {
-            address: address.to_owned(),
-            source,
-        };
-        let listener = env.net.listen(address).await.map_err(listen_error)?;
-        let local = listener.local_addr().map_err(listen_error)?;
-        let (stop, stopped) = oneshot::channel();
-        let accepting = tokio::spawn(accept(listener, witness.clone(), stopped));
-        Ok(Sandbox {
-            address: local,
-            witness,
-            stop,
-            accepting,
-        })
-    }
-
-    /// The address, with the actual port.
-    pub fn local_addr(&self) -> std::net::SocketAddr {
-        self.address
-    }
-
-    pub fn witness(&self) -> Witness {
-        self.witness.clone()
-    }
-
-    /// Stops accepting connections and closes the open ones. Requests that have begun still
-    /// complete.
-    pub async fn stop(self) {
-        // If the accept loop has already ended, nothing receives this signal.
-        let _ = self.stop.send(());
-        if let Err(error) = self.accepting.await {
-            tracing::error!(%error, "the accept loop failed");
-        }
-    }
-}
-
-/// Direct access to the provider, without HTTP: its books and its faults. Cheap to clone.
-#[derive(Clone)]
-pub struct Witness {
-    service: Arc<Service>,
-    router: Router,
-}
-
 /// What all requests share.
 pub struct Service {
-    env: Env,
-    settings: Settings,
+    pub env: Env,
+    pub settings: Settings,
     state: Mutex<State>,
     running_requests: Arc<Semaphore>,
 }
 
 pub struct State {
-    provider: Provider,
+    pub provider: Provider,
     pub keys: Keys,
     generator: FaultGenerator,
     pub faults: Faults,
@@ -132,162 +58,10 @@ pub struct State {
     journal: Option<Journal>,
 }
 
-impl Witness {
-    pub fn new(env: Env, settings: Settings) -> Result<Witness, StartError> {
-        if settings.live && settings.tls.is_none() {
-            return Err(StartError::LiveWithoutTls);
-        }
-        let journal = match &settings.journal {
-            None => None,
-            Some(path) => Some(
-                Journal::append_to(path).map_err(|source| StartError::Journal {
-                    path: path.display().to_string(),
-                    source,
-                })?,
-            ),
-        };
-        let state = State {
-            provider: Provider::new(settings.processing),
-            keys: Keys::new(settings.key_retention),
-            generator: FaultGenerator::new(settings.seed),
-            faults: settings.faults.clone(),
-            rate: RateLimiter::default(),
-            late: LateQueue::default(),
-            journal,
-        };
-        let service = Arc::new(Service {
-            env,
-            settings,
-            state: Mutex::new(state),
-            running_requests: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
-        });
-        let router = routes::router(service.clone());
-        Ok(Witness { service, router })
-    }
-
-    /// The books, as `GET /_config/books` returns them.
-    pub fn books(&self) -> Value {
-        let now = self.service.now();
-        let mut state = self.service.state();
-        self.service.execute_late_requests(&mut state, now);
-        state.provider.advance(now);
-        state.provider.books()
-    }
-
-    /// Forgets all stored responses, as after the retention. Returns their number.
-    pub fn forget_keys(&self) -> usize {
-        self.service.state().keys.forget_all()
-    }
-
-    /// Hides all PaymentIntents and charges from the API, as if another account were used. The
-    /// books and the idempotency keys stay. Returns the number of hidden PaymentIntents.
-    pub fn forget_objects(&self) -> usize {
-        self.service.state().provider.forget_objects()
-    }
-
-    /// Does the same as a `POST` of `form` to a path under `/_config/`, for a simulation without a
-    /// connection. Returns the response, or the error as JSON.
-    pub fn configure(&self, path: &str, form: &str) -> Result<Value, Value> {
-        let no_route = || ApiError::no_route("POST", path).to_json();
-        if !path.starts_with("/_config/") {
-            return Err(no_route());
-        }
-        let answer = async {
-            let request = Request::post(path).body(form.to_owned().into()).ok()?;
-            let (parts, body) = self.answer(request).await?.into_parts();
-            let body = axum::body::to_bytes(body, usize::MAX).await.ok()?;
-            Some((parts.status, serde_json::from_slice(&body).ok()?))
-        };
-        match answer.now_or_never().flatten().ok_or_else(no_route)? {
-            (StatusCode::OK, value) => Ok(value),
-            (_, error) => Err(error),
-        }
-    }
-
-    /// Answers a request as if it came over a connection. `None`: a fault lost the response.
-    pub async fn answer(&self, request: Request<Body>) -> Option<Response> {
-        let Ok(response) = self.router.clone().oneshot(request).await;
-        let lost = response.extensions().get::<ResponseLost>().is_some();
-        (!lost).then_some(response)
-    }
-
-    pub fn set_faults(&self, faults: Faults) {
-        self.service.state().faults = faults;
-    }
-}
-
-async fn accept(
-    mut listener: Box<dyn Listener>,
-    witness: Witness,
-    mut stopped: oneshot::Receiver<()>,
-) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut connections = tokio::task::JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            _ = &mut stopped => break,
-            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            slot = slots.clone().acquire_owned() => match slot {
-                Ok(slot) => tokio::select! {
-                    _ = &mut stopped => break,
-                    accepted = listener.accept() => accepted.map(|(io, _)| (io, slot)),
-                },
-                Err(_) => break,
-            },
-        };
-        match accepted {
-            Ok((io, slot)) => {
-                let witness = witness.clone();
-                connections.spawn(async move {
-                    serve_connection(io, witness).await;
-                    drop(slot);
-                });
-            }
-            Err(error) => {
-                // Usually the process has no file descriptors left, until a connection ends.
-                tracing::warn!(%error, "accept failed");
-                witness
-                    .service
-                    .env
-                    .clock
-                    .sleep(Duration::from_millis(50))
-                    .await;
-            }
-        }
-    }
-}
-
-/// Serves HTTP/1.1 on one connection until it ends, over TLS if the settings have a certificate.
-pub async fn serve_connection(io: BoxIo, witness: Witness) {
-    let io = match &witness.service.settings.tls {
-        None => io,
-        Some(tls) => match tls.accept(io).await {
-            Ok(encrypted) => encrypted,
-            Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
-        },
-    };
-    let service = service_fn(move |request: Request<Incoming>| {
-        let witness = witness.clone();
-        async move {
-            witness
-                .answer(request.map(Body::new))
-                .await
-                .ok_or(ResponseLost)
-        }
-    });
-    let served = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .serve_connection(TokioIo::new(io), service)
-        .await;
-    if let Err(error) = served {
-        tracing::debug!(%error, "connection ended");
-    }
-}
-
 /// An injected fault lost the response: the connection is closed instead.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("an injected fault lost the response")]
-struct ResponseLost;
+pub struct ResponseLost;
 
 /// Values for the response headers.
 #[derive(Default)]
@@ -298,6 +72,33 @@ struct ResponseHeaders {
 }
 
 impl Service {
+    pub fn new(env: Env, settings: Settings, journal: Option<Journal>) -> Service {
+        let state = State {
+            provider: Provider::new(settings.processing),
+            keys: Keys::new(settings.key_retention),
+            generator: FaultGenerator::new(settings.seed),
+            faults: settings.faults.clone(),
+            rate: RateLimiter::default(),
+            late: LateQueue::default(),
+            journal,
+        };
+        Service {
+            env,
+            settings,
+            state: Mutex::new(state),
+            running_requests: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
+        }
+    }
+
+    /// The books, after the late requests and the bank debits that are due.
+    pub fn books(&self) -> Value {
+        let now = self.now();
+        let mut state = self.state();
+        self.execute_late_requests(&mut state, now);
+        state.provider.advance(now);
+        state.provider.books()
+    }
+
     fn now(&self) -> Moment {
         Moment {
             mono: self.env.clock.monotonic(),
@@ -306,10 +107,7 @@ impl Service {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        // If another request panicked, the books are still usable.
-        self.state
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Serves a request in its own task, so that it completes even if the client disconnects.

@@ -3,7 +3,7 @@
 
 use crate::form::Params;
 use crate::operations::{self, Call, Operation};
-use crate::routes::ReceivedRequest;
+use crate::request::ReceivedRequest;
 
 /// Letters and digits after the prefix of a real id, as in `cus_NffrFeUfNV2Hib`.
 const STRIPE_ID_LENGTH_MIN: usize = 14;

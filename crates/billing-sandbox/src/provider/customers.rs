@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::{Moment, Page, Provider, missing_customer, missing_method};
 use crate::cards::{Behaviour, Traits};
 use crate::error::ApiError;
+use crate::limits::METADATA_PAIRS_MAX;
 use crate::objects::{Customer, Metadata, Method};
-use crate::settings::METADATA_PAIRS_MAX;
 
 /// The parameters of a new customer.
 pub struct NewCustomer {

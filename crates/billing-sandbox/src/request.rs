@@ -1,0 +1,25 @@
+//! A request as the service gets it. `routes.rs` reads it from the connection.
+
+use bytes::Bytes;
+use http::{HeaderMap, Method};
+
+use crate::operations::Call;
+
+/// A completely received request.
+pub struct ReceivedRequest {
+    pub call: Call,
+    pub method: Method,
+    pub path: String,
+    pub query: String,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+impl ReceivedRequest {
+    /// The method and the path without its id. Each endpoint has a rate limit of its own.
+    pub fn endpoint(&self) -> String {
+        let segments = self.path.trim_end_matches('/').split('/');
+        let segments = segments.map(|segment| if segment == self.call.id { "" } else { segment });
+        format!("{} {}", self.method, segments.collect::<Vec<_>>().join("/"))
+    }
+}

@@ -1,0 +1,230 @@
+//! Starts a sandbox and serves its connections. `Witness` reaches the same service without HTTP.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use billing_env::{BoxIo, Env, Listener};
+use futures::FutureExt;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde_json::Value;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinHandle;
+use tower::ServiceExt;
+
+use crate::error::ApiError;
+use crate::faults::Faults;
+use crate::journal::Journal;
+use crate::limits::CONNECTIONS_MAX;
+use crate::routes;
+use crate::service::{ResponseLost, Service};
+use crate::settings::Settings;
+
+/// Why a sandbox did not start. It does not listen.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(
+        "cannot listen on {address} (another process there? --listen 127.0.0.1:0 takes a free port)"
+    )]
+    Listen { address: String, source: io::Error },
+    #[error("cannot append the books to {path}")]
+    Journal { path: String, source: io::Error },
+    #[error("live keys are accepted only over TLS (--live needs --tls-cert and --tls-key)")]
+    LiveWithoutTls,
+}
+
+/// A running sandbox. Dropping it stops it.
+pub struct Sandbox {
+    address: std::net::SocketAddr,
+    witness: Witness,
+    stop: oneshot::Sender<()>,
+    accepting: JoinHandle<()>,
+}
+
+impl Sandbox {
+    /// Listens on `address` (port 0 selects a free port) and serves requests on the current
+    /// runtime.
+    pub async fn start(env: Env, settings: Settings, address: &str) -> Result<Sandbox, StartError> {
+        let witness = Witness::new(env.clone(), settings)?;
+        let listen_error = |source| StartError::Listen {
+            address: address.to_owned(),
+            source,
+        };
+        let listener = env.net.listen(address).await.map_err(listen_error)?;
+        let local = listener.local_addr().map_err(listen_error)?;
+        let (stop, stopped) = oneshot::channel();
+        let accepting = tokio::spawn(accept(listener, witness.clone(), stopped));
+        Ok(Sandbox {
+            address: local,
+            witness,
+            stop,
+            accepting,
+        })
+    }
+
+    /// The address, with the actual port.
+    pub fn local_addr(&self) -> std::net::SocketAddr {
+        self.address
+    }
+
+    pub fn witness(&self) -> Witness {
+        self.witness.clone()
+    }
+
+    /// Stops accepting connections and closes the open ones. Requests that have begun still
+    /// complete.
+    pub async fn stop(self) {
+        // If the accept loop has already ended, nothing receives this signal.
+        let _ = self.stop.send(());
+        if let Err(error) = self.accepting.await {
+            tracing::error!(%error, "the accept loop failed");
+        }
+    }
+}
+
+/// Direct access to the provider, without HTTP: its books and its faults. Cheap to clone.
+#[derive(Clone)]
+pub struct Witness {
+    service: Arc<Service>,
+    router: Router,
+}
+
+impl Witness {
+    pub fn new(env: Env, settings: Settings) -> Result<Witness, StartError> {
+        if settings.live && settings.tls.is_none() {
+            return Err(StartError::LiveWithoutTls);
+        }
+        let journal = match &settings.journal {
+            None => None,
+            Some(path) => Some(
+                Journal::append_to(path).map_err(|source| StartError::Journal {
+                    path: path.display().to_string(),
+                    source,
+                })?,
+            ),
+        };
+        let service = Arc::new(Service::new(env, settings, journal));
+        let router = routes::router(service.clone());
+        Ok(Witness { service, router })
+    }
+
+    /// The books, as `GET /_config/books` returns them.
+    pub fn books(&self) -> Value {
+        self.service.books()
+    }
+
+    /// Forgets all stored responses, as after the retention. Returns their number.
+    pub fn forget_keys(&self) -> usize {
+        self.service.state().keys.forget_all()
+    }
+
+    /// Hides all PaymentIntents and charges from the API, as if another account were used. The
+    /// books and the idempotency keys stay. Returns the number of hidden PaymentIntents.
+    pub fn forget_objects(&self) -> usize {
+        self.service.state().provider.forget_objects()
+    }
+
+    /// Does the same as a `POST` of `form` to a path under `/_config/`, for a simulation without a
+    /// connection. Returns the response, or the error as JSON.
+    pub fn configure(&self, path: &str, form: &str) -> Result<Value, Value> {
+        let no_route = || ApiError::no_route("POST", path).to_json();
+        if !path.starts_with("/_config/") {
+            return Err(no_route());
+        }
+        let answer = async {
+            let request = Request::post(path).body(form.to_owned().into()).ok()?;
+            let (parts, body) = self.answer(request).await?.into_parts();
+            let body = axum::body::to_bytes(body, usize::MAX).await.ok()?;
+            Some((parts.status, serde_json::from_slice(&body).ok()?))
+        };
+        match answer.now_or_never().flatten().ok_or_else(no_route)? {
+            (StatusCode::OK, value) => Ok(value),
+            (_, error) => Err(error),
+        }
+    }
+
+    /// Answers a request as if it came over a connection. `None`: a fault lost the response.
+    pub async fn answer(&self, request: Request<Body>) -> Option<Response> {
+        let Ok(response) = self.router.clone().oneshot(request).await;
+        let lost = response.extensions().get::<ResponseLost>().is_some();
+        (!lost).then_some(response)
+    }
+
+    pub fn set_faults(&self, faults: Faults) {
+        self.service.state().faults = faults;
+    }
+}
+
+async fn accept(
+    mut listener: Box<dyn Listener>,
+    witness: Witness,
+    mut stopped: oneshot::Receiver<()>,
+) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut connections = tokio::task::JoinSet::new();
+    loop {
+        let accepted = tokio::select! {
+            _ = &mut stopped => break,
+            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
+            slot = slots.clone().acquire_owned() => match slot {
+                Ok(slot) => tokio::select! {
+                    _ = &mut stopped => break,
+                    accepted = listener.accept() => accepted.map(|(io, _)| (io, slot)),
+                },
+                Err(_) => break,
+            },
+        };
+        match accepted {
+            Ok((io, slot)) => {
+                let witness = witness.clone();
+                connections.spawn(async move {
+                    serve_connection(io, witness).await;
+                    drop(slot);
+                });
+            }
+            Err(error) => {
+                // Usually the process has no file descriptors left, until a connection ends.
+                tracing::warn!(%error, "accept failed");
+                witness
+                    .service
+                    .env
+                    .clock
+                    .sleep(Duration::from_millis(50))
+                    .await;
+            }
+        }
+    }
+}
+
+/// Serves HTTP/1.1 on one connection until it ends, over TLS if the settings have a certificate.
+pub async fn serve_connection(io: BoxIo, witness: Witness) {
+    let io = match &witness.service.settings.tls {
+        None => io,
+        Some(tls) => match tls.accept(io).await {
+            Ok(encrypted) => encrypted,
+            Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
+        },
+    };
+    let service = service_fn(move |request: Request<Incoming>| {
+        let witness = witness.clone();
+        async move {
+            witness
+                .answer(request.map(Body::new))
+                .await
+                .ok_or(ResponseLost)
+        }
+    });
+    let served = hyper::server::conn::http1::Builder::new()
+        .timer(TokioTimer::new())
+        .serve_connection(TokioIo::new(io), service)
+        .await;
+    if let Err(error) = served {
+        tracing::debug!(%error, "connection ended");
+    }
+}
