@@ -2,8 +2,6 @@
 
 use billing_core::{Currency, CustomerId, InvoiceId, ObjectId};
 
-use crate::provider::UNCLEAR_UNITS;
-
 /// A charge that succeeded or still may.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProviderCharge {
@@ -29,11 +27,6 @@ impl ProviderCharge {
     /// The id under which a worker records the charge in the ledger.
     pub fn reference(&self) -> &str {
         self.object.as_ref().unwrap_or(&self.id).as_str()
-    }
-
-    /// False: the provider does not say clearly in which unit it counts this currency.
-    pub fn has_certain_unit(&self) -> bool {
-        !UNCLEAR_UNITS.contains(&self.currency.as_str())
     }
 
     /// Whether `reference` is the id of the charge or of its object. An operator may record either.

@@ -108,15 +108,15 @@ mod tests {
     fn urls_are_read_as_people_type_them() {
         for (typed, address, host, tls) in [
             (
-                "https://api.stripe.com",
-                "api.stripe.com:443",
-                "api.stripe.com",
+                "https://api.pay.example",
+                "api.pay.example:443",
+                "api.pay.example",
                 true,
             ),
             (
-                "https://api.stripe.com/",
-                "api.stripe.com:443",
-                "api.stripe.com",
+                "https://api.pay.example/",
+                "api.pay.example:443",
+                "api.pay.example",
                 true,
             ),
             (
@@ -145,7 +145,7 @@ mod tests {
         );
         for wrong in [
             "",
-            "api.stripe.com",
+            "api.pay.example",
             "127.0.0.1:9",
             "ftp://a",
             "https://",
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_url_with_a_password_is_not_repeated() {
-        let refused = "https://user:sk_live_abc@api.stripe.com".parse::<Endpoint>();
+        let refused = "https://user:sk_live_abc@api.pay.example".parse::<Endpoint>();
         let said = refused.expect_err("a password").to_string();
         assert!(!said.contains("sk_live"), "{said}");
     }

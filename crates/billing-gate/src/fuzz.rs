@@ -12,12 +12,12 @@ use billing_core::{
 use crate::books::BooksQuery;
 use crate::http::HttpResponse;
 use crate::payers::Payer;
-use crate::profile::{Api, Profile, SHIPPED};
+use crate::profile::{Profile, SHIPPED};
 use crate::provider::{
-    self, CallContext, ChargeParams, Event, PaymentsQuery, Provider, ProviderAnswer, ProviderCall,
+    self, CallContext, ChargeParams, PaymentsQuery, Provider, ProviderAnswer, ProviderCall,
 };
 use crate::secret::SecretKey;
-use crate::signature::WebhookSecrets;
+use crate::webhooks::WebhookSecrets;
 
 const AMOUNT: u64 = 1_500;
 
@@ -138,15 +138,18 @@ pub fn secret(bytes: &[u8]) {
 }
 
 /// Reads the bytes as a webhook's signature header and as its body. Promise: no signature is valid
-/// without the secret, and no event counts for both of Stripe's APIs.
+/// without the secret, and no event counts for two APIs.
 pub fn webhook(bytes: &[u8]) {
     let secrets = WebhookSecrets::new("whsec_a").expect("a secret");
     let header = String::from_utf8_lossy(bytes);
-    assert!(secrets.verify(&header, b"{}", 1).is_err());
-    if let Ok(event) = serde_json::from_slice::<Event>(bytes) {
-        let counts = |api| matches!(event.change(api), Ok(Some(_)));
-        assert!(!(counts(Api::PaymentIntents) && counts(Api::Charges)));
+    let mut counted = 0;
+    for format in PROVIDERS.iter().filter_map(|provider| provider.webhooks()) {
+        assert!(format.verify(&secrets, &header, b"{}", 1).is_err());
+        if let Ok(Ok(Some(_))) = format.read(bytes).map(|event| event.change) {
+            counted += 1;
+        }
     }
+    assert!(counted <= 1);
 }
 
 /// Panics if a decoder breaks a promise.
@@ -266,6 +269,7 @@ mod tests {
 
     #[test]
     fn no_webhook_is_valid_without_the_secret() {
+        LazyLock::force(&PROVIDERS);
         let seeds = [
             "t=1,v1=00ff,v0=00",
             r#"{"id":"evt_1","type":"charge.succeeded","livemode":false,"data":{"object":{

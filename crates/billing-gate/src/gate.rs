@@ -16,13 +16,13 @@ mod settle;
 mod waits;
 
 use std::sync::atomic::AtomicU32;
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use billing_core::{Bill, Charged, CustomerId, Finality, ObjectId, Rejection, Terms, rule};
-use billing_env::{BootTime, Env};
+use billing_env::{BootTime, Env, doubled};
 use billing_proto::Failure;
 use http::header::HeaderMap;
+use parking_lot::RwLock;
 
 pub use self::earlier::UNCOUNTED_PAYMENT;
 use self::waits::WAIT_MIN;
@@ -39,6 +39,7 @@ use crate::provider::{
     self, CallContext, ChargeParams, Provider, ProviderAnswer, ProviderCall, Refusal,
     bounded_detail,
 };
+use crate::webhooks::WebhookSender;
 
 /// Sends with one idempotency key under one lease. After that the next lease holder continues, once
 /// the ledger's back-off is over.
@@ -222,6 +223,11 @@ impl Gate {
         matches!(self.config.profile.api, Api::PaymentIntents | Api::Charges)
     }
 
+    /// None: the gate reads no webhooks of this provider.
+    pub fn webhook_sender(&self) -> Option<WebhookSender> {
+        self.provider.webhooks().map(|format| format.sender())
+    }
+
     /// What slows charges down at the moment. None: the provider does not.
     pub fn slowed(&self) -> Option<Slowed> {
         self.pace.slowed()
@@ -239,7 +245,7 @@ impl Gate {
 
     /// Replaces the payers. Attempts that have begun keep their payment method.
     pub fn set_payers(&self, payers: Payers) {
-        *self.payers.write().unwrap_or_else(PoisonError::into_inner) = payers;
+        *self.payers.write() = payers;
     }
 
     /// Whether the operator has said how this customer pays.
@@ -248,8 +254,7 @@ impl Gate {
     }
 
     fn payer(&self, customer: &CustomerId) -> Option<Payer> {
-        let payers = self.payers.read().unwrap_or_else(PoisonError::into_inner);
-        payers.of(customer)
+        self.payers.read().of(customer)
     }
 
     /// Checks with a harmless request that the provider answers and accepts the credential.
@@ -654,7 +659,5 @@ impl Gate {
 }
 
 fn ledger_back_off(tries: u32) -> Duration {
-    LEDGER_BACK_OFF
-        .saturating_mul(1 << tries.min(6))
-        .min(LEDGER_BACK_OFF_MAX)
+    doubled(LEDGER_BACK_OFF, tries, LEDGER_BACK_OFF_MAX)
 }

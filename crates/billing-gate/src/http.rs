@@ -2,16 +2,17 @@
 //! because the gate checks its lease between them. Never repeats a request and never follows a
 //! redirect.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::{Env, MonoTime};
+use billing_env::{Env, MonoTime, within};
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::endpoint::Endpoint;
@@ -72,19 +73,9 @@ impl HttpResponse {
         }
     }
 
-    fn header(&self, name: &str) -> Option<&str> {
+    /// None: the header is missing, or is not ASCII.
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
-    }
-
-    /// The provider repeated the response that it stored under the idempotency key. The payment may
-    /// have changed since.
-    pub fn replayed(&self) -> bool {
-        self.header("idempotent-replayed") == Some("true")
-    }
-
-    /// The provider says that the same request would get the same response.
-    pub fn should_not_retry(&self) -> bool {
-        self.header("stripe-should-retry") == Some("false")
     }
 
     /// The `Retry-After` header in seconds. Its other form, a date, is ignored.
@@ -94,17 +85,6 @@ impl HttpResponse {
             .parse()
             .ok()
             .map(Duration::from_secs)
-    }
-
-    /// The provider's name for the rate limit that refused the request.
-    pub fn rate_limit_reason(&self) -> Option<&str> {
-        self.header("stripe-rate-limited-reason")
-    }
-
-    /// Stripe's 429 for an object that another request is changing. It says nothing about the rate.
-    pub fn is_lock_timeout(&self) -> bool {
-        serde_json::from_slice::<serde_json::Value>(&self.body)
-            .is_ok_and(|body| body["error"]["code"] == "lock_timeout")
     }
 
     /// Names the likely cause of a response that is not in the provider's format. Never repeats the
@@ -196,7 +176,7 @@ impl Connections {
     /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
     /// byte of a request.
     pub async fn connect(&self) -> Result<ReadyConnection<'_>, NotConnected> {
-        match within(&self.env, CONNECT_TIMEOUT, self.connect_unbounded()).await {
+        match within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded()).await {
             Some(result) => result,
             None => Err(self.not_connected(format!("not within {CONNECT_TIMEOUT:?}"))),
         }
@@ -260,15 +240,9 @@ impl Connections {
 
     fn take_idle(&self) -> Option<SendRequest<Full<Bytes>>> {
         let now = self.env.clock.monotonic();
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         idle.retain(|(sender, since)| now.since(*since) < IDLE_MAX && !sender.is_closed());
         idle.pop().map(|(sender, _)| sender)
-    }
-
-    fn idle(&self) -> std::sync::MutexGuard<'_, Vec<(SendRequest<Full<Bytes>>, MonoTime)>> {
-        self.idle
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// A server that expects TLS answers plain HTTP with a TLS alert, which hyper cannot parse.
@@ -327,13 +301,13 @@ impl ReadyConnection<'_> {
                 body,
             })
         };
-        let answer = match within(&env, timeout, exchange).await {
+        let answer = match within(&*env.clock, timeout, exchange).await {
             Some(answer) => answer?,
             None => return Err(NoResponse::TimedOut(timeout)),
         };
         // Only a connection whose response was read to its end is reused.
         let now = env.clock.monotonic();
-        self.pool.idle().push((self.sender, now));
+        self.pool.idle.lock().push((self.sender, now));
         Ok(answer)
     }
 }
@@ -353,15 +327,4 @@ fn explain_tls_error(error: &std::io::Error) -> String {
         _ => "",
     };
     format!("the TLS handshake failed, so nothing was sent: {error}{advice}")
-}
-
-/// The future's result, or None after `limit`.
-pub async fn within<T>(env: &Env, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let expired = env.clock.sleep(limit);
-    tokio::pin!(future);
-    tokio::select! {
-        biased;
-        result = &mut future => Some(result),
-        () = expired => None,
-    }
 }

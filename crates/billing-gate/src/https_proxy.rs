@@ -115,7 +115,7 @@ impl HttpsProxy {
 mod tests {
     use super::*;
 
-    const STRIPE: &str = "https://api.stripe.com";
+    const PROVIDER: &str = "https://api.pay.example";
 
     fn route(provider: &str, proxy: &str, exceptions: &str) -> String {
         match HttpsProxy::new(&provider.parse().expect("a URL"), proxy, exceptions) {
@@ -128,10 +128,10 @@ mod tests {
     #[test]
     fn only_https_to_another_machine_goes_through_the_proxy() {
         for (provider, exceptions, expected) in [
-            (STRIPE, "", "proxy:3128"),
-            (STRIPE, "example.com,ripe.com", "proxy:3128"),
-            (STRIPE, "example.com, .stripe.com", "direct"),
-            (STRIPE, "*", "direct"),
+            (PROVIDER, "", "proxy:3128"),
+            (PROVIDER, "example.com,ay.example", "proxy:3128"),
+            (PROVIDER, "example.com, .pay.example", "direct"),
+            (PROVIDER, "*", "direct"),
             ("https://10.1.2.3", "10.0.0.0/8", "direct"),
             ("http://pay.example", "", "direct"),
             ("https://localhost:7301", "", "direct"),
@@ -156,7 +156,7 @@ mod tests {
             ("https://proxy:3128", "unusable"),
             ("not a URL", "unusable"),
         ] {
-            assert_eq!(route(STRIPE, proxy, ""), expected, "{proxy}");
+            assert_eq!(route(PROVIDER, proxy, ""), expected, "{proxy}");
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-use crate::gate::events::{EventError, Receipt};
 use crate::provider::ProviderAnswer;
+use crate::webhooks::{EventError, Receipt};
 
 const ANSWERS: [&str; 10] = [
     "charged",

@@ -6,10 +6,10 @@ mod share;
 mod tests;
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use billing_env::{Env, MonoTime};
+use billing_env::{Env, MonoTime, doubled};
+use parking_lot::Mutex;
 
 use share::Share;
 
@@ -111,10 +111,6 @@ impl RequestPace {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns when a request to this operation may be sent. The request joins the common queue
     /// only when its operation allows it, so that it delays no other operation.
     pub async fn wait(&self, operation: usize) -> PacedRequest {
@@ -132,7 +128,7 @@ impl RequestPace {
             all,
             each_operation,
         } = self.rates;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if now.since(queued_at) > WAIT_NOTICED {
             state.waited = Some(now);
         }
@@ -154,7 +150,7 @@ impl RequestPace {
     /// Reads the time again after each sleep, because a 429 may have moved it.
     async fn sleep_until(&self, time: impl Fn(&State) -> MonoTime) {
         loop {
-            let left = time(&self.state()).since(self.env.clock.monotonic());
+            let left = time(&self.state.lock()).since(self.env.clock.monotonic());
             if left.is_zero() {
                 return;
             }
@@ -169,7 +165,7 @@ impl RequestPace {
             return false;
         }
         let now = self.env.clock.monotonic();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.share.lower(now, refused.allowed, refused.used);
         let sent = &mut state.sent[refused.operation];
         if let Ok(position) = sent.binary_search(&refused.at) {
@@ -186,7 +182,7 @@ impl RequestPace {
     /// How many waiting requests keep the provider busy: those that one operation may send in a
     /// second. `usize::MAX` without a limit.
     pub fn backlog_wanted(&self) -> usize {
-        let share = self.state().share.at(self.env.clock.monotonic());
+        let share = self.state.lock().share.at(self.env.clock.monotonic());
         ((self.rates.each_operation * share).ceil() as usize).max(1)
     }
 
@@ -194,11 +190,9 @@ impl RequestPace {
     /// time, else for a pause that doubles each time, up to `max`.
     pub fn pause(&self, retry_after: Option<Duration>, max: Duration, why: &str) -> Duration {
         let now = self.env.clock.monotonic();
-        let mut state = self.state();
-        let own = PAUSE_MIN.saturating_mul(1 << state.pauses.min(6));
-        let pause = retry_after.map_or(own.min(PAUSE_MAX).min(max), |retry_after| {
-            retry_after.min(RETRY_AFTER_MAX)
-        });
+        let mut state = self.state.lock();
+        let own = doubled(PAUSE_MIN, state.pauses.min(6), PAUSE_MAX.min(max));
+        let pause = retry_after.map_or(own, |retry_after| retry_after.min(RETRY_AFTER_MAX));
         // Concurrent requests that fail together count as one pause.
         if state.paused_until <= now {
             state.pauses += 1;
@@ -212,13 +206,13 @@ impl RequestPace {
 
     /// Makes the next pause short again. For every ordinary response.
     pub fn reset_pauses(&self) {
-        self.state().pauses = 0;
+        self.state.lock().pauses = 0;
     }
 
     /// None: nothing holds requests back at the moment.
     pub fn slowed(&self) -> Option<Slowed> {
         let now = self.env.clock.monotonic();
-        let state = self.state();
+        let state = self.state.lock();
         let left = state.paused_until.since(now);
         if !left.is_zero() {
             let why = state.why.clone();

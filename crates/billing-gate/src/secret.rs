@@ -39,16 +39,7 @@ pub enum SecretError {
 }
 
 impl SecretKey {
-    /// Reads a Stripe key. Ignores white space around it.
-    pub fn new(text: &str) -> Result<SecretKey, SecretError> {
-        let key = SecretKey::of_any_provider(text)?;
-        if key.mode().is_none() {
-            return Err(SecretError::UnknownKind);
-        }
-        Ok(key)
-    }
-
-    /// Reads the key of another provider, which may have any form.
+    /// Reads a key of any form. Ignores white space around it.
     pub fn of_any_provider(text: &str) -> Result<SecretKey, SecretError> {
         let key = text.trim();
         if key.is_empty() {
@@ -68,16 +59,8 @@ impl SecretKey {
         })
     }
 
-    /// None: the key's form does not tell.
-    pub fn mode(&self) -> Option<KeyMode> {
-        let starts = |prefixes: [&str; 2]| prefixes.iter().any(|prefix| self.0.starts_with(prefix));
-        if starts(["sk_live_", "rk_live_"]) {
-            Some(KeyMode::Live)
-        } else if starts(["sk_test_", "rk_test_"]) {
-            Some(KeyMode::Test)
-        } else {
-            None
-        }
+    pub(crate) fn starts_with(&self, prefix: &str) -> bool {
+        self.0.starts_with(prefix)
     }
 
     /// The mode that any provider's key names in its prefix, as in `live_...` or `sk_sbox_...`.
@@ -111,7 +94,7 @@ impl SecretKey {
 
 impl std::fmt::Debug for SecretKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self.mode() {
+        f.write_str(match self.named_mode() {
             Some(KeyMode::Live) => "SecretKey(live, redacted)",
             Some(KeyMode::Test) => "SecretKey(test, redacted)",
             None => "SecretKey(redacted)",

@@ -2,11 +2,11 @@
 //! differently. The switch counts for the whole process, so these tests run one at a time. The
 //! simulation covers the rules for providers without single-use objects.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use billing_core::rules::{Rule, switch_all_on, switch_off};
 use billing_gate::Outcome;
+use parking_lot::Mutex;
 use world::World;
 
 #[path = "gate/world.rs"]
@@ -19,7 +19,7 @@ const VISA: &str = "pm_card_visa";
 
 /// Runs `scene` with the rule in force and with the rule switched off, and returns both results.
 fn both<T>(rule: Rule, scene: impl AsyncFn() -> T) -> (T, T) {
-    let _turn: MutexGuard<'_, ()> = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = TURN.lock();
     let runtime = || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build().expect("a runtime")

@@ -1,5 +1,9 @@
 //! The HTTP server for webhooks. It limits what an unknown sender can use, and answers 200 only
 //! when the gate has recorded the event or found nothing to record.
+//!
+//! billing-observe's listener does not fit: it has its own thread, socket and clock, so the
+//! simulation cannot run it. It also closes connections above its limit, and gives a request only
+//! one second at shutdown.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -104,9 +108,11 @@ impl WebhookServer {
         arrived: &AtomicBool,
     ) -> (StatusCode, String) {
         let (head, body) = request.into_parts();
+        let sender = self.recorder.gate.webhook_sender();
         if head.method != Method::POST {
-            let why = "send Stripe's events with POST";
-            return (StatusCode::METHOD_NOT_ALLOWED, why.to_owned());
+            let provider = sender.map_or("the provider", |sender| sender.name);
+            let why = format!("send {provider}'s events with POST");
+            return (StatusCode::METHOD_NOT_ALLOWED, why);
         }
         let too_large = || {
             let why = format!("an event has at most {BODY_BYTES_MAX} bytes");
@@ -125,7 +131,7 @@ impl WebhookServer {
             }
         }
         arrived.store(true, Ordering::Relaxed);
-        let signature = head.headers.get("stripe-signature");
+        let signature = sender.and_then(|sender| head.headers.get(sender.signature_header));
         let signature = signature.and_then(|value| value.to_str().ok());
         let received = tokio::select! {
             received = self.recorder.receive(signature.unwrap_or_default(), &body) => received,

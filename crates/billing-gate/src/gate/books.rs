@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use billing_env::doubled;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Gate;
@@ -170,7 +171,7 @@ impl Gate {
                 // The page may have exceeded `ANSWER_BYTES_MAX` or the time-out.
                 page.size = page.size.div_ceil(2);
             }
-            clock.sleep(BACK_OFF * (1 << tries)).await;
+            clock.sleep(doubled(BACK_OFF, tries, Duration::MAX)).await;
         }
     }
 }

@@ -13,17 +13,17 @@ use super::{ChargeJob, Finding, Gate};
 use crate::client::bill_of;
 use crate::payers::Payer;
 use crate::port::{Account, Attempt};
-use crate::provider::{
-    CallContext, Event, LostDispute, PaymentChange, ProviderAnswer, ProviderCall, ReportedPayment,
+use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
+use crate::webhooks::{
+    Event, EventError, LostDispute, PaymentChange, Receipt, ReportedPayment, WebhookSecrets,
 };
-use crate::signature::{BadSignature, WebhookSecrets};
 
 const NOT_OURS: Receipt = Receipt::Ignored("the payment does not belong to this ledger");
 const KNOWN: Receipt = Receipt::Ignored("the ledger has recorded this already");
 const STRUCK: Receipt = Receipt::Ignored("the payment was struck");
 const NOT_WAITING: Receipt = Receipt::Ignored("the invoice does not wait for this payment");
 
-/// Verifies the events of a gate's Stripe account, and records them in the ledger.
+/// Verifies the events of a gate's provider account, and records them in the ledger.
 pub struct EventRecorder {
     pub gate: Arc<Gate>,
     pub client: Client,
@@ -34,52 +34,31 @@ pub struct EventRecorder {
     pub lease_ttl: Duration,
 }
 
-/// The provider need not send the event again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receipt {
-    /// The cluster has committed the fact.
-    Recorded,
-    /// There is nothing to record, for this reason.
-    Ignored(&'static str),
-}
-
-/// Why an event was not accepted.
-#[derive(Debug, thiserror::Error)]
-pub enum EventError {
-    /// Nothing changed.
-    #[error(transparent)]
-    Signature(#[from] BadSignature),
-    /// The event is signed, and unreadable or of the wrong mode. Nothing changed.
-    #[error("the event is unusable: {0}")]
-    Unusable(String),
-    /// A part may be recorded. The next delivery of the event completes it.
-    #[error("the event is not recorded yet: {0}")]
-    TryLater(String),
-}
-
-impl From<Failure> for EventError {
-    fn from(failure: Failure) -> EventError {
-        try_later(failure)
-    }
-}
-
 fn try_later(why: impl ToString) -> EventError {
     EventError::TryLater(why.to_string())
 }
 
 impl EventRecorder {
-    /// Handles one delivery. `signature` is its `Stripe-Signature` header. Safe to cancel.
+    /// Handles one delivery. `signature` is the header that [`Gate::webhook_sender`] names. Safe to
+    /// cancel.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
+        let Some(format) = self.gate.provider.webhooks() else {
+            let why = "the gate reads no events of this provider";
+            return Err(EventError::Unusable(why.to_owned()));
+        };
         let now_s = self.gate.env.clock.wall_ms() / 1_000;
-        self.secrets.verify(signature, body, now_s)?;
-        let event: Event = serde_json::from_slice(body)
-            .map_err(|error| EventError::Unusable(format!("expected a snapshot event: {error}")))?;
-        if event.livemode != self.gate.is_live() {
-            let mode = if event.livemode { "live" } else { "test" };
+        format.verify(&self.secrets, signature, body, now_s)?;
+        let Event {
+            id,
+            kind,
+            live,
+            change,
+        } = format.read(body).map_err(EventError::Unusable)?;
+        if live != self.gate.is_live() {
+            let mode = if live { "live" } else { "test" };
             let why = format!("it is in {mode} mode, and the worker is not");
             return Err(EventError::Unusable(why));
         }
-        let change = event.change(self.gate.config.profile.api);
         let Some(change) = change.map_err(EventError::Unusable)? else {
             return Ok(Receipt::Ignored("the event changes no invoice"));
         };
@@ -93,7 +72,7 @@ impl EventRecorder {
             return Ok(NOT_OURS);
         };
         let receipt = self.record(&change, &payment).await?;
-        let (invoice, Event { id, kind, .. }) = (payment.invoice, event);
+        let invoice = payment.invoice;
         match receipt {
             Receipt::Recorded => tracing::info!(%invoice, id, kind, "webhook recorded"),
             Receipt::Ignored(why) => tracing::debug!(%invoice, id, kind, why, "webhook ignored"),
@@ -153,7 +132,7 @@ impl EventRecorder {
             .await
     }
 
-    /// Whether our PaymentIntent paid the invoice after its attempt had ended, as with 3-D Secure.
+    /// Whether our object paid the invoice after its attempt had ended, as with 3-D Secure.
     /// SettleCharge would put such an invoice into REVIEW. MarkInvoicePaid checks neither the key
     /// nor the amount, so this function does.
     async fn completed_by_customer(
@@ -272,8 +251,8 @@ impl EventRecorder {
         if names(struck, &payment.id) {
             return Ok(by_charge.unwrap_or(STRUCK));
         }
-        // The ledger can only strike a recorded id. A PaymentIntent must be struck under its own id
-        // too, or the next attempt would reuse it and find that it has succeeded.
+        // The ledger can only strike a recorded id. An object must be struck under its own id too,
+        // or the next attempt would reuse it and find that it has succeeded.
         let known = lists(recorded, payment) || lists(struck, payment);
         if !known || (in_full && !names(recorded, &payment.id)) {
             let charged = Settlement::Charged(charge_of(payment)?);

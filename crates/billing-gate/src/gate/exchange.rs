@@ -11,7 +11,7 @@ use super::{ChargeJob, Gate, Obstacle};
 use crate::http::{HttpRequest, HttpResponse, NoResponse};
 use crate::pace::{PacedRequest, WINDOW};
 use crate::port::{HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
+use crate::provider::{CallContext, ProviderAnswer, ProviderCall, ResponseHints};
 
 /// The longest pause before the next try to connect.
 const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -105,7 +105,7 @@ impl Gate {
         };
         let clock = &self.env.clock;
         let mut repeats = 0;
-        let response = loop {
+        let (response, hints) = loop {
             let queued_at = clock.monotonic();
             let paced = self.pace.wait(call.operation()).await;
             self.metrics.count_wait(clock.monotonic().since(queued_at));
@@ -119,16 +119,17 @@ impl Gate {
                     return Ok(unclear(no_response.to_string()));
                 }
             };
+            let hints = self.provider.hints(&response);
             let repeat = response.status == StatusCode::TOO_MANY_REQUESTS
-                && self.adapt_to_429(&paced, &response);
+                && self.adapt_to_429(&paced, &response, &hints);
             if !repeat || repeats == REPEATS_MAX {
-                break response;
+                break (response, hints);
             }
             repeats += 1;
             self.metrics.answers.count("rate_limited");
             clock.sleep(WINDOW).await;
         };
-        if let Some(obstacle) = self.turned_away(&response) {
+        if let Some(obstacle) = self.turned_away(&response, &hints) {
             self.metrics.answers.count(obstacle.code);
             return Err(E::from(obstacle));
         }
@@ -146,8 +147,8 @@ impl Gate {
         self.metrics.count_answer(&answer);
         Ok(ProviderReply {
             answer,
-            replayed: response.replayed(),
-            should_not_retry: response.should_not_retry(),
+            replayed: hints.replayed,
+            should_not_retry: hints.should_not_retry,
         })
     }
 
@@ -209,23 +210,29 @@ impl Gate {
 
     /// Lowers the rate if it caused the 429. True: the request may be repeated after `WINDOW`, and
     /// other requests need no pause.
-    fn adapt_to_429(&self, request: &PacedRequest, response: &HttpResponse) -> bool {
+    fn adapt_to_429(
+        &self,
+        request: &PacedRequest,
+        response: &HttpResponse,
+        hints: &ResponseHints,
+    ) -> bool {
         let short = response.retry_after().is_none_or(|wait| wait <= WINDOW);
-        response.is_lock_timeout() || (self.pace.slow_down(request) && short)
+        hints.object_locked || (self.pace.slow_down(request) && short)
     }
 
     /// A provider that refuses the credential or limits the rate has not carried the request out.
-    fn turned_away(&self, response: &HttpResponse) -> Option<Obstacle> {
+    fn turned_away(&self, response: &HttpResponse, hints: &ResponseHints) -> Option<Obstacle> {
         let error = self.provider.error_text(response);
         match response.status {
-            StatusCode::TOO_MANY_REQUESTS if response.is_lock_timeout() => Some(Obstacle {
+            StatusCode::TOO_MANY_REQUESTS if hints.object_locked => Some(Obstacle {
                 code: "rate_limited",
                 why: format!("another request holds a lock at the provider: {error}"),
                 retry_in: WINDOW,
             }),
             StatusCode::TOO_MANY_REQUESTS => {
-                let limit = response
-                    .rate_limit_reason()
+                let limit = hints
+                    .rate_limit
+                    .as_ref()
                     .map_or(String::new(), |limit| format!(" ({limit})"));
                 let why = format!("the provider limits the rate{limit}: {error}");
                 let retry_in = self.pace.pause(response.retry_after(), Duration::MAX, &why);

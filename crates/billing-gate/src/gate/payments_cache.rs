@@ -2,9 +2,9 @@
 //! listed from the start for each invoice.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use billing_core::ObjectId;
+use parking_lot::Mutex;
 
 use crate::provider::{Payment, PaymentState};
 
@@ -35,14 +35,10 @@ struct CustomerPayments {
 }
 
 impl PaymentsCache {
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Where the next listing must begin, so that the cache then holds the current state of all the
     /// invoice's payments since `wanted`. All times are Unix seconds by the provider's clock.
     pub fn list_from(&self, customer: &str, invoice: &str, wanted: u64) -> u64 {
-        let entries = self.entries();
+        let entries = self.0.lock();
         let cached = entries.customers.get(customer);
         let Some(cached) = cached.filter(|cached| cached.complete_from <= wanted) else {
             return wanted;
@@ -59,7 +55,7 @@ impl PaymentsCache {
 
     /// Adds every payment of the customer that was created from `from` on.
     pub fn add(&self, customer: &str, from: u64, listed: Vec<Payment>) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         if entries.count > ENTRIES_MAX || entries.customers.len() > CUSTOMERS_MAX {
             *entries = Entries::default();
         }
@@ -89,7 +85,7 @@ impl PaymentsCache {
 
     /// The invoice's payments. None: the cache does not hold everything since `wanted`.
     pub fn of_invoice(&self, customer: &str, invoice: &str, wanted: u64) -> Option<Vec<Payment>> {
-        let entries = self.entries();
+        let entries = self.0.lock();
         let cached = entries.customers.get(customer);
         let cached = cached.filter(|cached| cached.complete_from <= wanted)?;
         let of_invoice = cached.by_invoice.get(invoice).into_iter();

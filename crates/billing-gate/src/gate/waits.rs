@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use billing_core::{Bill, RetryInMs};
+use billing_env::doubled;
 
 use super::Gate;
 use crate::port::Attempt;
@@ -17,8 +18,7 @@ const PENDING_FACTOR_MAX: u32 = 6;
 
 /// The wait after an attempt that does not count. Doubles with each attempt of the invoice.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
-    let factor = 2_u32.saturating_pow(attempt.key.number.get() - 1);
-    WAIT_MIN.saturating_mul(factor).min(WAIT_MAX)
+    doubled(WAIT_MIN, attempt.key.number.get() - 1, WAIT_MAX)
 }
 
 /// The nearest wait that the ledger accepts.

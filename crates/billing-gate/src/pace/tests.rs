@@ -40,7 +40,7 @@ impl JumpingClock {
         {
             if !self.woken.swap(false, SeqCst) {
                 // Dropping the senders ends the sleeps.
-                let next = self.timers.lock().expect("timers").pop_first();
+                let next = self.timers.lock().pop_first();
                 self.now.store(next.expect("no deadlock").0.0, SeqCst);
             }
         }
@@ -68,7 +68,7 @@ impl Clock for JumpingClock {
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         let (timer, fired) = oneshot::channel();
-        let mut timers = self.timers.lock().expect("timers");
+        let mut timers = self.timers.lock();
         timers
             .entry(self.monotonic() + duration)
             .or_default()

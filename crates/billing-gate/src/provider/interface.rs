@@ -6,11 +6,11 @@ use billing_core::{Bill, Charged, DeclineCode, Detail, IdempotencyKey, ObjectId}
 use http::header::HeaderMap;
 
 use super::params::ChargeParams;
-use super::stripe_events::ReportedPayment;
 use crate::books::{BooksAnswer, BooksQuery};
 use crate::http::{HttpRequest, HttpResponse};
 use crate::payers::Payer;
 use crate::secret::SecretKey;
+use crate::webhooks::{ReportedPayment, WebhookFormat};
 
 /// A payment provider. Every method is a pure function of its arguments.
 pub trait Provider: Send + Sync {
@@ -36,6 +36,16 @@ pub trait Provider: Send + Sync {
         response.describe_unreadable()
     }
 
+    /// What the response says about repeating its request.
+    fn hints(&self, _response: &HttpResponse) -> ResponseHints {
+        ResponseHints::default()
+    }
+
+    /// None: the gate reads no webhooks of this provider.
+    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
+        None
+    }
+
     /// What the response proves. The gate handles the statuses 401, 403 and 429 itself, because the
     /// provider did not carry out such a request.
     fn interpret(
@@ -44,6 +54,20 @@ pub trait Provider: Send + Sync {
         context: CallContext<'_>,
         response: &HttpResponse,
     ) -> ProviderAnswer;
+}
+
+/// What a provider says about a response, apart from the state of the payment.
+#[derive(Clone, Debug, Default)]
+pub struct ResponseHints {
+    /// The provider repeated the response that it stored under the idempotency key. The payment may
+    /// have changed since.
+    pub replayed: bool,
+    /// The same request would get the same response.
+    pub should_not_retry: bool,
+    /// The 429 is for an object that another request is changing. It says nothing about the rate.
+    pub object_locked: bool,
+    /// The provider's name for the rate limit that refused the request.
+    pub rate_limit: Option<String>,
 }
 
 /// A call to the provider's API.
@@ -176,7 +200,7 @@ impl ProviderAnswer {
                 undecided @ (ProviderAnswer::Processing(_) | ProviderAnswer::Unclear(_)) => {
                     other = undecided
                 }
-                // The first decline counts, because Stripe lists the newest charge first.
+                // The first decline counts, because a list begins with the newest charge.
                 refused if other == ProviderAnswer::NothingFound => other = refused,
                 _ => {}
             }

@@ -5,26 +5,28 @@
 use std::collections::BTreeMap;
 
 use billing_core::{Bill, IdempotencyKey};
+use form_urlencoded::Serializer;
 use http::StatusCode;
 use http::header::HeaderMap;
 use serde::Deserialize;
 
+use super::api::{
+    self, KEY_IN_METADATA, RawList, charged, default_method, interpret_payments, interpret_ping,
+    interpret_refusal, invoice_of, object_id, payments_path, post, stripe_amount, with_key,
+};
+use super::books;
 use super::declines::RawError;
-use super::interface::{
-    CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
-    Refusal,
-};
-use super::params::{ChargeParams, KEY_IN_METADATA};
-use super::stripe::{
-    self, RawList, charged, default_method, interpret_ping, interpret_refusal, invoice_of,
-    object_id, payments_path, post,
-};
-use super::stripe_books;
-use super::stripe_events::interpret_description;
+use super::events::{Events, interpret_description};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
+use crate::provider::interface::{
+    CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
+    Refusal, ResponseHints,
+};
+use crate::provider::params::ChargeParams;
 use crate::secret::SecretKey;
+use crate::webhooks::WebhookFormat;
 
 /// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
 /// looks.
@@ -68,14 +70,25 @@ struct RawOutcome {
 
 impl Provider for Charges {
     fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
-        stripe::headers(key, &self.api_version)
+        api::headers(key, &self.api_version)
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        Ok(ChargeParams::for_charge(
-            bill,
-            payer,
-            stripe::stripe_amount(bill)?,
+        let (amount, currency) = (stripe_amount(bill)?, bill.currency.as_str());
+        let mut charge = Serializer::new(String::new());
+        charge
+            .append_pair("amount", &amount.to_string())
+            .append_pair("currency", &currency.to_lowercase())
+            .append_pair("source", payer.method_and_mandate().0)
+            .append_pair("metadata[invoice_id]", bill.invoice.as_str())
+            .append_pair("metadata[customer_id]", bill.customer.as_str());
+        if let Some(customer) = &payer.provider_customer {
+            charge.append_pair("customer", customer);
+        }
+        Ok(ChargeParams::without_object(
+            charge.finish(),
+            amount,
+            currency,
         ))
     }
 
@@ -85,7 +98,7 @@ impl Provider for Charges {
             // The suffix `:confirm` marks the request that moves money.
             ProviderCall::ChargeByKey => {
                 let key = context.key?;
-                let body = ChargeParams::with_key(&context.charge.confirm, key);
+                let body = with_key(&context.charge.confirm, key);
                 post("/v1/charges".to_owned(), &body, key, "confirm")?
             }
             ProviderCall::Retrieve(id) | ProviderCall::Describe(id) => {
@@ -104,7 +117,7 @@ impl Provider for Charges {
             ProviderCall::ListPayments(query) => {
                 HttpRequest::get(payments_path("/v1/charges", query))
             }
-            ProviderCall::ReadBooks(query) => stripe_books::request(query)?,
+            ProviderCall::ReadBooks(query) => books::request(query)?,
             ProviderCall::DefaultMethod(customer) => {
                 HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
             }
@@ -115,7 +128,15 @@ impl Provider for Charges {
     }
 
     fn error_text(&self, response: &HttpResponse) -> String {
-        stripe::error_text(response)
+        api::error_text(response)
+    }
+
+    fn hints(&self, response: &HttpResponse) -> ResponseHints {
+        api::hints(response)
+    }
+
+    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
+        Some(&Events(Api::Charges))
     }
 
     fn interpret(
@@ -127,12 +148,12 @@ impl Provider for Charges {
         let key = match (call, context.key) {
             (ProviderCall::Ping, _) => return interpret_ping(response),
             (ProviderCall::Describe(id), _) => return interpret_description(response, id),
-            (ProviderCall::ReadBooks(query), _) => return stripe_books::interpret(query, response),
+            (ProviderCall::ReadBooks(query), _) => return books::interpret(query, response),
             (ProviderCall::DefaultMethod(customer), _) => {
                 return default_method(response, customer, Api::Charges);
             }
             (ProviderCall::ListPayments(_), _) => {
-                return stripe::interpret_payments(response, |raw: &RawCharge| raw.payment());
+                return interpret_payments(response, |raw: &RawCharge| raw.payment());
             }
             (_, None) => {
                 return ProviderAnswer::Unclear("the call belongs to no charge attempt".to_owned());

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::interface::{Refusal, RetryAdvice, bounded_detail, decline_code};
+use crate::provider::interface::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
 /// Codes after which the same card or account must not be charged again before the customer or an
 /// operator acts.

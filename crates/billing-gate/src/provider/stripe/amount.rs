@@ -1,6 +1,8 @@
 //! Converts amounts between ISO 4217's minor unit and Stripe's unit, which differ for a few
 //! currencies. Never rounds: an amount that Stripe cannot express exactly is not charged.
 
+use crate::books::ProviderCharge;
+
 /// Stripe uses two decimals, ISO 4217 none.
 const TIMES_HUNDRED: &[&str] = &["ISK"];
 /// Stripe uses no decimals, ISO 4217 two.
@@ -9,7 +11,14 @@ const BY_HUNDRED: &[&str] = &["MGA"];
 const TENS_ONLY: &[&str] = &["BHD", "JOD", "KWD", "OMR", "TND"];
 /// Stripe documents these with two decimals on one page and with none on another. They are not
 /// charged until a test charge has shown which is right.
-pub const UNCLEAR_UNITS: &[&str] = &["UGX"];
+const UNCLEAR_UNITS: &[&str] = &["UGX"];
+
+impl ProviderCharge {
+    /// False: the provider does not say clearly in which unit it counts this currency.
+    pub fn has_certain_unit(&self) -> bool {
+        !UNCLEAR_UNITS.contains(&self.currency.as_str())
+    }
+}
 
 /// The amount in Stripe's unit, or why Stripe cannot charge it.
 pub fn to_stripe(amount_minor: u64, currency: &str) -> Result<u64, String> {

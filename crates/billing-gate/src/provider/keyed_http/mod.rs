@@ -2,18 +2,21 @@
 //! describes the API. A payment state or HTTP status that the table does not list proves nothing.
 //! Neither does a payment that names another invoice or key.
 
+mod fields;
+mod units;
+
 use billing_core::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use serde_json::Value;
 
+use self::fields::EchoedField;
+use self::units::ProviderUnits;
 use super::interface::{
-    CallContext, Provider, ProviderAnswer, ProviderCall, Refusal, RetryAdvice, bounded_detail,
-    decline_code,
+    CallContext, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints, RetryAdvice,
+    bounded_detail, decline_code,
 };
-use super::keyed_fields::EchoedField;
-use super::keyed_units::ProviderUnits;
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
@@ -33,10 +36,16 @@ pub struct KeyedHttp {
     currency: EchoedField,
     invoice: EchoedField,
     key: EchoedField,
+    hints: fn(&HttpResponse) -> ResponseHints,
 }
 
 impl KeyedHttp {
-    pub fn new(name: &str, profile: &Profile) -> Result<KeyedHttp, ProfileError> {
+    /// `hints` reads the response headers, which the profile does not describe.
+    pub fn new(
+        name: &str,
+        profile: &Profile,
+        hints: fn(&HttpResponse) -> ResponseHints,
+    ) -> Result<KeyedHttp, ProfileError> {
         let wrong = |what: &str| ProfileError::Contradiction {
             name: name.to_owned(),
             what: what.to_owned(),
@@ -63,6 +72,7 @@ impl KeyedHttp {
             key: field("key", &api.key, "{idempotency_key}")?,
             api,
             idempotency_header,
+            hints,
         })
     }
 
@@ -258,7 +268,11 @@ impl Provider for KeyedHttp {
             ("{idempotency_key}", KEY_PLACEHOLDER),
         ];
         let body = fill(&self.api.body, &names, amount).to_string();
-        Ok(ChargeParams::for_json(body, amount, bill.currency.as_str()))
+        Ok(ChargeParams::without_object(
+            body,
+            amount,
+            bill.currency.as_str(),
+        ))
     }
 
     fn missing_setting(&self, bill: &Bill) -> Option<String> {
@@ -309,6 +323,10 @@ impl Provider for KeyedHttp {
             | ProviderCall::ReadBooks(_)
             | ProviderCall::DefaultMethod(_) => None,
         }
+    }
+
+    fn hints(&self, response: &HttpResponse) -> ResponseHints {
+        (self.hints)(response)
     }
 
     fn interpret(
@@ -387,8 +405,12 @@ pub(crate) mod tests {
         r#"{"id":"p-1","status":"paid","amount":1500,"currency":"eur","order":"inv-1"}"#;
 
     fn acme() -> KeyedHttp {
-        let profile = Profile::named("acme", ACME).expect("a profile");
-        KeyedHttp::new("acme", &profile).expect("a provider")
+        described_by(ACME)
+    }
+
+    fn described_by(table: &str) -> KeyedHttp {
+        let profile = Profile::named("acme", table).expect("a profile");
+        KeyedHttp::new("acme", &profile, |_| ResponseHints::default()).expect("a provider")
     }
 
     fn charge(invoice: &str) -> ChargeParams {
@@ -413,7 +435,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_manual_shows_the_example_profile() {
-        let page = include_str!("../../../../docs/internals/providers.md");
+        let page = include_str!("../../../../../docs/internals/providers.md");
         for line in ACME.lines().map(str::trim) {
             assert!(page.contains(line), "{line}");
         }
@@ -445,8 +467,7 @@ pub(crate) mod tests {
             "memo = \"invoice {invoice}\"",
             "key = \"{idempotency_key}\"",
         );
-        let profile = Profile::named("acme", &table).expect("a profile");
-        let acme = KeyedHttp::new("acme", &profile).expect("a provider");
+        let acme = described_by(&table);
         let key = IdempotencyKey::parse(r#"main.1.a","amount":"1\"#).expect("a key");
         let charge = charge_by(&acme, "inv-1");
         let context = CallContext {
@@ -513,8 +534,7 @@ pub(crate) mod tests {
     /// What a response to the charge of 15.00 EUR for `inv-1` proves. A look-up that lists the
     /// payment must prove the same.
     fn proven(table: &str, payment: &str) -> String {
-        let profile = Profile::named("acme", table).expect("a profile");
-        let provider = KeyedHttp::new("acme", &profile).expect("a provider");
+        let provider = described_by(table);
         let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
         let context = CallContext {
             charge: &charge_by(&provider, "inv-1"),

@@ -1,7 +1,12 @@
 //! Verifies the `Stripe-Signature` header of a webhook. Reads no clock and does not parse the body.
 
+use std::fmt;
+
 use ring::hmac;
 
+use crate::webhooks::{BadSignature, WebhookSecrets};
+
+pub(super) const HEADER: &str = "Stripe-Signature";
 /// How far a signature's time may be from ours, as in Stripe's libraries. Stripe signs each
 /// delivery again, so late events pass.
 const TOLERANCE_S: u64 = 300;
@@ -9,28 +14,31 @@ const TOLERANCE_S: u64 = 300;
 const SIGNATURES_MAX: usize = 8;
 const SECRET_PREFIX: &str = "whsec_";
 
-/// The signing secrets of a webhook endpoint: several during a rotation. `Debug` shows none.
-#[derive(Clone, Debug)]
-pub struct WebhookSecrets(Vec<hmac::Key>);
-
 /// The text is not a list of signing secrets.
 #[derive(Debug, thiserror::Error)]
 #[error("expected one or more signing secrets (whsec_...), separated by line breaks or commas")]
 pub struct BadSecrets;
 
-/// Why a signature was refused. Repeats no text of the request.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadSignature {
-    #[error("the Stripe-Signature header needs a time and 1 to {SIGNATURES_MAX} v1 signatures")]
-    Malformed,
-    #[error("no signature matches: the signing secret is wrong, or the body was changed")]
-    NoMatch,
-    #[error("the signature's time is {0} s from the worker's: a replay, or a wrong clock")]
-    OutOfTolerance(u64),
+impl fmt::Display for BadSignature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            BadSignature::Malformed => write!(
+                f,
+                "the {HEADER} header needs a time and 1 to {SIGNATURES_MAX} v1 signatures"
+            ),
+            BadSignature::NoMatch => f.write_str(
+                "no signature matches: the signing secret is wrong, or the body was changed",
+            ),
+            BadSignature::OutOfTolerance(apart_s) => write!(
+                f,
+                "the signature's time is {apart_s} s from the worker's: a replay, or a wrong clock"
+            ),
+        }
+    }
 }
 
 impl WebhookSecrets {
-    /// Reads secrets that are separated by white space or commas.
+    /// Reads Stripe's signing secrets, separated by white space or commas.
     pub fn new(text: &str) -> Result<WebhookSecrets, BadSecrets> {
         let keys = text
             .split(|letter: char| letter.is_whitespace() || letter == ',')

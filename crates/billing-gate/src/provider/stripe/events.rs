@@ -3,24 +3,61 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Charged, IdempotencyKey, InvoiceId, ObjectId};
+use billing_core::{IdempotencyKey, InvoiceId, ObjectId};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::interface::ProviderAnswer;
-use super::params::KEY_IN_METADATA;
-use super::stripe::{charged, error_text, invoice_of, object_id};
+use super::api::{KEY_IN_METADATA, charged, error_text, invoice_of, object_id};
+use super::signature;
 use crate::http::HttpResponse;
 use crate::profile::Api;
+use crate::provider::interface::ProviderAnswer;
+use crate::webhooks::{
+    BadSignature, Event, LostDispute, PaymentChange, ReportedPayment, WebhookFormat,
+    WebhookSecrets, WebhookSender,
+};
+
+/// The events for a gate that charges through this API.
+pub(super) struct Events(pub Api);
+
+impl WebhookFormat for Events {
+    fn sender(&self) -> WebhookSender {
+        WebhookSender {
+            name: "Stripe",
+            signature_header: signature::HEADER,
+        }
+    }
+
+    fn verify(
+        &self,
+        secrets: &WebhookSecrets,
+        signature: &str,
+        body: &[u8],
+        now_s: u64,
+    ) -> Result<(), BadSignature> {
+        secrets.verify(signature, body, now_s)
+    }
+
+    fn read(&self, body: &[u8]) -> Result<Event, String> {
+        let raw: RawEvent = serde_json::from_slice(body)
+            .map_err(|error| format!("expected a snapshot event: {error}"))?;
+        Ok(Event {
+            change: raw.change(self.0),
+            id: raw.id,
+            kind: raw.kind,
+            live: raw.livemode,
+        })
+    }
+}
 
 /// The envelope of an event.
 #[derive(Deserialize)]
-pub struct Event {
-    pub id: String,
+struct RawEvent {
+    id: String,
     #[serde(rename = "type")]
-    pub kind: String,
-    pub livemode: bool,
+    kind: String,
+    livemode: bool,
     /// Set in the events of connected accounts.
     account: Option<String>,
     data: EventData,
@@ -29,43 +66,6 @@ pub struct Event {
 #[derive(Deserialize)]
 struct EventData {
     object: Value,
-}
-
-/// What an event says about a payment.
-pub enum PaymentChange {
-    Succeeded(ReportedPayment),
-    /// One try failed. A later try on the same object may be running, or may have succeeded.
-    Failed(ReportedPayment),
-    Cancelled(ReportedPayment),
-    /// The bank took the money back. Stripe reports a returned debit as a lost dispute, and the
-    /// payment's status stays `succeeded`.
-    Returned(LostDispute),
-}
-
-/// A PaymentIntent or a charge that names an invoice.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReportedPayment {
-    pub id: ObjectId,
-    /// The newest charge of a PaymentIntent. An operator may record the payment under this id.
-    pub charge: Option<ObjectId>,
-    pub invoice: InvoiceId,
-    /// The key of the attempt that created it. None: another program or the first release did.
-    pub key: Option<IdempotencyKey>,
-    /// In Stripe's unit.
-    pub amount: u64,
-    /// None: it has not succeeded.
-    pub charged: Option<Charged>,
-    /// It was refunded or disputed. Only a look-up shows this.
-    pub contested: bool,
-}
-
-/// A dispute that has ended in the customer's favour. It does not name the invoice.
-pub struct LostDispute {
-    pub payment: ObjectId,
-    /// In Stripe's unit.
-    pub amount: u64,
-    /// The dispute's id and reason, for the audit log.
-    pub evidence: String,
 }
 
 #[derive(Deserialize)]
@@ -89,9 +89,9 @@ struct RawDispute {
     reason: String,
 }
 
-impl Event {
+impl RawEvent {
     /// None: the event does not concern a gate that charges through `api`.
-    pub fn change(&self, api: Api) -> Result<Option<PaymentChange>, String> {
+    fn change(&self, api: Api) -> Result<Option<PaymentChange>, String> {
         let object = &self.data.object;
         // The ledger knows a PaymentIntent by its own id. It would take the id of the
         // PaymentIntent's charge for a second payment.
@@ -108,6 +108,7 @@ impl Event {
                 PaymentChange::Failed
             }
             ("payment_intent.canceled", true) => PaymentChange::Cancelled,
+            // A returned debit is a lost dispute too. The payment's status stays `succeeded`.
             (kind, _) if kind.starts_with("charge.dispute.") && object["status"] == "lost" => {
                 return Ok(Some(PaymentChange::Returned(lost_dispute(object)?)));
             }

@@ -9,12 +9,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::amount::from_stripe;
+use super::api::{KEY_IN_METADATA, RawList, error_text, object_id};
 use super::declines::RawEnvelope;
-use super::interface::ProviderAnswer;
-use super::params::KEY_IN_METADATA;
-use super::stripe::{RawList, error_text, object_id};
 use crate::books::{BooksAnswer, BooksQuery, ChargeState, ChargesPage, ProviderCharge};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::provider::interface::ProviderAnswer;
 
 const INTENT_PREFIX: &str = "pi_";
 /// `py_` begins the id of a charge without a card.

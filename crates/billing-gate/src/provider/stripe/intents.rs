@@ -4,29 +4,29 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, Reference};
-use bytes::Bytes;
+use billing_core::{Bill, ObjectId};
 use form_urlencoded::Serializer;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use http::{Method, StatusCode};
+use http::StatusCode;
+use http::header::HeaderMap;
 use serde::Deserialize;
 
-use super::amount;
-use super::declines::{RawEnvelope, RawError};
-use super::interface::{
-    CallContext, DisputedCharge, Payment, PaymentState, PaymentsPage, PaymentsQuery, Provider,
-    ProviderAnswer, ProviderCall, Refusal, RetryAdvice, bounded_detail, decline_code,
+use super::api::{
+    self, charged, default_method, form, interpret_payments, interpret_ping, interpret_refusal,
+    invoice_of, object_id, payments_path, post, stripe_amount, with_key,
 };
-use super::params::{ChargeParams, KEY_IN_METADATA};
-use super::stripe_books;
-use super::stripe_events::interpret_description;
+use super::books;
+use super::declines::{RawEnvelope, RawError};
+use super::events::{Events, interpret_description};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
+use crate::provider::interface::{
+    CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
+    Refusal, ResponseHints,
+};
+use crate::provider::params::ChargeParams;
 use crate::secret::SecretKey;
-
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-const STRIPE_VERSION: HeaderName = HeaderName::from_static("stripe-version");
+use crate::webhooks::WebhookFormat;
 
 /// The provider for `api = "payment_intents"`.
 pub struct PaymentIntents {
@@ -55,19 +55,13 @@ struct RawIntent {
     next_action: serde_json::Value,
 }
 
-#[derive(Deserialize)]
-pub(super) struct RawList<T> {
-    pub data: Vec<T>,
-    pub has_more: bool,
-}
-
 impl Provider for PaymentIntents {
     fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
-        headers(key, &self.api_version)
+        api::headers(key, &self.api_version)
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        Ok(ChargeParams::for_object(bill, payer, stripe_amount(bill)?))
+        Ok(params(bill, payer, stripe_amount(bill)?))
     }
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
@@ -78,7 +72,7 @@ impl Provider for PaymentIntents {
             ProviderCall::Ping => HttpRequest::get("/v1/payment_intents?limit=1".to_owned()),
             ProviderCall::CreateObject => {
                 let key = context.key?;
-                let body = ChargeParams::with_key(&charge.create, key);
+                let body = with_key(&charge.create, key);
                 post("/v1/payment_intents".to_owned(), &body, key, "create")?
             }
             ProviderCall::ConfirmObject(object) => {
@@ -101,7 +95,7 @@ impl Provider for PaymentIntents {
                     payments_path("/v1/payment_intents", query)
                 ))
             }
-            ProviderCall::ReadBooks(query) => stripe_books::request(query)?,
+            ProviderCall::ReadBooks(query) => books::request(query)?,
             ProviderCall::DefaultMethod(customer) => {
                 HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
             }
@@ -110,7 +104,15 @@ impl Provider for PaymentIntents {
     }
 
     fn error_text(&self, response: &HttpResponse) -> String {
-        error_text(response)
+        api::error_text(response)
+    }
+
+    fn hints(&self, response: &HttpResponse) -> ResponseHints {
+        api::hints(response)
+    }
+
+    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
+        Some(&Events(Api::PaymentIntents))
     }
 
     fn interpret(
@@ -122,7 +124,7 @@ impl Provider for PaymentIntents {
         match call {
             ProviderCall::Ping => interpret_ping(response),
             ProviderCall::Describe(object) => interpret_description(response, object),
-            ProviderCall::ReadBooks(query) => stripe_books::interpret(query, response),
+            ProviderCall::ReadBooks(query) => books::interpret(query, response),
             ProviderCall::DefaultMethod(customer) => {
                 default_method(response, customer, Api::PaymentIntents)
             }
@@ -144,157 +146,42 @@ impl Provider for PaymentIntents {
     }
 }
 
-/// The headers of every request to Stripe.
-pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, http::Error> {
-    let authorization = key.authorization("Bearer {key}")?;
-    let mut headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
-    if !api_version.is_empty() {
-        headers.insert(STRIPE_VERSION, HeaderValue::from_str(api_version)?);
-    }
-    Ok(headers)
-}
-
-/// The amount in Stripe's unit, or why Stripe cannot charge it.
-pub(super) fn stripe_amount(bill: &Bill) -> Result<u64, Refusal> {
-    amount::to_stripe(bill.amount.get(), bill.currency.as_str())
-        .map_err(|why| Refusal::not_chargeable(&why))
-}
-
-/// None: the key cannot be a header's value. The ledger issues no such key.
-pub(super) fn post(
-    path: String,
-    body: &str,
-    key: &IdempotencyKey,
-    suffix: &str,
-) -> Option<HttpRequest> {
-    let mut headers = HeaderMap::new();
-    let key = HeaderValue::from_str(&format!("{key}:{suffix}")).ok()?;
-    headers.insert(IDEMPOTENCY_KEY, key);
-    Some(form(path, body, headers))
-}
-
-fn form(path: String, body: &str, mut headers: HeaderMap) -> HttpRequest {
-    let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
-    headers.insert(CONTENT_TYPE, kind);
-    HttpRequest {
-        method: Method::POST,
-        path,
-        headers,
-        body: Bytes::copy_from_slice(body.as_bytes()),
-    }
-}
-
-/// The path and query of one page of a customer's payments.
-pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
-    let mut query = Serializer::new(String::new());
-    query
-        .append_pair("customer", &payments.customer)
-        .append_pair("created[gte]", &payments.created_from.to_string())
-        .append_pair("limit", &payments.size.to_string());
-    if let Some(after) = &payments.after {
-        query.append_pair("starting_after", after);
-    }
-    format!("{path}?{}", query.finish())
-}
-
-/// Any JSON object proves that Stripe answered.
-pub(super) fn interpret_ping(response: &HttpResponse) -> ProviderAnswer {
-    match serde_json::from_slice::<serde_json::Map<_, _>>(&response.body) {
-        Ok(_) => ProviderAnswer::Ready,
-        Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
-    }
-}
-
-pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) -> ProviderAnswer {
-    #[derive(Deserialize)]
-    struct RawCustomer {
-        #[serde(default)]
-        deleted: bool,
-        #[serde(default)]
-        invoice_settings: RawSettings,
-        /// A card or bank account that was saved through the older APIs.
-        #[serde(default)]
-        default_source: serde_json::Value,
-    }
-    #[derive(Default, Deserialize)]
-    struct RawSettings {
-        #[serde(default)]
-        default_payment_method: serde_json::Value,
-    }
-    if response.status == StatusCode::NOT_FOUND {
-        return ProviderAnswer::Refused(Refusal {
-            code: decline_code("customer_unknown"),
-            message: bounded_detail(&format!("the provider knows no customer {customer}")),
-            by_bank: false,
-            retry: RetryAdvice::CorrectPayer,
-        });
-    }
-    match serde_json::from_slice::<RawCustomer>(&response.body) {
-        Ok(raw) if response.status == StatusCode::OK => {
-            let method = id_of(&raw.invoice_settings.default_payment_method);
-            let source = id_of(&raw.default_source);
-            // Stripe's own invoices prefer the payment method. The Charges API needs a source.
-            let method = match api == Api::Charges {
-                true => source.or(method),
-                false => method.or(source),
-            };
-            ProviderAnswer::DefaultMethod(method.filter(|_| !raw.deleted))
+/// `amount` is in Stripe's unit.
+fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
+    let currency = bill.currency.as_str();
+    let create = |name: &str, value: &str| {
+        let mut create = Serializer::new(String::new());
+        create
+            .append_pair("amount", &amount.to_string())
+            .append_pair("currency", &currency.to_lowercase())
+            .append_pair("automatic_payment_methods[enabled]", "true")
+            .append_pair(name, value)
+            .append_pair("metadata[invoice_id]", bill.invoice.as_str())
+            .append_pair("metadata[customer_id]", bill.customer.as_str());
+        if let Some(customer) = &payer.provider_customer {
+            create.append_pair("customer", customer);
         }
-        Ok(_) | Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
-    }
-}
-
-/// Stripe shows a related object by its id, or whole if the request expanded it.
-fn id_of(value: &serde_json::Value) -> Option<String> {
-    let id = value.as_str().or_else(|| value.get("id")?.as_str())?;
-    Some(id.to_owned())
-}
-
-/// Reads a page of payments. One unreadable payment makes the whole page unclear, because it could
-/// be the wanted one.
-pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
-    response: &HttpResponse,
-    payment: impl Fn(&T) -> Result<Payment, String>,
-) -> ProviderAnswer {
-    if response.status != StatusCode::OK {
-        return match interpret_refusal(response) {
-            Ok(refusal)
-                if matches!(
-                    refusal.retry,
-                    RetryAdvice::CorrectPayer | RetryAdvice::CorrectAccount
-                ) =>
-            {
-                ProviderAnswer::Refused(refusal)
-            }
-            Ok(_) | Err(_) => ProviderAnswer::Unclear(error_text(response)),
-        };
-    }
-    let list: RawList<T> = match serde_json::from_slice(&response.body) {
-        Ok(list) => list,
-        Err(_) => return ProviderAnswer::Unclear(response.describe_unreadable()),
+        create.finish()
     };
-    let payments: Result<Vec<Payment>, String> = list.data.iter().map(payment).collect();
-    match payments {
-        Ok(payments) => ProviderAnswer::Payments(PaymentsPage {
-            more_after: payments
-                .last()
-                .filter(|_| list.has_more)
-                .map(|last| last.id.as_str().to_owned()),
-            payments,
-        }),
-        Err(why) => ProviderAnswer::Unclear(why),
+    let (method, mandate) = payer.method_and_mandate();
+    let mut confirm = Serializer::new(String::new());
+    // In the confirmation, not in the object: the next attempt may confirm the same object with
+    // another payment method.
+    confirm
+        .append_pair("payment_method", method)
+        .append_pair("off_session", "true");
+    if let Some(mandate) = mandate {
+        confirm.append_pair("mandate", mandate);
     }
-}
-
-/// The invoice in a payment's metadata, and whether a billingd cluster made the payment.
-pub(super) fn invoice_of(metadata: &BTreeMap<String, String>) -> (String, bool) {
-    let invoice = metadata.get("invoice_id").cloned().unwrap_or_default();
-    // Other programs use the same field names, so the key must be a ledger's key of this invoice.
-    let key = metadata.get(KEY_IN_METADATA);
-    let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
-    let by_billingd = metadata.contains_key("customer_id")
-        && key.is_some_and(|key| key.invoice.as_str() == invoice);
-    (invoice, by_billingd)
+    ChargeParams {
+        // Stripe shows the description on the customer's receipt.
+        create: create("description", &format!("Invoice {}", bill.invoice)),
+        // This excludes saved wallets. A confirmation with `off_session` does not need it.
+        released_create: create("automatic_payment_methods[allow_redirects]", "never"),
+        confirm: confirm.finish(),
+        amount,
+        currency: currency.to_owned(),
+    }
 }
 
 impl RawIntent {
@@ -343,10 +230,6 @@ impl RawIntent {
     }
 }
 
-pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
-    ObjectId::new(id).map_err(|error| format!("the provider's id is unusable: {error}"))
-}
-
 /// `object`: the PaymentIntent that the response must describe.
 fn interpret_intent(
     response: &HttpResponse,
@@ -362,31 +245,10 @@ fn interpret_intent(
     interpret_refusal(response).map_or_else(ProviderAnswer::Unclear, ProviderAnswer::Refused)
 }
 
-/// `Err` says why the response does not prove that nothing was charged.
-pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, String> {
-    let Ok(RawEnvelope { error }) = serde_json::from_slice(&response.body) else {
-        return Err(response.describe_unreadable());
-    };
-    let refusal = match response.status {
-        StatusCode::PAYMENT_REQUIRED if error.concerns_account() => error.declined(),
-        StatusCode::PAYMENT_REQUIRED => error.declined().filter(|_| error.kind == "card_error"),
-        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => error.refused_request(),
-        _ => None,
-    };
-    refusal.ok_or_else(|| error.to_text(response.status.as_u16()))
-}
-
 fn key_has_other_parameters(response: &HttpResponse) -> bool {
     response.status == StatusCode::BAD_REQUEST
         && serde_json::from_slice(&response.body)
             .is_ok_and(|RawEnvelope { error }| error.kind == "idempotency_error")
-}
-
-pub(super) fn error_text(response: &HttpResponse) -> String {
-    match serde_json::from_slice(&response.body) {
-        Ok(RawEnvelope { error }) => error.to_text(response.status.as_u16()),
-        Err(_) => response.describe_unreadable(),
-    }
 }
 
 fn intent(
@@ -425,30 +287,11 @@ fn intent(
     })
 }
 
-/// Reports the amount that Stripe received, even if it differs from the requested one. `currency`
-/// is in upper case.
-pub(super) fn charged(id: &str, received: u64, currency: &str) -> Result<Charged, String> {
-    let unusable = |what: String| format!("{id} succeeded, but {what}");
-    let reference = Reference::new(id).map_err(|error| unusable(error.to_string()))?;
-    let currency = Currency::new(currency).map_err(|error| unusable(error.to_string()))?;
-    let amount = amount::from_stripe(received, currency.as_str())
-        .and_then(|minor| AmountMinor::new(minor).ok())
-        .ok_or_else(|| {
-            unusable(format!(
-                "received {received}, which is not a valid amount in {currency}"
-            ))
-        })?;
-    Ok(Charged {
-        reference,
-        amount: Some(amount),
-        currency: Some(currency),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use billing_core::{CustomerId, InvoiceId, Priority, WallTime};
+    use crate::provider::interface::RetryAdvice;
+    use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId, Priority, WallTime};
 
     fn charge() -> ChargeParams {
         let bill = Bill {
@@ -463,7 +306,7 @@ mod tests {
             provider_customer: None,
             payment_method: "pm_card_visa".to_owned(),
         };
-        ChargeParams::for_object(&bill, &payer, 1500)
+        params(&bill, &payer, 1500)
     }
 
     fn answer(status: u16, body: &str) -> ProviderAnswer {
@@ -533,22 +376,6 @@ mod tests {
                 "{status} {body}"
             );
         }
-    }
-
-    #[test]
-    fn a_web_page_instead_of_a_response_is_named() {
-        let page = "<html><body>Please log in to the guest network</body></html>";
-        for status in [200, 302, 404] {
-            let ProviderAnswer::Unclear(why) = interpret_ping(&HttpResponse::with(status, page))
-            else {
-                panic!("{status}")
-            };
-            assert!(why.contains("web page"), "{why}");
-        }
-        assert_eq!(
-            interpret_ping(&HttpResponse::with(200, r#"{"data":[]}"#)),
-            ProviderAnswer::Ready
-        );
     }
 
     #[test]

@@ -1,0 +1,273 @@
+//! The requests and responses that Stripe's two APIs, its books and its events have in common.
+
+use std::collections::BTreeMap;
+
+use billing_core::{AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, Reference};
+use bytes::Bytes;
+use form_urlencoded::Serializer;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use http::{Method, StatusCode};
+use serde::Deserialize;
+
+use super::amount;
+use super::declines::RawEnvelope;
+use crate::http::{HttpRequest, HttpResponse};
+use crate::profile::Api;
+use crate::provider::interface::{
+    Payment, PaymentsPage, PaymentsQuery, ProviderAnswer, Refusal, ResponseHints, RetryAdvice,
+    bounded_detail, decline_code,
+};
+use crate::secret::SecretKey;
+
+/// The metadata field with the attempt's idempotency key, by which a look-up finds the charge.
+pub(super) const KEY_IN_METADATA: &str = "idempotency_key";
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const STRIPE_VERSION: HeaderName = HeaderName::from_static("stripe-version");
+
+#[derive(Deserialize)]
+pub(super) struct RawList<T> {
+    pub data: Vec<T>,
+    pub has_more: bool,
+}
+
+/// The headers of every request to Stripe.
+pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, http::Error> {
+    let authorization = key.authorization("Bearer {key}")?;
+    let mut headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
+    if !api_version.is_empty() {
+        headers.insert(STRIPE_VERSION, HeaderValue::from_str(api_version)?);
+    }
+    Ok(headers)
+}
+
+/// What Stripe says about a response in its headers, and in the error of a 429.
+pub fn hints(response: &HttpResponse) -> ResponseHints {
+    let is_lock_timeout = || {
+        serde_json::from_slice::<serde_json::Value>(&response.body)
+            .is_ok_and(|body| body["error"]["code"] == "lock_timeout")
+    };
+    ResponseHints {
+        replayed: response.header("idempotent-replayed") == Some("true"),
+        should_not_retry: response.header("stripe-should-retry") == Some("false"),
+        object_locked: response.status == StatusCode::TOO_MANY_REQUESTS && is_lock_timeout(),
+        rate_limit: response
+            .header("stripe-rate-limited-reason")
+            .map(str::to_owned),
+    }
+}
+
+/// The amount in Stripe's unit, or why Stripe cannot charge it.
+pub(super) fn stripe_amount(bill: &Bill) -> Result<u64, Refusal> {
+    amount::to_stripe(bill.amount.get(), bill.currency.as_str())
+        .map_err(|why| Refusal::not_chargeable(&why))
+}
+
+/// Adds the attempt's idempotency key to the payment's metadata.
+pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
+    let mut body = Serializer::new(body.to_owned());
+    body.append_pair(&format!("metadata[{KEY_IN_METADATA}]"), &key.to_string());
+    body.finish()
+}
+
+/// None: the key cannot be a header's value. The ledger issues no such key.
+pub(super) fn post(
+    path: String,
+    body: &str,
+    key: &IdempotencyKey,
+    suffix: &str,
+) -> Option<HttpRequest> {
+    let mut headers = HeaderMap::new();
+    let key = HeaderValue::from_str(&format!("{key}:{suffix}")).ok()?;
+    headers.insert(IDEMPOTENCY_KEY, key);
+    Some(form(path, body, headers))
+}
+
+pub(super) fn form(path: String, body: &str, mut headers: HeaderMap) -> HttpRequest {
+    let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
+    headers.insert(CONTENT_TYPE, kind);
+    HttpRequest {
+        method: Method::POST,
+        path,
+        headers,
+        body: Bytes::copy_from_slice(body.as_bytes()),
+    }
+}
+
+/// The path and query of one page of a customer's payments.
+pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
+    let mut query = Serializer::new(String::new());
+    query
+        .append_pair("customer", &payments.customer)
+        .append_pair("created[gte]", &payments.created_from.to_string())
+        .append_pair("limit", &payments.size.to_string());
+    if let Some(after) = &payments.after {
+        query.append_pair("starting_after", after);
+    }
+    format!("{path}?{}", query.finish())
+}
+
+/// Any JSON object proves that Stripe answered.
+pub(super) fn interpret_ping(response: &HttpResponse) -> ProviderAnswer {
+    match serde_json::from_slice::<serde_json::Map<_, _>>(&response.body) {
+        Ok(_) => ProviderAnswer::Ready,
+        Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
+    }
+}
+
+pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) -> ProviderAnswer {
+    #[derive(Deserialize)]
+    struct RawCustomer {
+        #[serde(default)]
+        deleted: bool,
+        #[serde(default)]
+        invoice_settings: RawSettings,
+        /// A card or bank account that was saved through the older APIs.
+        #[serde(default)]
+        default_source: serde_json::Value,
+    }
+    #[derive(Default, Deserialize)]
+    struct RawSettings {
+        #[serde(default)]
+        default_payment_method: serde_json::Value,
+    }
+    if response.status == StatusCode::NOT_FOUND {
+        return ProviderAnswer::Refused(Refusal {
+            code: decline_code("customer_unknown"),
+            message: bounded_detail(&format!("the provider knows no customer {customer}")),
+            by_bank: false,
+            retry: RetryAdvice::CorrectPayer,
+        });
+    }
+    match serde_json::from_slice::<RawCustomer>(&response.body) {
+        Ok(raw) if response.status == StatusCode::OK => {
+            let method = id_of(&raw.invoice_settings.default_payment_method);
+            let source = id_of(&raw.default_source);
+            // Stripe's own invoices prefer the payment method. The Charges API needs a source.
+            let method = match api == Api::Charges {
+                true => source.or(method),
+                false => method.or(source),
+            };
+            ProviderAnswer::DefaultMethod(method.filter(|_| !raw.deleted))
+        }
+        Ok(_) | Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
+    }
+}
+
+/// Stripe shows a related object by its id, or whole if the request expanded it.
+fn id_of(value: &serde_json::Value) -> Option<String> {
+    let id = value.as_str().or_else(|| value.get("id")?.as_str())?;
+    Some(id.to_owned())
+}
+
+/// Reads a page of payments. One unreadable payment makes the whole page unclear, because it could
+/// be the wanted one.
+pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
+    response: &HttpResponse,
+    payment: impl Fn(&T) -> Result<Payment, String>,
+) -> ProviderAnswer {
+    if response.status != StatusCode::OK {
+        return match interpret_refusal(response) {
+            Ok(refusal)
+                if matches!(
+                    refusal.retry,
+                    RetryAdvice::CorrectPayer | RetryAdvice::CorrectAccount
+                ) =>
+            {
+                ProviderAnswer::Refused(refusal)
+            }
+            Ok(_) | Err(_) => ProviderAnswer::Unclear(error_text(response)),
+        };
+    }
+    let list: RawList<T> = match serde_json::from_slice(&response.body) {
+        Ok(list) => list,
+        Err(_) => return ProviderAnswer::Unclear(response.describe_unreadable()),
+    };
+    let payments: Result<Vec<Payment>, String> = list.data.iter().map(payment).collect();
+    match payments {
+        Ok(payments) => ProviderAnswer::Payments(PaymentsPage {
+            more_after: payments
+                .last()
+                .filter(|_| list.has_more)
+                .map(|last| last.id.as_str().to_owned()),
+            payments,
+        }),
+        Err(why) => ProviderAnswer::Unclear(why),
+    }
+}
+
+/// The invoice in a payment's metadata, and whether a billingd cluster made the payment.
+pub(super) fn invoice_of(metadata: &BTreeMap<String, String>) -> (String, bool) {
+    let invoice = metadata.get("invoice_id").cloned().unwrap_or_default();
+    // Other programs use the same field names, so the key must be a ledger's key of this invoice.
+    let key = metadata.get(KEY_IN_METADATA);
+    let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
+    let by_billingd = metadata.contains_key("customer_id")
+        && key.is_some_and(|key| key.invoice.as_str() == invoice);
+    (invoice, by_billingd)
+}
+
+pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
+    ObjectId::new(id).map_err(|error| format!("the provider's id is unusable: {error}"))
+}
+
+/// `Err` says why the response does not prove that nothing was charged.
+pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, String> {
+    let Ok(RawEnvelope { error }) = serde_json::from_slice(&response.body) else {
+        return Err(response.describe_unreadable());
+    };
+    let refusal = match response.status {
+        StatusCode::PAYMENT_REQUIRED if error.concerns_account() => error.declined(),
+        StatusCode::PAYMENT_REQUIRED => error.declined().filter(|_| error.kind == "card_error"),
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => error.refused_request(),
+        _ => None,
+    };
+    refusal.ok_or_else(|| error.to_text(response.status.as_u16()))
+}
+
+pub(super) fn error_text(response: &HttpResponse) -> String {
+    match serde_json::from_slice(&response.body) {
+        Ok(RawEnvelope { error }) => error.to_text(response.status.as_u16()),
+        Err(_) => response.describe_unreadable(),
+    }
+}
+
+/// Reports the amount that Stripe received, even if it differs from the requested one. `currency`
+/// is in upper case.
+pub(super) fn charged(id: &str, received: u64, currency: &str) -> Result<Charged, String> {
+    let unusable = |what: String| format!("{id} succeeded, but {what}");
+    let reference = Reference::new(id).map_err(|error| unusable(error.to_string()))?;
+    let currency = Currency::new(currency).map_err(|error| unusable(error.to_string()))?;
+    let amount = amount::from_stripe(received, currency.as_str())
+        .and_then(|minor| AmountMinor::new(minor).ok())
+        .ok_or_else(|| {
+            unusable(format!(
+                "received {received}, which is not a valid amount in {currency}"
+            ))
+        })?;
+    Ok(Charged {
+        reference,
+        amount: Some(amount),
+        currency: Some(currency),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_web_page_instead_of_a_response_is_named() {
+        let page = "<html><body>Please log in to the guest network</body></html>";
+        for status in [200, 302, 404] {
+            let ProviderAnswer::Unclear(why) = interpret_ping(&HttpResponse::with(status, page))
+            else {
+                panic!("{status}")
+            };
+            assert!(why.contains("web page"), "{why}");
+        }
+        assert_eq!(
+            interpret_ping(&HttpResponse::with(200, r#"{"data":[]}"#)),
+            ProviderAnswer::Ready
+        );
+    }
+}

@@ -1,0 +1,26 @@
+//! The form of Stripe's secret keys.
+
+use crate::secret::{KeyMode, SecretError, SecretKey};
+
+impl SecretKey {
+    /// Reads a Stripe key. Ignores white space around it.
+    pub fn new(text: &str) -> Result<SecretKey, SecretError> {
+        let key = SecretKey::of_any_provider(text)?;
+        if key.mode().is_none() {
+            return Err(SecretError::UnknownKind);
+        }
+        Ok(key)
+    }
+
+    /// None: the key does not have Stripe's form.
+    pub fn mode(&self) -> Option<KeyMode> {
+        let starts = |prefixes: [&str; 2]| prefixes.iter().any(|prefix| self.starts_with(prefix));
+        if starts(["sk_live_", "rk_live_"]) {
+            Some(KeyMode::Live)
+        } else if starts(["sk_test_", "rk_test_"]) {
+            Some(KeyMode::Test)
+        } else {
+            None
+        }
+    }
+}

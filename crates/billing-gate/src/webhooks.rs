@@ -1,0 +1,126 @@
+//! Webhook events in the gate's terms, and the interface by which a provider verifies and reads its
+//! own. `gate/events.rs` records them.
+
+use billing_core::{Charged, IdempotencyKey, InvoiceId, ObjectId};
+use billing_proto::Failure;
+use ring::hmac;
+
+/// A provider's form of webhooks. Every method is a pure function of its arguments.
+pub trait WebhookFormat: Send + Sync {
+    fn sender(&self) -> WebhookSender;
+
+    /// Checks that one of the secrets has signed `body` near `now_s` (Unix seconds).
+    fn verify(
+        &self,
+        secrets: &WebhookSecrets,
+        signature: &str,
+        body: &[u8],
+        now_s: u64,
+    ) -> Result<(), BadSignature>;
+
+    /// Reads a body that is verified. The error says why it is not an event.
+    fn read(&self, body: &[u8]) -> Result<Event, String>;
+}
+
+/// What an HTTP server must know about the provider whose webhooks it receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WebhookSender {
+    /// The provider's name, for messages.
+    pub name: &'static str,
+    /// The request header with the signature.
+    pub signature_header: &'static str,
+}
+
+/// The signing secrets of a webhook endpoint: several during a rotation. `Debug` shows none.
+#[derive(Clone, Debug)]
+pub struct WebhookSecrets(pub(crate) Vec<hmac::Key>);
+
+/// Why a signature was refused. Repeats no text of the request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum BadSignature {
+    /// The header does not have Stripe's form. Other providers return `NoMatch` instead.
+    Malformed,
+    NoMatch,
+    /// The signature's time is this many seconds from ours.
+    OutOfTolerance(u64),
+}
+
+impl std::error::Error for BadSignature {}
+
+/// One event of a provider.
+pub struct Event {
+    /// The provider's id, for the log.
+    pub id: String,
+    /// The provider's name for the type of the event, for the log.
+    pub kind: String,
+    /// The event is about real money.
+    pub live: bool,
+    /// None: the event does not concern this gate. `Err`: its payment is unreadable.
+    pub change: Result<Option<PaymentChange>, String>,
+}
+
+/// What an event says about a payment.
+pub enum PaymentChange {
+    Succeeded(ReportedPayment),
+    /// One try failed. A later try on the same object may be running, or may have succeeded.
+    Failed(ReportedPayment),
+    Cancelled(ReportedPayment),
+    /// The bank took the money back: a chargeback, or a returned debit.
+    Returned(LostDispute),
+}
+
+/// A single-use object or a charge that names an invoice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportedPayment {
+    pub id: ObjectId,
+    /// The newest charge of an object. An operator may record the payment under this id.
+    pub charge: Option<ObjectId>,
+    pub invoice: InvoiceId,
+    /// The key of the attempt that created it. None: another program or the first release did.
+    pub key: Option<IdempotencyKey>,
+    /// In the provider's unit.
+    pub amount: u64,
+    /// None: it has not succeeded.
+    pub charged: Option<Charged>,
+    /// It was refunded or disputed. Only a look-up shows this.
+    pub contested: bool,
+}
+
+/// A dispute that has ended in the customer's favour. It does not name the invoice.
+pub struct LostDispute {
+    pub payment: ObjectId,
+    /// In the provider's unit.
+    pub amount: u64,
+    /// The dispute's id and reason, for the audit log.
+    pub evidence: String,
+}
+
+/// The provider need not send the event again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Receipt {
+    /// The cluster has committed the fact.
+    Recorded,
+    /// There is nothing to record, for this reason.
+    Ignored(&'static str),
+}
+
+/// Why an event was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum EventError {
+    /// Nothing changed.
+    #[error(transparent)]
+    Signature(#[from] BadSignature),
+    /// The event is signed, and unreadable or of the wrong mode. Nothing changed.
+    #[error("the event is unusable: {0}")]
+    Unusable(String),
+    /// A part may be recorded. The next delivery of the event completes it.
+    #[error("the event is not recorded yet: {0}")]
+    TryLater(String),
+}
+
+impl From<Failure> for EventError {
+    fn from(failure: Failure) -> EventError {
+        EventError::TryLater(failure.to_string())
+    }
+}
