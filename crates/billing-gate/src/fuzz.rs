@@ -13,8 +13,9 @@ use crate::books::BooksQuery;
 use crate::http::HttpResponse;
 use crate::payers::Payer;
 use crate::profile::{Profile, SHIPPED};
+use crate::provider::ProviderCall::{Money, Safe};
 use crate::provider::{
-    self, CallContext, ChargeParams, PaymentsQuery, Provider, ProviderAnswer, ProviderCall,
+    self, CallContext, ChargeParams, MoneyCall, PaymentsQuery, Provider, ProviderAnswer, SafeCall,
 };
 use crate::secret::SecretKey;
 use crate::webhooks::WebhookSecrets;
@@ -65,15 +66,15 @@ pub fn answer(bytes: &[u8]) {
                 key: Some(&key),
             };
             for call in [
-                ProviderCall::CreateObject,
-                ProviderCall::ConfirmObject(&object),
-                ProviderCall::ChargeByKey,
-                ProviderCall::Describe(&object),
-                ProviderCall::FindByKey,
-                ProviderCall::ListPayments(&query),
-                ProviderCall::DefaultMethod("cus_1"),
-                ProviderCall::ReadBooks(&BooksQuery::Charge("ch_1".to_owned())),
-                ProviderCall::ReadBooks(&BooksQuery::Charge("pi_1".to_owned())),
+                Money(MoneyCall::CreateObject),
+                Money(MoneyCall::ConfirmObject(&object)),
+                Money(MoneyCall::ChargeByKey),
+                Safe(SafeCall::Describe(&object)),
+                Safe(SafeCall::FindByKey),
+                Safe(SafeCall::ListPayments(&query)),
+                Safe(SafeCall::DefaultMethod("cus_1")),
+                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("ch_1".to_owned()))),
+                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("pi_1".to_owned()))),
             ] {
                 for status in [200, 302, 400, 402, 500] {
                     let response = HttpResponse::with(status, bytes);

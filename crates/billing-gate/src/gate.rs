@@ -36,8 +36,7 @@ use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    self, CallContext, ChargeParams, Provider, ProviderAnswer, ProviderCall, Refusal,
-    bounded_detail,
+    self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall, bounded_detail,
 };
 use crate::webhooks::WebhookSender;
 
@@ -260,10 +259,10 @@ impl Gate {
     /// Checks with a harmless request that the provider answers and accepts the credential.
     pub async fn check_provider(&self) -> Result<(), ProviderProblem> {
         let context = CallContext::NO_CHARGE;
-        if self.provider.request(ProviderCall::Ping, context).is_none() {
+        if !self.provider_has(SafeCall::Ping) {
             return Ok(()); // This provider has no harmless request.
         }
-        match self.send_without_lease(ProviderCall::Ping, context).await {
+        match self.send_without_lease(SafeCall::Ping, context).await {
             Ok(reply) => match reply.answer {
                 ProviderAnswer::Unclear(why) => Err(ProviderProblem::OtherServer {
                     address: self.config.endpoint.to_string(),
@@ -473,7 +472,7 @@ impl Gate {
             );
             return Err(Chargeable::NotYet(why, WAIT_MIN));
         };
-        let call = ProviderCall::DefaultMethod(customer);
+        let call = SafeCall::DefaultMethod(customer);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
         let why = match reply.map_err(Chargeable::Hindered)?.answer {
             ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),

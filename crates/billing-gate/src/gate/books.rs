@@ -12,7 +12,7 @@ use crate::books::{
     BooksAnswer, BooksError, BooksQuery, ChargeState, ChargesPage, PageQuery, ProviderCharge,
 };
 use crate::port::Account;
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall, bounded_detail};
+use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
 
 /// 100 is Stripe's largest page.
 const FIRST_PAGE: PageQuery = PageQuery {
@@ -37,7 +37,7 @@ impl Gate {
 
     /// Fails if the provider has no list of charges. Sends nothing.
     pub fn check_lists_charges(&self) -> Result<(), BooksError> {
-        match self.supports(&BooksQuery::Page(FIRST_PAGE)) {
+        match self.provider_has(SafeCall::ReadBooks(&BooksQuery::Page(FIRST_PAGE))) {
             true => Ok(()),
             false => Err(BooksError::CannotList(self.config.provider.clone())),
         }
@@ -45,7 +45,8 @@ impl Gate {
 
     /// Whether `reference` has the form of a payment's id at this provider.
     pub fn is_payment_id(&self, reference: &str) -> bool {
-        self.supports(&BooksQuery::Charge(reference.to_owned()))
+        let query = BooksQuery::Charge(reference.to_owned());
+        self.provider_has(SafeCall::ReadBooks(&query))
     }
 
     /// The charge with this id, or the charge of the object with this id. None: the provider has
@@ -116,13 +117,6 @@ impl Gate {
         Ok(())
     }
 
-    fn supports(&self, query: &BooksQuery) -> bool {
-        let call = ProviderCall::ReadBooks(query);
-        self.provider
-            .request(call, CallContext::NO_CHARGE)
-            .is_some()
-    }
-
     async fn read_charges(&self, query: BooksQuery) -> Result<ChargesPage, BooksError> {
         let BooksAnswer::Charges(mut page) = self.read_books(query).await? else {
             return Err(unavailable("the answer holds no charges"));
@@ -144,7 +138,7 @@ impl Gate {
         let deadline = clock.monotonic() + RATE_LIMITED_MAX;
         let mut tries = 0;
         loop {
-            let call = ProviderCall::ReadBooks(&query);
+            let call = SafeCall::ReadBooks(&query);
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let why = match reply.map(|reply| reply.answer) {
                 Ok(ProviderAnswer::Books(BooksAnswer::Rejected(why))) => {

@@ -13,7 +13,7 @@ use billing_core::{Finality, ObjectId, rule};
 use super::{ChargeJob, Finding, Gate, Obstacle, waits};
 use crate::books::{BooksAnswer, BooksQuery};
 use crate::port::{HeldLease, LedgerPort};
-use crate::provider::{DisputedCharge, PaymentState, PaymentsQuery, ProviderAnswer, ProviderCall};
+use crate::provider::{DisputedCharge, PaymentState, PaymentsQuery, ProviderAnswer, SafeCall};
 
 /// How long before the due date to look. An invoice without a due date is due when it is submitted,
 /// and another ledger may have charged it long before.
@@ -116,7 +116,7 @@ impl Gate {
         charge: &DisputedCharge,
     ) -> Result<bool, Finding> {
         let query = BooksQuery::Disputes(charge.id.clone());
-        let call = ProviderCall::ReadBooks(&query);
+        let call = SafeCall::ReadBooks(&query);
         let reply = self.send_without_lease(call, job.context()).await;
         match reply.map(|reply| reply.answer) {
             Ok(ProviderAnswer::Books(BooksAnswer::Disputes { lost, .. })) => {
@@ -147,7 +147,7 @@ impl Gate {
         job: &ChargeJob<'_, L, H>,
         other: &ObjectId,
     ) -> Result<(), Finding> {
-        let call = ProviderCall::CancelObject(other);
+        let call = SafeCall::CancelObject(other);
         let reply = self.send_without_lease(call, job.context()).await;
         match reply.map(|reply| reply.answer) {
             Ok(ProviderAnswer::Cancelled(_)) => Ok(()),
@@ -208,16 +208,14 @@ impl Gate {
         };
         let mut listed = Vec::new();
         while listed.len() < PAYMENTS_MAX {
-            let call = ProviderCall::ListPayments(&query);
+            let call = SafeCall::ListPayments(&query);
             let page = match self.send_without_lease(call, job.context()).await {
                 Ok(reply) => reply.answer,
                 Err(obstacle) => return Err(self.held_back(job, obstacle)),
             };
             let page = match page {
                 ProviderAnswer::Payments(page) => page,
-                ProviderAnswer::Unclear(_)
-                    if self.provider.request(call, job.context()).is_none() =>
-                {
+                ProviderAnswer::Unclear(_) if !self.provider_has(call) => {
                     return Ok(false);
                 }
                 ProviderAnswer::Refused(refusal) => {

@@ -13,7 +13,7 @@ use super::{ChargeJob, Finding, Gate};
 use crate::client::bill_of;
 use crate::payers::Payer;
 use crate::port::{Account, Attempt};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall};
+use crate::provider::{CallContext, ProviderAnswer, SafeCall};
 use crate::webhooks::{
     Event, EventError, LostDispute, PaymentChange, Receipt, ReportedPayment, WebhookSecrets,
 };
@@ -307,7 +307,7 @@ impl EventRecorder {
 
     /// None: our account has no such payment, or it names no invoice.
     async fn look_up(&self, payment: &ObjectId) -> Result<Option<ReportedPayment>, EventError> {
-        let (call, context) = (ProviderCall::Describe(payment), CallContext::NO_CHARGE);
+        let (call, context) = (SafeCall::Describe(payment), CallContext::NO_CHARGE);
         let reply = self.gate.send_without_lease(call, context).await;
         match reply.map_err(|obstacle| try_later(obstacle.why))?.answer {
             ProviderAnswer::Described(payment) => Ok(Some(*payment)),

@@ -11,7 +11,9 @@ use super::{ChargeJob, Gate, Obstacle};
 use crate::http::{HttpRequest, HttpResponse, NoResponse};
 use crate::pace::{PacedRequest, WINDOW};
 use crate::port::{HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall, ResponseHints};
+use crate::provider::{
+    CallContext, MoneyCall, ProviderAnswer, ProviderCall, ResponseHints, SafeCall,
+};
 
 /// The longest pause before the next try to connect.
 const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -71,9 +73,9 @@ impl Gate {
     pub(super) async fn send_under_lease<L: LedgerPort, H: HeldLease>(
         &self,
         job: &ChargeJob<'_, L, H>,
-        call: ProviderCall<'_>,
+        call: MoneyCall<'_>,
     ) -> Result<ProviderReply, NotCarriedOut> {
-        self.exchange(call, job.context(), || {
+        self.exchange(ProviderCall::Money(call), job.context(), || {
             if !job.lease.is_valid() && rule!(LeaseCheckedBeforeSend) {
                 return Err(NotCarriedOut::LeaseLost);
             }
@@ -88,12 +90,22 @@ impl Gate {
     /// For requests that only read, or that cancel a payment. They need no lease.
     pub(super) async fn send_without_lease(
         &self,
-        call: ProviderCall<'_>,
+        call: SafeCall<'_>,
         context: CallContext<'_>,
     ) -> Result<ProviderReply, Obstacle> {
-        self.exchange(call, context, || Ok(())).await
+        self.exchange(ProviderCall::Safe(call), context, || Ok(()))
+            .await
     }
 
+    /// Whether the provider has this call, which must not need an attempt. Sends nothing.
+    pub(super) fn provider_has(&self, call: SafeCall<'_>) -> bool {
+        let call = ProviderCall::Safe(call);
+        self.provider
+            .request(call, CallContext::NO_CHARGE)
+            .is_some()
+    }
+
+    /// Must stay private, so that no other file can send a `MoneyCall` with a check of its own.
     async fn exchange<E: From<Obstacle>>(
         &self,
         call: ProviderCall<'_>,

@@ -7,7 +7,7 @@ use billing_core::{Finality, ObjectId};
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, SENDS_MAX};
 use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall, RetryAdvice};
+use crate::provider::{CallContext, MoneyCall, ProviderAnswer, RetryAdvice, SafeCall};
 
 impl Gate {
     pub(super) async fn charge_by_key<L: LedgerPort, H: HeldLease>(
@@ -48,7 +48,7 @@ impl Gate {
         let mut why = String::new();
         for sends in 0..SENDS_MAX {
             self.pause_between_sends(sends).await;
-            let reply = match self.send_under_lease(job, ProviderCall::ChargeByKey).await {
+            let reply = match self.send_under_lease(job, MoneyCall::ChargeByKey).await {
                 Ok(reply) => reply,
                 // An earlier send may have succeeded. A look-up needs no lease.
                 Err(NotCarriedOut::LeaseLost | NotCarriedOut::TooLate) if sends > 0 => {
@@ -95,7 +95,7 @@ impl Gate {
                 }
                 // A stored answer shows the payment as it was at the first send.
                 ProviderAnswer::Processing(id) if reply.replayed => {
-                    let call = ProviderCall::Retrieve(&id);
+                    let call = SafeCall::Retrieve(&id);
                     return match self.send_without_lease(call, job.context()).await {
                         Ok(reply) => self.finding_of_key(job.attempt, reply.answer),
                         Err(obstacle) => Finding::Unclear(obstacle.why),
@@ -137,10 +137,7 @@ impl Gate {
         if let Some(object) = &attempt.object {
             return Finding::Unclear(unexpected_object(object));
         }
-        match self
-            .send_without_lease(ProviderCall::FindByKey, context)
-            .await
-        {
+        match self.send_without_lease(SafeCall::FindByKey, context).await {
             Ok(reply) => self.finding_of_key(attempt, reply.answer),
             Err(obstacle) => Finding::NotHandled(obstacle, Finality::None),
         }

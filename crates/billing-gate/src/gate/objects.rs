@@ -8,7 +8,7 @@ use billing_proto::Failure;
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
 use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ProviderAnswer, ProviderCall, Refusal, RetryAdvice};
+use crate::provider::{CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall};
 
 impl Gate {
     pub(super) async fn charge_by_object<L: LedgerPort, H: HeldLease>(
@@ -85,7 +85,7 @@ impl Gate {
                 ..*job
             };
             let reply = match self
-                .send_under_lease(&creating, ProviderCall::CreateObject)
+                .send_under_lease(&creating, MoneyCall::CreateObject)
                 .await
             {
                 Ok(reply) => reply,
@@ -174,7 +174,7 @@ impl Gate {
     /// confirms such an object.
     async fn cancel_unused(&self, object: &ObjectId, context: CallContext<'_>) {
         if self.config.profile.cancel {
-            let call = ProviderCall::CancelObject(object);
+            let call = SafeCall::CancelObject(object);
             let reply = self.send_without_lease(call, context).await;
             tracing::debug!(?reply, %object, "cancelled an unused object");
         }
@@ -190,7 +190,7 @@ impl Gate {
         let mut why = String::new();
         for sends in 0..SENDS_MAX {
             self.pause_between_sends(sends).await;
-            let call = ProviderCall::ConfirmObject(object);
+            let call = MoneyCall::ConfirmObject(object);
             let reply = match self.send_under_lease(job, call).await {
                 Ok(reply) => reply,
                 // An earlier confirmation may have succeeded. A look-up needs no lease.
@@ -281,7 +281,7 @@ impl Gate {
     }
 
     async fn look_up_object(&self, object: &ObjectId, context: CallContext<'_>) -> Finding {
-        let call = ProviderCall::Retrieve(object);
+        let call = SafeCall::Retrieve(object);
         match self.send_without_lease(call, context).await {
             Ok(reply) => match reply.answer {
                 ProviderAnswer::Refused(refusal) => Finding::Unclear(format!(
@@ -316,7 +316,7 @@ impl Gate {
         let Some(object) = &attempt.object else {
             return Finding::Refused(Refusal::withdrawn(), Finality::NoObject);
         };
-        let call = ProviderCall::CancelObject(object);
+        let call = SafeCall::CancelObject(object);
         let answer = match self.send_without_lease(call, context).await {
             Ok(reply) => reply.answer,
             Err(obstacle) => return Finding::NotHandled(obstacle, Finality::None),

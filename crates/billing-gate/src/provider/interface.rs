@@ -5,6 +5,7 @@
 use billing_core::{Bill, Charged, DeclineCode, Detail, IdempotencyKey, ObjectId};
 use http::header::HeaderMap;
 
+use self::ProviderCall::{Money, Safe};
 use super::params::ChargeParams;
 use crate::books::{BooksAnswer, BooksQuery};
 use crate::http::{HttpRequest, HttpResponse};
@@ -70,17 +71,30 @@ pub struct ResponseHints {
     pub rate_limit: Option<String>,
 }
 
-/// A call to the provider's API.
+/// A call to the provider's API. When in doubt, make a new call a `MoneyCall`.
 #[derive(Clone, Copy, Debug)]
 pub enum ProviderCall<'a> {
-    /// A harmless request that shows whether the provider is reached and accepts the credential.
-    Ping,
-    /// Creates the single-use object. Moves no money.
+    Money(MoneyCall<'a>),
+    Safe(SafeCall<'a>),
+}
+
+/// A call that moves money or prepares that. Only `Gate::send_under_lease` takes it.
+#[derive(Clone, Copy, Debug)]
+pub enum MoneyCall<'a> {
+    /// Creates the single-use object. That moves no money yet, but it uses the attempt's
+    /// idempotency key and leaves a payment that can be confirmed.
     CreateObject,
     /// Confirms the object. Moves money at most once.
     ConfirmObject(&'a ObjectId),
     /// Charges at once. Moves money again unless the provider remembers the idempotency key.
     ChargeByKey,
+}
+
+/// A call that cannot move money, however late or often it arrives. It needs no lease.
+#[derive(Clone, Copy, Debug)]
+pub enum SafeCall<'a> {
+    /// A harmless request that shows whether the provider is reached and accepts the credential.
+    Ping,
     /// Cancels an unconfirmed object, so that it can never be charged.
     CancelObject(&'a ObjectId),
     /// Reads the state of an object or a charge.
@@ -101,21 +115,22 @@ impl ProviderCall<'_> {
     /// Calls with the same number share one of the provider's rate limits.
     pub(crate) fn operation(self) -> usize {
         match self {
-            ProviderCall::Ping | ProviderCall::ListPayments(_) | ProviderCall::ReadBooks(_) => 0,
-            ProviderCall::CreateObject => 1,
-            ProviderCall::ConfirmObject(_) => 2,
-            ProviderCall::ChargeByKey => 3,
-            ProviderCall::CancelObject(_) => 4,
-            ProviderCall::Retrieve(_) | ProviderCall::Describe(_) => 5,
-            ProviderCall::FindByKey => 6,
-            ProviderCall::DefaultMethod(_) => 7,
+            Safe(SafeCall::Ping | SafeCall::ListPayments(_) | SafeCall::ReadBooks(_)) => 0,
+            Money(MoneyCall::CreateObject) => 1,
+            Money(MoneyCall::ConfirmObject(_)) => 2,
+            Money(MoneyCall::ChargeByKey) => 3,
+            Safe(SafeCall::CancelObject(_)) => 4,
+            Safe(SafeCall::Retrieve(_) | SafeCall::Describe(_)) => 5,
+            Safe(SafeCall::FindByKey) => 6,
+            Safe(SafeCall::DefaultMethod(_)) => 7,
         }
     }
 
+    /// Whether this very request can move money.
     pub(crate) fn moves_money(self) -> bool {
         matches!(
             self,
-            ProviderCall::ConfirmObject(_) | ProviderCall::ChargeByKey
+            Money(MoneyCall::ConfirmObject(_) | MoneyCall::ChargeByKey)
         )
     }
 }

@@ -9,8 +9,8 @@ mod stripe;
 use crate::profile::{Api, Profile, ProfileError};
 
 pub use interface::{
-    CallContext, DisputedCharge, Payment, PaymentState, PaymentsQuery, Provider, ProviderAnswer,
-    ProviderCall, Refusal, ResponseHints, RetryAdvice,
+    CallContext, DisputedCharge, MoneyCall, Payment, PaymentState, PaymentsQuery, Provider,
+    ProviderAnswer, ProviderCall, Refusal, ResponseHints, RetryAdvice, SafeCall,
 };
 pub(crate) use interface::{bounded_detail, decline_code};
 pub use params::{ChargeParams, is_by_key, unsent_fingerprint};

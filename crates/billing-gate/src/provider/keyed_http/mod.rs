@@ -13,9 +13,10 @@ use serde_json::Value;
 
 use self::fields::EchoedField;
 use self::units::ProviderUnits;
+use super::interface::ProviderCall::{Money, Safe};
 use super::interface::{
-    CallContext, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints, RetryAdvice,
-    bounded_detail, decline_code,
+    CallContext, MoneyCall, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints,
+    RetryAdvice, SafeCall, bounded_detail, decline_code,
 };
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
@@ -286,7 +287,7 @@ impl Provider for KeyedHttp {
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
         match call {
-            ProviderCall::ChargeByKey => {
+            Money(MoneyCall::ChargeByKey) => {
                 let key = context.key?.to_string();
                 let in_json = Value::from(key.as_str()).to_string();
                 // In JSON the placeholder is written as an escape.
@@ -305,7 +306,7 @@ impl Provider for KeyedHttp {
                     body: Bytes::from(body),
                 })
             }
-            ProviderCall::FindByKey => {
+            Safe(SafeCall::FindByKey) => {
                 let key = path_segment(&context.key?.to_string());
                 let path = self.api.look_up.as_ref()?;
                 Some(HttpRequest::get(fill_text(
@@ -313,15 +314,16 @@ impl Provider for KeyedHttp {
                     &[("{idempotency_key}", &key)],
                 )))
             }
-            ProviderCall::Ping
-            | ProviderCall::CreateObject
-            | ProviderCall::ConfirmObject(_)
-            | ProviderCall::CancelObject(_)
-            | ProviderCall::Describe(_)
-            | ProviderCall::Retrieve(_)
-            | ProviderCall::ListPayments(_)
-            | ProviderCall::ReadBooks(_)
-            | ProviderCall::DefaultMethod(_) => None,
+            Safe(SafeCall::Ping)
+            | Money(MoneyCall::CreateObject | MoneyCall::ConfirmObject(_))
+            | Safe(
+                SafeCall::CancelObject(_)
+                | SafeCall::Describe(_)
+                | SafeCall::Retrieve(_)
+                | SafeCall::ListPayments(_)
+                | SafeCall::ReadBooks(_)
+                | SafeCall::DefaultMethod(_),
+            ) => None,
         }
     }
 
@@ -335,7 +337,7 @@ impl Provider for KeyedHttp {
         context: CallContext<'_>,
         response: &HttpResponse,
     ) -> ProviderAnswer {
-        if matches!(call, ProviderCall::FindByKey) {
+        if matches!(call, Safe(SafeCall::FindByKey)) {
             return self.interpret_look_up(response, context);
         }
         let Ok(body) = serde_json::from_slice::<Value>(&response.body) else {
@@ -450,7 +452,7 @@ pub(crate) mod tests {
             key: Some(&key),
         };
         let request = acme()
-            .request(ProviderCall::ChargeByKey, context)
+            .request(Money(MoneyCall::ChargeByKey), context)
             .expect("it charges");
         let body: Value = serde_json::from_slice(&request.body).expect("JSON");
         assert_eq!(body["amount"], 1500);
@@ -475,7 +477,7 @@ pub(crate) mod tests {
             key: Some(&key),
         };
         let request = acme
-            .request(ProviderCall::ChargeByKey, context)
+            .request(Money(MoneyCall::ChargeByKey), context)
             .expect("it charges");
         let body: Value = serde_json::from_slice(&request.body).expect("JSON");
         assert_eq!(body["key"], key.to_string());
@@ -491,7 +493,7 @@ pub(crate) mod tests {
         };
         let read = |status, body: &str| {
             acme().interpret(
-                ProviderCall::ChargeByKey,
+                Money(MoneyCall::ChargeByKey),
                 context,
                 &HttpResponse::with(status, body),
             )
@@ -542,9 +544,9 @@ pub(crate) mod tests {
         };
         let read =
             |call, body: &str| provider.interpret(call, context, &HttpResponse::with(200, body));
-        let answer = read(ProviderCall::ChargeByKey, payment);
+        let answer = read(Money(MoneyCall::ChargeByKey), payment);
         let list = format!(r#"{{"data":[{payment}]}}"#);
-        assert_eq!(read(ProviderCall::FindByKey, &list), answer);
+        assert_eq!(read(Safe(SafeCall::FindByKey), &list), answer);
         match answer {
             ProviderAnswer::Charged(Charged {
                 amount: Some(amount),
@@ -613,7 +615,7 @@ pub(crate) mod tests {
         };
         let find = |status, body: &str| {
             acme().interpret(
-                ProviderCall::FindByKey,
+                Safe(SafeCall::FindByKey),
                 context,
                 &HttpResponse::with(status, body),
             )

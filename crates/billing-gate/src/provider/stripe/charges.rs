@@ -20,9 +20,10 @@ use super::events::{Events, interpret_description};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
+use crate::provider::interface::ProviderCall::{Money, Safe};
 use crate::provider::interface::{
-    CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
-    Refusal, ResponseHints,
+    CallContext, DisputedCharge, MoneyCall, Payment, PaymentState, Provider, ProviderAnswer,
+    ProviderCall, Refusal, ResponseHints, SafeCall,
 };
 use crate::provider::params::ChargeParams;
 use crate::secret::SecretKey;
@@ -94,17 +95,17 @@ impl Provider for Charges {
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
         Some(match call {
-            ProviderCall::Ping => HttpRequest::get("/v1/charges?limit=1".to_owned()),
+            Safe(SafeCall::Ping) => HttpRequest::get("/v1/charges?limit=1".to_owned()),
             // The suffix `:confirm` marks the request that moves money.
-            ProviderCall::ChargeByKey => {
+            Money(MoneyCall::ChargeByKey) => {
                 let key = context.key?;
                 let body = with_key(&context.charge.confirm, key);
                 post("/v1/charges".to_owned(), &body, key, "confirm")?
             }
-            ProviderCall::Retrieve(id) | ProviderCall::Describe(id) => {
+            Safe(SafeCall::Retrieve(id) | SafeCall::Describe(id)) => {
                 HttpRequest::get(format!("/v1/charges/{}", path_segment(id.as_str())))
             }
-            ProviderCall::FindByKey => {
+            Safe(SafeCall::FindByKey) => {
                 // Stripe's query language escapes quotes and backslashes with a backslash.
                 let key = context.key?.to_string();
                 let quoted = key.replace('\\', "\\\\").replace('"', "\\\"");
@@ -114,16 +115,15 @@ impl Provider for Charges {
                     path_segment(&query)
                 ))
             }
-            ProviderCall::ListPayments(query) => {
+            Safe(SafeCall::ListPayments(query)) => {
                 HttpRequest::get(payments_path("/v1/charges", query))
             }
-            ProviderCall::ReadBooks(query) => books::request(query)?,
-            ProviderCall::DefaultMethod(customer) => {
+            Safe(SafeCall::ReadBooks(query)) => books::request(query)?,
+            Safe(SafeCall::DefaultMethod(customer)) => {
                 HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
             }
-            ProviderCall::CreateObject
-            | ProviderCall::ConfirmObject(_)
-            | ProviderCall::CancelObject(_) => return None,
+            Money(MoneyCall::CreateObject | MoneyCall::ConfirmObject(_))
+            | Safe(SafeCall::CancelObject(_)) => return None,
         })
     }
 
@@ -146,13 +146,13 @@ impl Provider for Charges {
         response: &HttpResponse,
     ) -> ProviderAnswer {
         let key = match (call, context.key) {
-            (ProviderCall::Ping, _) => return interpret_ping(response),
-            (ProviderCall::Describe(id), _) => return interpret_description(response, id),
-            (ProviderCall::ReadBooks(query), _) => return books::interpret(query, response),
-            (ProviderCall::DefaultMethod(customer), _) => {
+            (Safe(SafeCall::Ping), _) => return interpret_ping(response),
+            (Safe(SafeCall::Describe(id)), _) => return interpret_description(response, id),
+            (Safe(SafeCall::ReadBooks(query)), _) => return books::interpret(query, response),
+            (Safe(SafeCall::DefaultMethod(customer)), _) => {
                 return default_method(response, customer, Api::Charges);
             }
-            (ProviderCall::ListPayments(_), _) => {
+            (Safe(SafeCall::ListPayments(_)), _) => {
                 return interpret_payments(response, |raw: &RawCharge| raw.payment());
             }
             (_, None) => {
@@ -161,7 +161,7 @@ impl Provider for Charges {
             (_, Some(key)) => key,
         };
         match call {
-            ProviderCall::FindByKey => interpret_search(response, key),
+            Safe(SafeCall::FindByKey) => interpret_search(response, key),
             _ => interpret_charge(response, key),
         }
     }

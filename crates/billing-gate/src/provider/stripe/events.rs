@@ -157,7 +157,7 @@ fn reported_payment(object: &Value) -> Result<Option<ReportedPayment>, String> {
     }))
 }
 
-/// Interprets the response to `ProviderCall::Describe`.
+/// Interprets the response to `SafeCall::Describe`.
 pub(super) fn interpret_description(response: &HttpResponse, id: &ObjectId) -> ProviderAnswer {
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let payment = match response.status {

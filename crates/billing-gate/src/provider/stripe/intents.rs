@@ -20,9 +20,10 @@ use super::events::{Events, interpret_description};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
+use crate::provider::interface::ProviderCall::{Money, Safe};
 use crate::provider::interface::{
-    CallContext, DisputedCharge, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall,
-    Refusal, ResponseHints,
+    CallContext, DisputedCharge, MoneyCall, Payment, PaymentState, Provider, ProviderAnswer,
+    ProviderCall, Refusal, ResponseHints, SafeCall,
 };
 use crate::provider::params::ChargeParams;
 use crate::secret::SecretKey;
@@ -69,37 +70,37 @@ impl Provider for PaymentIntents {
         let intent =
             |object: &ObjectId| format!("/v1/payment_intents/{}", path_segment(object.as_str()));
         Some(match call {
-            ProviderCall::Ping => HttpRequest::get("/v1/payment_intents?limit=1".to_owned()),
-            ProviderCall::CreateObject => {
+            Safe(SafeCall::Ping) => HttpRequest::get("/v1/payment_intents?limit=1".to_owned()),
+            Money(MoneyCall::CreateObject) => {
                 let key = context.key?;
                 let body = with_key(&charge.create, key);
                 post("/v1/payment_intents".to_owned(), &body, key, "create")?
             }
-            ProviderCall::ConfirmObject(object) => {
+            Money(MoneyCall::ConfirmObject(object)) => {
                 let path = format!("{}/confirm", intent(object));
                 post(path, &charge.confirm, context.key?, "confirm")?
             }
-            ProviderCall::CancelObject(object) => {
+            Safe(SafeCall::CancelObject(object)) => {
                 // Needs no idempotency key: cancelling twice changes nothing.
                 let path = format!("{}/cancel", intent(object));
                 form(path, "cancellation_reason=duplicate", HeaderMap::new())
             }
-            ProviderCall::Retrieve(object) => HttpRequest::get(intent(object)),
-            ProviderCall::Describe(object) => {
+            Safe(SafeCall::Retrieve(object)) => HttpRequest::get(intent(object)),
+            Safe(SafeCall::Describe(object)) => {
                 HttpRequest::get(format!("{}?expand[]=latest_charge", intent(object)))
             }
-            ProviderCall::ListPayments(query) => {
+            Safe(SafeCall::ListPayments(query)) => {
                 let expand = "&expand[]=data.latest_charge";
                 HttpRequest::get(format!(
                     "{}{expand}",
                     payments_path("/v1/payment_intents", query)
                 ))
             }
-            ProviderCall::ReadBooks(query) => books::request(query)?,
-            ProviderCall::DefaultMethod(customer) => {
+            Safe(SafeCall::ReadBooks(query)) => books::request(query)?,
+            Safe(SafeCall::DefaultMethod(customer)) => {
                 HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
             }
-            ProviderCall::ChargeByKey | ProviderCall::FindByKey => return None,
+            Money(MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => return None,
         })
     }
 
@@ -122,24 +123,23 @@ impl Provider for PaymentIntents {
         response: &HttpResponse,
     ) -> ProviderAnswer {
         match call {
-            ProviderCall::Ping => interpret_ping(response),
-            ProviderCall::Describe(object) => interpret_description(response, object),
-            ProviderCall::ReadBooks(query) => books::interpret(query, response),
-            ProviderCall::DefaultMethod(customer) => {
+            Safe(SafeCall::Ping) => interpret_ping(response),
+            Safe(SafeCall::Describe(object)) => interpret_description(response, object),
+            Safe(SafeCall::ReadBooks(query)) => books::interpret(query, response),
+            Safe(SafeCall::DefaultMethod(customer)) => {
                 default_method(response, customer, Api::PaymentIntents)
             }
-            ProviderCall::ListPayments(_) => {
+            Safe(SafeCall::ListPayments(_)) => {
                 interpret_payments(response, |raw: &RawIntent| raw.payment())
             }
-            ProviderCall::CreateObject if key_has_other_parameters(response) => {
+            Money(MoneyCall::CreateObject) if key_has_other_parameters(response) => {
                 ProviderAnswer::OtherParameters
             }
-            ProviderCall::CreateObject | ProviderCall::ChargeByKey | ProviderCall::FindByKey => {
+            Money(MoneyCall::CreateObject | MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => {
                 interpret_intent(response, None, context.charge)
             }
-            ProviderCall::ConfirmObject(object)
-            | ProviderCall::CancelObject(object)
-            | ProviderCall::Retrieve(object) => {
+            Money(MoneyCall::ConfirmObject(object))
+            | Safe(SafeCall::CancelObject(object) | SafeCall::Retrieve(object)) => {
                 interpret_intent(response, Some(object), context.charge)
             }
         }
