@@ -9,7 +9,7 @@ use crate::endpoint::Endpoint;
 use crate::pace::Rates;
 use crate::payers::Payers;
 use crate::profile::{KeyedHttpApi, Profile, ProfileError};
-use crate::provider;
+use crate::provider::ChargeKind;
 use crate::secret::{KeyMode, SecretKey};
 use crate::tls::{TlsError, TlsHandshake};
 
@@ -137,11 +137,16 @@ impl GateConfig {
 /// The terms that all charges of this gate share. `Gate::charge` replaces the fingerprint.
 pub fn terms(config: &GateConfig) -> Result<Terms, OutOfBounds> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let kind = if config.profile.single_use_object {
+        ChargeKind::ByObject
+    } else {
+        ChargeKind::ByKey
+    };
     Ok(Terms {
         provider: ProviderId::new(&config.provider)?,
         account: AccountId::new(&config.account)?,
         live: config.live,
-        fingerprint: provider::unsent_fingerprint(config.profile.api)?,
+        fingerprint: kind.unsent_fingerprint(),
         valid_for: ValidForMs::new(ms(config.profile.valid_for))?,
         in_flight_max: InFlightMs::new(ms(config.profile.in_flight_max))?,
         can_look_up: config.profile.look_up,

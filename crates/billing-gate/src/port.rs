@@ -10,7 +10,7 @@ use billing_core::{
 use billing_env::BootTime;
 use billing_proto::Failure;
 
-use crate::provider;
+use crate::provider::ChargeKind;
 
 /// The fields of a charge attempt that the gate needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Account {
             provider,
             account,
             live,
-            by_key: provider::is_by_key(fingerprint),
+            by_key: ChargeKind::of(fingerprint) == ChargeKind::ByKey,
         }
     }
 }

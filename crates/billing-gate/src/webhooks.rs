@@ -83,8 +83,8 @@ pub struct ReportedPayment {
     pub amount: u64,
     /// None: it has not succeeded.
     pub charged: Option<Charged>,
-    /// It was refunded or disputed. Only a look-up shows this.
-    pub contested: bool,
+    /// The provider shows that it is neither refunded nor disputed. Only a look-up is current.
+    pub uncontested: bool,
 }
 
 /// A dispute that has ended in the customer's favour. It does not name the invoice.

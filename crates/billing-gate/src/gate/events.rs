@@ -155,7 +155,7 @@ impl EventRecorder {
         }
         // MarkInvoicePaid restores a struck payment, and another worker may be striking this one.
         let current = self.look_up(&payment.id).await?;
-        Ok(current.is_some_and(|current| !current.contested))
+        Ok(current.is_some_and(|current| current.uncontested))
     }
 
     /// The event proves nothing, because it may be about an earlier attempt on the same object. So

@@ -324,7 +324,8 @@ pub struct Payment {
     pub state: PaymentState,
 }
 
-/// A charge that the customer's bank has disputed. That does not say who has the money now.
+/// A charge that the customer's bank has disputed, or of which the list does not show that it is
+/// undisputed. Only its disputes say who has the money now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DisputedCharge {
     pub id: ObjectId,

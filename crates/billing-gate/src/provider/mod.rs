@@ -13,7 +13,7 @@ pub use interface::{
     ProviderAnswer, ProviderCall, Refusal, ResponseHints, RetryAdvice, SafeCall,
 };
 pub(crate) use interface::{bounded_detail, decline_code};
-pub use params::{ChargeParams, is_by_key, unsent_fingerprint};
+pub use params::{ChargeKind, ChargeParams};
 pub use stripe::BadSecrets;
 
 /// Creates the provider for the profile's API. `name` is the profile's name, for errors.

@@ -2,13 +2,46 @@
 //! attempt must send the same bytes, so nothing here may depend on the time, the token or the
 //! worker.
 
-use billing_core::{Fingerprint, OutOfBounds};
+use billing_core::Fingerprint;
 
-use crate::profile::Api;
+/// Begins the fingerprint of `ChargeKind::ByKey`. Ledgers store it, so it must never change.
+const BY_KEY_PREFIX: &[u8] = b"key:";
 
-/// Begins the fingerprint of a charge without an object. Other fingerprints are a hash of 32 bytes.
-const BY_KEY: &[u8] = b"key:";
-const HASH_BYTES: usize = 32;
+/// How an attempt charges. The stored terms have no field for it, so their fingerprint says it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChargeKind {
+    /// Creates a single-use object, then confirms it.
+    ByObject,
+    /// Charges with one request.
+    ByKey,
+}
+
+impl ChargeKind {
+    /// The kind of the attempt with this fingerprint.
+    pub fn of(fingerprint: &Fingerprint) -> ChargeKind {
+        let bytes = fingerprint.as_bytes();
+        // A bare hash may begin with the prefix by chance.
+        if bytes.len() != blake3::OUT_LEN && bytes.starts_with(BY_KEY_PREFIX) {
+            ChargeKind::ByKey
+        } else {
+            ChargeKind::ByObject
+        }
+    }
+
+    /// The fingerprint of an attempt that fails before anything is sent.
+    pub fn unsent_fingerprint(self) -> Fingerprint {
+        self.fingerprint(b"nothing is sent")
+    }
+
+    fn fingerprint(self, content: &[u8]) -> Fingerprint {
+        let prefix = match self {
+            ChargeKind::ByObject => &[],
+            ChargeKind::ByKey => BY_KEY_PREFIX,
+        };
+        Fingerprint::new(&[prefix, content].concat())
+            .expect("15 to 36 bytes are within the bound of 1 to 64")
+    }
+}
 
 /// The request bodies of one charge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,33 +82,38 @@ impl ChargeParams {
     }
 
     /// A hash over both bodies and their lengths. The lengths keep two different pairs of bodies
-    /// from being the same input. The prefix `key:` says that the charge has no object.
+    /// from being the same input.
     pub fn fingerprint(&self) -> Fingerprint {
         let mut hasher = blake3::Hasher::new();
         for body in [&self.released_create, &self.confirm] {
             hasher.update(&(body.len() as u64).to_le_bytes());
             hasher.update(body.as_bytes());
         }
-        let mut bytes = if self.create.is_empty() {
-            BY_KEY.to_vec()
+        let kind = if self.create.is_empty() {
+            ChargeKind::ByKey
         } else {
-            Vec::new()
+            ChargeKind::ByObject
         };
-        bytes.extend_from_slice(hasher.finalize().as_bytes());
-        Fingerprint::new(&bytes).expect("32 or 36 bytes are within the bound of 1 to 64")
+        kind.fingerprint(hasher.finalize().as_bytes())
     }
 }
 
-/// Whether an attempt with this fingerprint charges without an object.
-pub fn is_by_key(fingerprint: &Fingerprint) -> bool {
-    let bytes = fingerprint.as_bytes();
-    bytes.len() != HASH_BYTES && bytes.starts_with(BY_KEY)
-}
+#[cfg(test)]
+mod tests {
+    use super::ChargeKind::{ByKey, ByObject};
+    use super::*;
 
-/// The fingerprint of an attempt that fails before anything is sent.
-pub fn unsent_fingerprint(api: Api) -> Result<Fingerprint, OutOfBounds> {
-    Fingerprint::new(match api {
-        Api::None | Api::PaymentIntents => b"nothing is sent",
-        Api::Charges | Api::KeyedHttp => b"key:nothing is sent",
-    })
+    #[test]
+    fn a_fingerprint_has_the_released_bytes_and_shows_its_kind() {
+        let hash = *b"key:-begins-this-hash-by-chance-";
+        for (kind, prefix) in [(ByObject, &b""[..]), (ByKey, b"key:")] {
+            for (fingerprint, content) in [
+                (kind.unsent_fingerprint(), &b"nothing is sent"[..]),
+                (kind.fingerprint(&hash), &hash),
+            ] {
+                assert_eq!(fingerprint.as_bytes(), [prefix, content].concat());
+                assert_eq!(ChargeKind::of(&fingerprint), kind);
+            }
+        }
+    }
 }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{KEY_IN_METADATA, charged, error_text, invoice_of, object_id};
+use super::expandable::{ChargeFlags, Expandable};
 use super::signature;
 use crate::http::HttpResponse;
 use crate::profile::Api;
@@ -140,6 +141,8 @@ fn reported_payment(object: &Value) -> Result<Option<ReportedPayment>, String> {
     let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
     let amount = raw.amount_received.unwrap_or(raw.amount);
     let charge = object.get("latest_charge").unwrap_or(object);
+    let uncontested = Expandable::<ChargeFlags>::deserialize(charge)
+        .is_ok_and(|charge| charge.refunded() == Some(false) && !charge.may_be_disputed());
     // An event has the id, a look-up has the object, and older API versions have a list.
     let charge_id = ["/latest_charge", "/latest_charge/id", "/charges/data/0/id"]
         .iter()
@@ -153,7 +156,7 @@ fn reported_payment(object: &Value) -> Result<Option<ReportedPayment>, String> {
         charged: (raw.status == "succeeded")
             .then(|| charged(&raw.id, amount, &raw.currency.to_uppercase()))
             .transpose()?,
-        contested: charge["refunded"] == true || charge["disputed"] == true,
+        uncontested,
     }))
 }
 
@@ -169,5 +172,33 @@ pub(super) fn interpret_description(response: &HttpResponse, id: &ObjectId) -> P
         Ok(Some(payment)) => ProviderAnswer::Described(Box::new(payment)),
         Ok(None) => ProviderAnswer::NothingFound,
         Err(why) => ProviderAnswer::Unclear(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_payment_is_uncontested_only_if_its_charge_says_so() {
+        let whole = |refunded, disputed| json!({"refunded": refunded, "disputed": disputed});
+        for (charge, uncontested) in [
+            (whole(false, false), true),
+            (whole(true, false), false),
+            (whole(false, true), false),
+            (json!({"refunded": false}), false),
+            (json!("ch_1"), false),
+            (Value::Null, false),
+        ] {
+            let intent = json!({
+                "id": "pi_1", "amount": 1500, "currency": "eur", "status": "succeeded",
+                "metadata": {"invoice_id": "inv-1"}, "latest_charge": charge,
+            });
+            let payment = reported_payment(&intent).expect("readable");
+            let seen = payment.map(|payment| payment.uncontested);
+            assert_eq!(seen, Some(uncontested), "{charge}");
+        }
     }
 }

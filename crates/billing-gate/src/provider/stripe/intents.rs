@@ -17,6 +17,7 @@ use super::api::{
 use super::books;
 use super::declines::{RawEnvelope, RawError};
 use super::events::{Events, interpret_description};
+use super::expandable::{ChargeFlags, Expandable};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
@@ -49,9 +50,8 @@ struct RawIntent {
     last_payment_error: Option<RawError>,
     #[serde(default)]
     metadata: BTreeMap<String, String>,
-    /// An id, or the whole charge if the request expanded it.
     #[serde(default)]
-    latest_charge: serde_json::Value,
+    latest_charge: Option<Expandable<ChargeFlags>>,
     #[serde(default)]
     next_action: serde_json::Value,
 }
@@ -197,7 +197,9 @@ impl RawIntent {
 
     fn payment(&self) -> Result<Payment, String> {
         let (invoice, by_billingd) = invoice_of(&self.metadata);
-        let refunded = self.latest_charge["refunded"] == serde_json::Value::Bool(true);
+        let charge = self.latest_charge.as_ref();
+        // Without proof of a refund the payment counts, so that the customer does not pay twice.
+        let refunded = charge.and_then(Expandable::refunded) == Some(true);
         let state = match self.status.as_str() {
             "succeeded" if refunded => PaymentState::Ended,
             // The gate only records payments that name an invoice, so the amount of others need not
@@ -218,13 +220,14 @@ impl RawIntent {
             created: self.created,
             invoice,
             by_billingd,
-            disputed: match self.latest_charge["disputed"] == true {
-                true => Some(DisputedCharge {
-                    id: object_id(self.latest_charge["id"].as_str().unwrap_or_default())?,
+            disputed: charge
+                .filter(|charge| charge.may_be_disputed())
+                .map(|charge| object_id(charge.id()))
+                .transpose()?
+                .map(|id| DisputedCharge {
+                    id,
                     amount: self.amount_received,
                 }),
-                false => None,
-            },
             state,
         })
     }
@@ -426,7 +429,7 @@ mod tests {
             intent_json(id, 1500, status).replace("\"object\"", &format!("{more}\"object\""))
         };
         let named = r#""metadata":{"invoice_id":"inv-1","customer_id":"ana","idempotency_key":"main.1.inv-1"},"created":7,"#;
-        let refunded = format!(r#"{named}"latest_charge":{{"refunded":true}},"#);
+        let refunded = format!(r#"{named}"latest_charge":{{"id":"ch_2","refunded":true}},"#);
         let page = format!(
             r#"{{"object":"list","has_more":true,"data":[{},{},{}]}}"#,
             row("pi_3", "succeeded", named),
@@ -463,5 +466,22 @@ mod tests {
             read(&page.replace("requires_confirmation", "on_holiday")),
             ProviderAnswer::Unclear(_)
         ));
+    }
+
+    #[test]
+    fn a_listed_payment_is_undisputed_only_if_its_charge_says_so() {
+        for (charge, may_be_disputed) in [
+            (r#"{"id":"ch_1","disputed":false}"#, false),
+            (r#"{"id":"ch_1","disputed":true}"#, true),
+            (r#"{"id":"ch_1"}"#, true),
+            (r#""ch_1""#, true),
+        ] {
+            let json = intent_json("pi_1", 1500, "succeeded")
+                .replace('}', &format!(r#","latest_charge":{charge}}}"#));
+            let raw: RawIntent = serde_json::from_str(&json).expect("a PaymentIntent");
+            let disputed = raw.payment().expect("a payment").disputed;
+            let id = disputed.as_ref().map(|charge| charge.id.as_str());
+            assert_eq!(id, may_be_disputed.then_some("ch_1"), "{charge}");
+        }
     }
 }
