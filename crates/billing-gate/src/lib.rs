@@ -13,6 +13,7 @@ pub mod fuzz;
 mod gate;
 mod http;
 mod https_proxy;
+mod local_ledger;
 mod metrics;
 mod outcome;
 mod pace;
@@ -31,6 +32,8 @@ pub use endpoint::{BadUrl, Endpoint};
 pub use gate::events::EventRecorder;
 pub use gate::{Gate, ProviderProblem, UNCOUNTED_PAYMENT};
 pub use http::{ANSWER_BYTES_MAX, CONNECTIONS_MAX};
+#[doc(hidden)]
+pub use local_ledger::LocalLedger;
 pub use metrics::{GateMetrics, KindCounts};
 pub use outcome::Outcome;
 pub use pace::Slowed;

@@ -1,5 +1,5 @@
 //! The gate's interface to the ledger and to the lease on an invoice. `client.rs` implements it
-//! with `billing-client`. Tests use a ledger in memory.
+//! with `billing-client`. `local_ledger.rs` implements it for tests.
 
 use std::time::Duration;
 

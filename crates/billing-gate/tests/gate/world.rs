@@ -8,16 +8,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use billing_core::{
-    AcquireLease, Actor, AmountMinor, AttachProviderObject, BeginCharge, Bill, Bootstrap,
-    ClusterTime, Command, Config, Currency, CustomerId, Detail, FencingToken, HolderId,
-    IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LedgerId, ObjectId,
-    Outcome as Said, PostponeInvoice, Priority, Rejection, ReleaseLease, Reply, RequestId,
-    Requester, RetryInMs, SettleCharge, Stamp, SubmitInvoice, Terms, TtlMs, WaitMs, WallTime,
+    AcquireLease, Actor, AmountMinor, Bill, Bootstrap, ClusterTime, Command, Config, Currency,
+    CustomerId, FencingToken, HolderId, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LedgerId,
+    Priority, Rejection, ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs,
+    WaitMs, WallTime,
 };
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, PausePoints, RealClock};
 use billing_gate::{
-    Attempt, BegunAttempt, Endpoint, Gate, GateConfig, HeldLease, LedgerPort, Outcome, Payer,
-    Payers, Profile, SHIPPED, SecretKey,
+    Attempt, Endpoint, Gate, GateConfig, HeldLease, LocalLedger, Outcome, Payer, Payers, Profile,
+    SHIPPED, SecretKey,
 };
 use billing_proto::Failure;
 use billing_sandbox::{Faults, Sandbox, Settings, Witness};
@@ -119,9 +118,10 @@ impl Desk {
         let applied = ledger.apply(stamp, &[(actor, command)]);
         applied.results.into_iter().next().expect("one result")
     }
+}
 
-    /// Applies a command of the gate.
-    fn answer(&self, command: Command) -> Result<Reply, Failure> {
+impl LocalLedger for Desk {
+    fn execute(&self, command: Command) -> Result<Reply, Failure> {
         let result = self.apply(command);
         let one_less = |left: u64| left.checked_sub(1);
         let lose = self
@@ -133,81 +133,8 @@ impl Desk {
         }
     }
 
-    fn new_status(&self, command: Command) -> Result<InvoiceStatus, Failure> {
-        match self.answer(command)? {
-            Reply::Status { status } => Ok(status),
-            other => panic!("{other:?}"),
-        }
-    }
-}
-
-impl LedgerPort for Desk {
-    async fn begin(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        terms: &Terms,
-    ) -> Result<BegunAttempt, Failure> {
-        let sent_at = self.clock.boottime();
-        let begin = BeginCharge {
-            invoice: invoice.clone(),
-            token,
-            terms: Arc::new(terms.clone()),
-        };
-        match self.answer(Command::BeginCharge(begin))? {
-            Reply::Begun(attempt) => Ok(BegunAttempt {
-                attempt: Attempt::from(&*attempt),
-                send_until: sent_at + Duration::from_millis(attempt.send_within_ms),
-            }),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    async fn attach(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        object: &ObjectId,
-    ) -> Result<ObjectId, Failure> {
-        let attach = AttachProviderObject {
-            invoice: invoice.clone(),
-            token,
-            object: object.clone(),
-        };
-        match self.answer(Command::AttachProviderObject(attach))? {
-            Reply::Attached { object } => Ok(object),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    async fn settle(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        key: &IdempotencyKey,
-        outcome: Said,
-    ) -> Result<InvoiceStatus, Failure> {
-        self.new_status(Command::SettleCharge(Box::new(SettleCharge {
-            invoice: invoice.clone(),
-            token,
-            key: key.clone(),
-            outcome,
-        })))
-    }
-
-    async fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> Result<InvoiceStatus, Failure> {
-        self.new_status(Command::PostponeInvoice(PostponeInvoice {
-            invoice: invoice.clone(),
-            token,
-            reason: reason.clone(),
-            retry_in: RetryInMs::new(retry_in.as_millis() as u64).expect("a wait"),
-        }))
+    fn boottime(&self) -> BootTime {
+        self.clock.boottime()
     }
 }
 

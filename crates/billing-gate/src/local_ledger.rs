@@ -1,0 +1,110 @@
+//! Implements `LedgerPort` for a ledger in the gate's own process, as tests and the simulation have
+//! it. All of it is generic, so a program that uses a cluster contains none of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use billing_core::{
+    AttachProviderObject, BeginCharge, Command, Detail, FencingToken, IdempotencyKey, InvoiceId,
+    InvoiceStatus, ObjectId, Outcome, PostponeInvoice, Reply, RetryInMs, SettleCharge, Terms,
+};
+use billing_env::BootTime;
+use billing_proto::Failure;
+use tonic::Status;
+
+use crate::port::{Attempt, BegunAttempt, LedgerPort};
+
+/// A ledger that applies each command at once.
+pub trait LocalLedger: Send + Sync {
+    fn execute(&self, command: Command) -> Result<Reply, Failure>;
+
+    /// The time on the gate's clock.
+    fn boottime(&self) -> BootTime;
+}
+
+impl<L: LocalLedger> LedgerPort for L {
+    async fn begin(
+        &self,
+        invoice: &InvoiceId,
+        token: FencingToken,
+        terms: &Terms,
+    ) -> Result<BegunAttempt, Failure> {
+        let sent_at = self.boottime();
+        let begin = BeginCharge {
+            invoice: invoice.clone(),
+            token,
+            terms: Arc::new(terms.clone()),
+        };
+        match self.execute(Command::BeginCharge(begin))? {
+            Reply::Begun(attempt) => Ok(BegunAttempt {
+                attempt: Attempt::from(&*attempt),
+                send_until: sent_at + Duration::from_millis(attempt.send_within_ms),
+            }),
+            other => unexpected(&other),
+        }
+    }
+
+    async fn attach(
+        &self,
+        invoice: &InvoiceId,
+        token: FencingToken,
+        object: &ObjectId,
+    ) -> Result<ObjectId, Failure> {
+        let attach = AttachProviderObject {
+            invoice: invoice.clone(),
+            token,
+            object: object.clone(),
+        };
+        match self.execute(Command::AttachProviderObject(attach))? {
+            Reply::Attached { object } => Ok(object),
+            other => unexpected(&other),
+        }
+    }
+
+    async fn settle(
+        &self,
+        invoice: &InvoiceId,
+        token: FencingToken,
+        key: &IdempotencyKey,
+        outcome: Outcome,
+    ) -> Result<InvoiceStatus, Failure> {
+        let settle = SettleCharge {
+            invoice: invoice.clone(),
+            token,
+            key: key.clone(),
+            outcome,
+        };
+        new_status(self, Command::SettleCharge(Box::new(settle)))
+    }
+
+    async fn postpone(
+        &self,
+        invoice: &InvoiceId,
+        token: FencingToken,
+        reason: &Detail,
+        retry_in: Duration,
+    ) -> Result<InvoiceStatus, Failure> {
+        let ms = u64::try_from(retry_in.as_millis()).unwrap_or(u64::MAX);
+        let retry_in = RetryInMs::new(ms)
+            .map_err(|error| Failure::NotApplied(Status::invalid_argument(error.to_string())))?;
+        let postpone = PostponeInvoice {
+            invoice: invoice.clone(),
+            token,
+            reason: reason.clone(),
+            retry_in,
+        };
+        new_status(self, Command::PostponeInvoice(postpone))
+    }
+}
+
+fn new_status(ledger: &impl LocalLedger, command: Command) -> Result<InvoiceStatus, Failure> {
+    match ledger.execute(command)? {
+        Reply::Status { status } => Ok(status),
+        other => unexpected(&other),
+    }
+}
+
+fn unexpected<T>(reply: &Reply) -> Result<T, Failure> {
+    let why = format!("the ledger's reply does not fit the command: {reply:?}");
+    Err(Failure::Unknown(Status::internal(why)))
+}
