@@ -9,7 +9,8 @@ use billing_testkit::harness::{Cluster, ClusterOptions};
 use serde::Serialize;
 
 use crate::{
-    Common, cpu,
+    common::Common,
+    cpu,
     load::{self, Measurement, Size, Workload},
     report::number,
 };
@@ -41,7 +42,7 @@ impl BenchCluster {
         "warn".clone_into(&mut options.log);
         options.flags = flags.iter().map(ToString::to_string).collect();
         let nodes = Cluster::start(options).await?;
-        // While the cluster is founded its leader refuses requests. The Rust client retries; the
+        // While the cluster is bootstrapped, its leader refuses requests. The Rust client retries; the
         // generated stubs do not.
         let first = SessionOptions::new("bench", Duration::from_secs(1));
         nodes.client.open_session(first).await?.close().await?;
@@ -80,35 +81,23 @@ impl BenchCluster {
         })
     }
 
-    async fn committed_index(&mut self, id: usize) -> Result<u64> {
-        Ok(self.nodes.view(id).await?.committed_index)
-    }
-
     /// Measures a workload. Fails when the leader changes meanwhile.
     pub async fn measure<W: Workload>(
         &mut self,
         workload: &W,
         size: Size,
         length: Duration,
-    ) -> Result<ClusterMeasurement> {
+    ) -> Result<Measurement> {
         let leader = self.leader().await?;
         let pids = self.pids()?;
-        let before = self.committed_index(leader).await?;
         let load = load::measure(workload, size, length, &pids).await?;
-        let after = self.committed_index(leader).await?;
         self.nodes.all_running()?;
         let leads_now = self.leader().await?;
         ensure!(
             leads_now == leader,
             "node {leader} led at the beginning of a measurement and node {leads_now} at its end: the machine is too busy"
         );
-        let leader_cpu = load.watched_cpu[leader - 1];
-        Ok(ClusterMeasurement {
-            leader_cpu,
-            followers_cpu: load.watched_cpu.iter().sum::<Duration>() - leader_cpu,
-            entries: after.saturating_sub(before),
-            load,
-        })
+        Ok(load)
     }
 
     pub async fn stop(mut self) -> Result<()> {
@@ -139,20 +128,5 @@ impl Memory {
         let what = std::iter::once(self.what.to_owned());
         what.chain(self.resident_bytes.iter().map(megabytes))
             .collect()
-    }
-}
-
-/// A measurement, with the CPU time of the leader apart from that of the followers.
-pub struct ClusterMeasurement {
-    pub load: Measurement,
-    pub leader_cpu: Duration,
-    pub followers_cpu: Duration,
-    /// Raft entries that were committed meanwhile.
-    pub entries: u64,
-}
-
-impl ClusterMeasurement {
-    pub fn server_cpu(&self) -> Duration {
-        self.leader_cpu + self.followers_cpu
     }
 }

@@ -1,7 +1,7 @@
 //! Sends the gate's requests for a charge straight to the sandbox over TLS, without ledger, lease
 //! or retry. A charge through billingd cannot be faster than this.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, client::conn::http1::SendRequest, header};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -20,7 +21,7 @@ use crate::load::{Caller, Operation, Share, Workload};
 /// The sandbox accepts any test key.
 pub const KEY: &str = "sk_test_bench";
 
-/// The address and certificate authority of the sandbox.
+/// The address and CA certificate of the sandbox.
 #[derive(Clone)]
 pub struct Direct {
     address: String,
@@ -31,9 +32,9 @@ pub struct Direct {
 pub struct Connection(SendRequest<Full<Bytes>>);
 
 impl Direct {
-    pub fn to(address: &str, authority: CertificateDer<'static>) -> Result<Direct> {
+    pub fn to(address: &str, ca: CertificateDer<'static>) -> Result<Direct> {
         let mut roots = RootCertStore::empty();
-        roots.add(authority)?;
+        roots.add(ca)?;
         // Deprecated because it lacks post-quantum key exchange. The gate uses the same.
         #[expect(deprecated)]
         let config = ClientConfig::builder()
@@ -132,11 +133,7 @@ impl Workload for DirectCharges {
 
 impl Caller for DirectCaller {
     async fn operate(&mut self) -> Result<Operation> {
-        let customer = self
-            .customers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .next();
+        let customer = self.customers.lock().next();
         let Some(customer) = customer else {
             return Ok(Operation::NothingLeft);
         };

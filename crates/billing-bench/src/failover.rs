@@ -21,8 +21,8 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use crate::{
-    Common,
     cluster::{self, NODES},
+    common::Common,
     machine,
     report::Report,
     stats::{Median, median},

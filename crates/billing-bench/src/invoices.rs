@@ -1,6 +1,6 @@
-//! Fills the ledger with invoices before a measurement.
+//! The invoices of a measurement: those that fill the ledger, and those that callers lease.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use anyhow::Result;
 use billing_client::v1;
@@ -33,4 +33,29 @@ fn numbered_invoice(number: u64) -> v1::Invoice {
     let customer = format!("customer-{}", number % 50_000);
     let amount = 1_000 + (number % 90_000) as i64;
     invoice(id(number), &customer, amount)
+}
+
+/// Which invoices the callers want.
+#[derive(Clone, Copy, Debug)]
+pub enum Invoices {
+    /// Each caller has its own.
+    Own,
+    /// All callers want the same one, and wait in its queue for this long.
+    Shared { wait: Duration },
+}
+
+impl Invoices {
+    pub fn invoice(self, caller: usize) -> String {
+        match self {
+            Invoices::Own => format!("bench-{caller}"),
+            Invoices::Shared { .. } => "bench-one".to_owned(),
+        }
+    }
+
+    pub fn wait(self) -> Duration {
+        match self {
+            Invoices::Own => Duration::ZERO,
+            Invoices::Shared { wait } => wait,
+        }
+    }
 }

@@ -1,5 +1,5 @@
 //! Measures how long a new node takes to join a cluster with many invoices, and the latency of
-//! acquires meanwhile. The leader's log is purged first, so that the new node needs a snapshot. A
+//! leases meanwhile. The leader's log is purged first, so that the new node needs a snapshot. A
 //! failed call or a change of leader ends the measurement: clients must not notice a join.
 
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use billing_client::v1;
 use serde::Serialize;
 
 use crate::{
-    Common,
     cluster::{BenchCluster, NODES},
-    invoices,
+    common::Common,
+    invoices::{self, Invoices},
     load::{Load, Size, Window},
+    plain::PlainPairs,
     report::{Report, number},
     stats::Percentiles,
-    ways::{Invoices, Timed, UnaryStubs},
 };
 
 /// A node counts as caught up when it is at most this many entries behind the leader. The leader
@@ -61,26 +61,26 @@ struct Joined {
     voter_seconds: f64,
 }
 
-/// Acquires before or during the join.
+/// Acquire and release pairs before or during the join.
 #[derive(Debug, Serialize)]
 struct Side {
-    acquires: Percentiles,
-    /// The longest time without a granted acquire.
+    pairs: Percentiles,
+    /// The longest time without a completed pair.
     gap_ms: f64,
-    /// When the gap ended, from the begin of this side.
+    /// When the gap ended, from the start of this side.
     gap_at_seconds: f64,
     seconds: f64,
 }
 
 impl Side {
-    fn new(window: &Window) -> Result<Side> {
+    fn new(window: &Window) -> Side {
         let (gap, gap_ended) = window.longest_pause();
-        Ok(Side {
-            acquires: window.latencies()?.figures(),
+        Side {
+            pairs: window.latencies().figures(),
             gap_ms: gap.as_secs_f64() * 1_000.0,
             gap_at_seconds: gap_ended.as_secs_f64(),
             seconds: window.length().as_secs_f64(),
-        })
+        }
     }
 }
 
@@ -91,14 +91,13 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
     let leader = cluster.leader().await?;
     let endpoint = cluster.nodes.endpoint(leader);
-    let acquires = UnaryStubs {
-        leader: endpoint.clone(),
+    let pairs = PlainPairs {
+        endpoints: vec![endpoint.clone()],
         invoices: Invoices::Own,
-        timed: Timed::Acquire,
     };
     let callers = usize::from(args.callers);
     let size = Size::of(callers, callers);
-    let mut load = Load::start(&acquires, size).await?;
+    let mut load = Load::start(&pairs, size).await?;
     let snapshot_bytes = purge(&mut cluster, &endpoint, &mut load).await?;
     eprintln!(
         "the leader's log is purged behind a snapshot of {} MB",
@@ -109,10 +108,10 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     tokio::time::sleep(common.length()).await;
     load.check()?;
     let before = cluster.memory("before")?.resident_bytes;
-    let without = Side::new(&load.next_window()?)?;
+    let without = Side::new(&load.next_window()?);
     let mut joined = join(args, &mut cluster, &endpoint, &mut load).await?;
     joined.snapshot_bytes = snapshot_bytes;
-    let during = Side::new(&load.next_window()?)?;
+    let during = Side::new(&load.next_window()?);
     load.check()?;
     let after = cluster.memory("after")?.resident_bytes;
     load.stop().await?;
@@ -132,7 +131,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     )
 }
 
-/// Waits until the leader has purged the begin of its log. Returns the size of its snapshot.
+/// Waits until the leader has purged the start of its log. Returns the size of its snapshot.
 async fn purge(cluster: &mut BenchCluster, leader: &str, load: &mut Load) -> Result<u64> {
     let since = Instant::now();
     loop {
@@ -249,19 +248,19 @@ fn show(
     let row = |what: &str, side: &Side| {
         vec![
             what.to_owned(),
-            number(side.acquires.count as f64),
-            number(side.acquires.count as f64 / side.seconds),
-            format!("{:.2}", side.acquires.p50_ms),
-            format!("{:.2}", side.acquires.p99_ms),
-            format!("{:.2}", side.acquires.p999_ms),
-            format!("{:.2}", side.acquires.most_ms),
+            number(side.pairs.count as f64),
+            number(side.pairs.count as f64 / side.seconds),
+            format!("{:.2}", side.pairs.p50_ms),
+            format!("{:.2}", side.pairs.p99_ms),
+            format!("{:.2}", side.pairs.p999_ms),
+            format!("{:.2}", side.pairs.most_ms),
             format!("{:.2}", side.gap_ms),
             format!("{:.1}", side.gap_at_seconds),
         ]
     };
     report.table(
         &[
-            "", "acquires", "/s", "p50 ms", "p99 ms", "p99.9 ms", "worst ms", "gap ms", "at s",
+            "", "pairs", "/s", "p50 ms", "p99 ms", "p99.9 ms", "worst ms", "gap ms", "at s",
         ],
         &[row("before", without), row("during the join", during)],
     );

@@ -14,8 +14,9 @@ use billing_testkit::harness::{TIMEOUT, wait_until};
 use serde::Serialize;
 
 use crate::{
-    Common, charges,
+    charges,
     cluster::BenchCluster,
+    common::Common,
     cpu, invoices,
     report::{Report, number},
 };
@@ -117,7 +118,7 @@ async fn charge_run(cluster: &mut BenchCluster, from: u64, to: u64) -> Result<Ch
     let mut charged = 0;
     for first in (from..to).step_by(DUE_MAX) {
         invoices::submit(cluster, first..to.min(first + DUE_MAX as u64)).await?;
-        charged += charges::charge_all(cluster).await?;
+        charged += charges::charge_all(&cluster.nodes.client).await?;
     }
     ensure!(charged == to - from, "{charged} of {from}..{to} are paid");
     Ok(ChargeRun {

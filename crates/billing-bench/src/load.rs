@@ -5,7 +5,7 @@ use std::{
     future::Future,
     ops::Range,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use parking_lot::Mutex;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
     task::JoinSet,
@@ -35,8 +36,6 @@ pub trait Caller: Send + 'static {
 pub enum Operation {
     /// Counts as this many. Its latency is that of the whole operation.
     Done(u64),
-    /// Counts as one. Its latency is that of the part between these two moments.
-    PartTimed { began: Instant, ended: Instant },
     /// There was nothing left to do. The caller stops.
     NothingLeft,
 }
@@ -87,10 +86,7 @@ pub struct Load {
 #[derive(Debug)]
 pub struct Window {
     began: Instant,
-    /// Of operations that began within the window.
     latencies: Latencies,
-    /// Of operations that began before the window.
-    latencies_from_before: Latencies,
     /// Operations of each caller.
     done: Vec<u64>,
     /// Callers that still have something to do.
@@ -157,7 +153,7 @@ impl Load {
     pub fn next_window(&self) -> Result<Window> {
         let mut all: Option<Window> = None;
         for window in &self.windows {
-            let mut window = window.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut window = window.lock();
             let next = Window::begin(window.done.len(), window.working)?;
             let ended = std::mem::replace(&mut *window, next).end();
             match &mut all {
@@ -192,7 +188,6 @@ impl Window {
         Ok(Window {
             began: now,
             latencies: Latencies::new()?,
-            latencies_from_before: Latencies::new()?,
             done: vec![0; callers],
             working,
             last_ended: now,
@@ -202,12 +197,7 @@ impl Window {
     }
 
     fn record(&mut self, caller: usize, count: u64, began: Instant, ended: Instant) {
-        let latencies = if began < self.began {
-            &mut self.latencies_from_before
-        } else {
-            &mut self.latencies
-        };
-        latencies.record(ended - began);
+        self.latencies.record(ended - began);
         self.done[caller] += count;
         self.end_pause(ended);
     }
@@ -230,8 +220,6 @@ impl Window {
 
     fn merge(&mut self, other: &Window) -> Result<()> {
         self.latencies.add(&other.latencies)?;
-        self.latencies_from_before
-            .add(&other.latencies_from_before)?;
         self.done.extend(&other.done);
         self.working += other.working;
         self.last_ended = self.last_ended.max(other.last_ended);
@@ -247,18 +235,12 @@ impl Window {
     }
 
     /// Of all operations that ended in the window.
-    pub fn latencies(&self) -> Result<Latencies> {
-        Latencies::merged([&self.latencies, &self.latencies_from_before])
-    }
-
-    /// Latencies of the operations that began in the window, then of the earlier ones that ended in
-    /// it.
-    pub fn latencies_by_begin(self) -> (Latencies, Latencies) {
-        (self.latencies, self.latencies_from_before)
+    pub fn latencies(&self) -> &Latencies {
+        &self.latencies
     }
 
     /// The longest time in which no operation of one thread ended, and when it was over, from the
-    /// begin of the window.
+    /// start of the window.
     pub fn longest_pause(&self) -> (Duration, Duration) {
         (self.longest_pause, self.pause_ended - self.began)
     }
@@ -312,9 +294,9 @@ pub async fn measure<W: Workload>(
         .zip(&after)
         .map(|(before, after)| after.saturating_sub(*before));
     Ok(Measurement {
-        latencies: window.latencies()?,
         done,
         length: window.length(),
+        latencies: window.latencies,
         each: window.done,
         client_cpu: used.next().unwrap_or_default(),
         watched_cpu: used.collect(),
@@ -380,10 +362,9 @@ async fn run_caller(
     while !stop.load(Ordering::Relaxed) {
         let operation = caller.operate().await?;
         let now = Instant::now();
-        let mut window = window.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = window.lock();
         match operation {
             Operation::Done(count) => window.record(number, count, before, now),
-            Operation::PartTimed { began, ended } => window.record(number, 1, began, ended),
             Operation::NothingLeft => {
                 window.working -= 1;
                 return Ok(());

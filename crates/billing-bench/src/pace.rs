@@ -8,8 +8,8 @@ use billing_testkit::harness::{Output, Process, invoice};
 use serde::Serialize;
 
 use crate::{
-    Common,
     cluster::BenchCluster,
+    common::Common,
     provider::{Shop, charged},
     report::Report,
 };

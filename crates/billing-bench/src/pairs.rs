@@ -1,229 +1,215 @@
-//! Measures acquire and release pairs: each way, with several numbers of callers, each caller on an
-//! invoice of its own.
+//! Measures acquire and release pairs on billingd, and on etcd and NATS if asked: the same number
+//! of callers and connections on the same disk. Each round measures every figure once, so that a
+//! busy moment of the machine affects all of them.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use anyhow::Result;
 use serde::Serialize;
 
 use crate::{
-    Common,
-    cluster::{BenchCluster, ClusterMeasurement},
+    cluster::{self, BenchCluster},
+    common::Common,
     disk,
-    floors::{self, Resources, Verdict},
-    load::Size,
-    machine,
+    invoices::Invoices,
+    load::{Measurement, Size},
+    peers::{Peer, Running},
     report::{Report, number},
-    stats::{Latencies, Median, Percentiles, median_of},
-    ways::{self, Invoices, Way},
+    stats::{Latencies, Median, Percentiles, fairness, median_of},
+    ways::{self, Way},
 };
 
-/// The acquire and then the release must become durable.
-const APPENDS_OF_A_PAIR: f64 = 2.0;
+/// Longer than a caller ever waits in the queue.
+const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// How many callers at once, one figure each
-    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...", value_parser = callers)]
-    callers: Vec<usize>,
+    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    callers: Vec<u16>,
+    /// All callers want the same invoice, and each release hands it to the next waiter
+    #[arg(long)]
+    shared: bool,
     /// Connections that the callers share
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
     connections: u8,
-    /// Threads that make the load: the first for every figure, the others where callers are most
-    #[arg(long, value_delimiter = ',', default_value = "1,2", value_name = "N,...", value_parser = clap::value_parser!(u8).range(1..=16))]
-    threads: Vec<u8>,
-    /// Ways to ask, one figure each
-    #[arg(long, value_delimiter = ',', value_enum, default_values_t = [Way::Unary, Way::Pipeline, Way::Batch, Way::UnaryStubs, Way::PipelineStubs], value_name = "WAY,...")]
+    /// Threads that make the load
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
+    threads: u8,
+    /// Ways to ask billingd, one figure each
+    #[arg(long, value_delimiter = ',', value_enum, default_values_t = [Way::Plain, Way::Leader, Way::Pipeline], value_name = "WAY,...")]
     ways: Vec<Way>,
 }
 
-fn callers(text: &str) -> Result<usize, String> {
-    match text.parse() {
-        Ok(count @ 1..=10_000) => Ok(count),
-        _ => Err("must be 1 to 10,000".to_owned()),
+#[derive(Debug, clap::Args)]
+pub struct ArgsWithPeers {
+    #[command(flatten)]
+    pub load: Args,
+    /// Peers to measure
+    #[arg(long, value_delimiter = ',', value_enum, default_values_t = [Peer::Etcd, Peer::Nats], value_name = "PEER,...")]
+    pub peers: Vec<Peer>,
+}
+
+/// The measured system, and the way to use it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+enum Subject {
+    Billingd(Way),
+    Peer(Peer),
+}
+
+impl Subject {
+    /// Whether a caller can wait until another one releases.
+    fn can_wait(self) -> bool {
+        !matches!(
+            self,
+            Subject::Billingd(Way::Batch) | Subject::Peer(Peer::Nats)
+        )
     }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Billingd(way) => write!(f, "billingd, {way}"),
+            Subject::Peer(Peer::Etcd) => f.write_str("etcd"),
+            Subject::Peer(Peer::Nats) => f.write_str("NATS"),
+        }
+    }
+}
+
+/// The rounds of one figure.
+struct Cell {
+    who: Subject,
+    callers: usize,
+    rounds: Vec<Measurement>,
 }
 
 /// One line of the table.
 #[derive(Debug, Serialize)]
 struct Figure {
-    way: Way,
+    who: Subject,
     callers: usize,
-    threads: usize,
-    pairs_per_second: Median,
+    per_second: Median,
     /// Of one pair, or of one batch of a hundred.
     latency: Percentiles,
-    leader_us_per_pair: Median,
-    followers_us_per_pair: Median,
-    server_us_per_pair: Median,
-    client_us_per_pair: Median,
-    pairs_per_entry: Median,
+    /// CPU time of a pair on all three servers together.
+    server_us: Median,
+    client_us: Median,
+    /// Of the least even round.
+    fairness: f64,
 }
 
-struct Cell {
-    way: Way,
-    callers: usize,
-    threads: usize,
-    measured: Vec<ClusterMeasurement>,
-}
-
-/// Measures every figure once in each round, so that a busy moment of the machine affects all of
-/// them.
-pub struct Pairs {
-    connections: usize,
-    cells: Vec<Cell>,
-}
-
-impl Pairs {
-    pub fn new(args: &Args) -> Pairs {
-        Pairs {
-            connections: usize::from(args.connections),
-            cells: cells(args),
-        }
-    }
-
-    pub async fn round(&mut self, cluster: &mut BenchCluster, length: Duration) -> Result<()> {
-        for cell in &mut self.cells {
+pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report> {
+    let folder = cluster::folder(common)?;
+    let mut running = Running::start(folder.path(), peers).await?;
+    let mut billingd = BenchCluster::start(common).await?;
+    let (invoices, which) = if args.shared {
+        (Invoices::Shared { wait: WAIT }, "one invoice")
+    } else {
+        (Invoices::Own, "separate invoices")
+    };
+    let (mut cells, mut syncs, length) = (cells(args, peers), Vec::new(), common.length());
+    for round in common.each_round() {
+        syncs.push(disk::measure(billingd.folder(), length)?);
+        for cell in &mut cells {
             let size = Size {
                 callers: cell.callers,
-                connections: self.connections,
-                threads: cell.threads,
+                connections: args.connections.into(),
+                threads: args.threads.into(),
             };
-            let measured = ways::measure(cluster, cell.way, Invoices::Own, size, length).await?;
-            cell.measured.push(measured);
-        }
-        Ok(())
-    }
-
-    pub fn report(&self, common: &Common, disk: &disk::SyncFigures) -> Result<Report> {
-        let figures = self.cells.iter().map(figure).collect::<Result<Vec<_>>>()?;
-        let mut report = Report::default();
-        report.line(format!(
-            "acquire and release pairs: {} connections; medians (least to most) of {} rounds of {} s; CPU per pair",
-            self.connections, common.rounds, common.seconds
-        ));
-        report.table(&HEAD, &figures.iter().map(Figure::row).collect::<Vec<_>>());
-        let verdicts = verdicts(&figures, disk)?;
-        for verdict in &verdicts {
-            report.line(verdict.to_string());
-        }
-        report.fact("figures", serde_json::to_value(&figures)?);
-        report.fact("floors", serde_json::to_value(&verdicts)?);
-        Ok(report)
-    }
-}
-
-const HEAD: [&str; 12] = [
-    "way",
-    "callers",
-    "threads",
-    "pairs/s",
-    "p50 ms",
-    "p99 ms",
-    "p99.9 ms",
-    "leader us",
-    "followers us",
-    "server us",
-    "client us",
-    "pairs/entry",
-];
-
-impl Figure {
-    fn row(&self) -> Vec<String> {
-        vec![
-            self.way.to_string(),
-            self.callers.to_string(),
-            self.threads.to_string(),
-            self.pairs_per_second.to_string(),
-            format!("{:.2}", self.latency.p50_ms),
-            format!("{:.2}", self.latency.p99_ms),
-            format!("{:.2}", self.latency.p999_ms),
-            number(self.leader_us_per_pair.middle),
-            number(self.followers_us_per_pair.middle),
-            number(self.server_us_per_pair.middle),
-            number(self.client_us_per_pair.middle),
-            number(self.pairs_per_entry.middle),
-        ]
-    }
-
-    fn resources(&self, cores: f64, disk: &disk::SyncFigures) -> Resources {
-        Resources {
-            cores,
-            appends: disk.each_of_three.middle,
-            in_sequence: APPENDS_OF_A_PAIR,
-            at_once: self.callers as f64,
-            cpu_us: self.server_us_per_pair.middle + self.client_us_per_pair.middle,
-        }
-    }
-}
-
-/// Every way with every number of callers on the first number of threads, and the most callers on
-/// the other numbers of threads.
-fn cells(args: &Args) -> Vec<Cell> {
-    let most = args.callers.iter().max().copied().unwrap_or(1);
-    let mut cells = Vec::new();
-    for way in &args.ways {
-        for callers in &args.callers {
-            for (position, threads) in args.threads.iter().enumerate() {
-                if position == 0 || *callers == most {
-                    cells.push(Cell {
-                        way: *way,
-                        callers: *callers,
-                        threads: usize::from(*threads),
-                        measured: Vec::new(),
-                    });
+            cell.rounds.push(match cell.who {
+                Subject::Billingd(way) => {
+                    ways::measure(&mut billingd, way, invoices, size, length).await?
                 }
-            }
+                Subject::Peer(peer) => running.measure(peer, args.shared, size, length).await?,
+            });
         }
+        eprintln!("round {round} of {} done", common.rounds);
+    }
+    let versions = running.versions.clone();
+    billingd.stop().await?;
+    running.stop().await?;
+
+    let mut report = Report::default();
+    disk::SyncFigures::of(&syncs).show(&mut report)?;
+    report.line(format!(
+        "acquire and release pairs on {which}: {} connections; medians (least to most) of {} rounds of {} s; CPU per pair",
+        args.connections, common.rounds, common.seconds
+    ));
+    for version in &versions {
+        report.line(version);
+    }
+    let figures = cells.iter().map(Figure::of).collect::<Result<Vec<_>>>()?;
+    let rows: Vec<_> = figures.iter().map(|one| one.row(&figures)).collect();
+    report.table(&HEAD, &rows);
+    report.fact("peers", versions);
+    report.fact("figures", serde_json::to_value(&figures)?);
+    Ok(report)
+}
+
+fn cells(args: &Args, peers: &[Peer]) -> Vec<Cell> {
+    let ways = args.ways.iter().copied().map(Subject::Billingd);
+    let subjects = ways.chain(peers.iter().copied().map(Subject::Peer));
+    let subjects = subjects.filter(|who| !args.shared || who.can_wait());
+    let mut cells = Vec::new();
+    for &callers in &args.callers {
+        cells.extend(subjects.clone().map(|who| Cell {
+            who,
+            callers: callers.into(),
+            rounds: Vec::new(),
+        }));
     }
     cells
 }
 
-fn figure(cell: &Cell) -> Result<Figure> {
-    let over = |figure: fn(&ClusterMeasurement) -> f64| median_of(&cell.measured, figure);
-    let latencies = Latencies::merged(cell.measured.iter().map(|one| &one.load.latencies))?;
-    Ok(Figure {
-        way: cell.way,
-        callers: cell.callers,
-        threads: cell.threads,
-        pairs_per_second: over(|one| one.load.per_second()),
-        latency: latencies.figures(),
-        leader_us_per_pair: over(|one| one.load.us_each(one.leader_cpu)),
-        followers_us_per_pair: over(|one| one.load.us_each(one.followers_cpu)),
-        server_us_per_pair: over(|one| one.load.us_each(one.server_cpu())),
-        client_us_per_pair: over(|one| one.load.us_each(one.load.client_cpu)),
-        pairs_per_entry: over(|one| one.load.done as f64 / one.entries.max(1) as f64),
-    })
-}
+const HEAD: [&str; 10] = [
+    "who",
+    "callers",
+    "pairs/s",
+    "x etcd",
+    "x NATS",
+    "p50 ms",
+    "p99 ms",
+    "server us",
+    "client us",
+    "fairness",
+];
 
-/// Compares the best figure of each kind with its floor.
-fn verdicts(figures: &[Figure], disk: &disk::SyncFigures) -> Result<Vec<Verdict>> {
-    let cores = machine::cores()? as f64;
-    let best = |fits: &dyn Fn(&Figure) -> bool| {
-        figures
-            .iter()
-            .filter(|figure| fits(figure))
-            .max_by(|a, b| f64::total_cmp(&a.pairs_per_second.middle, &b.pairs_per_second.middle))
-    };
-    let floors = [
-        (
-            floors::LONE,
-            best(&|figure| figure.callers == 1 && figure.way.is_one_lease()),
-        ),
-        (floors::UNARY, best(&|figure| figure.way == Way::Unary)),
-        (
-            floors::PIPELINE,
-            best(&|figure| figure.way == Way::Pipeline),
-        ),
-    ];
-    Ok(floors
-        .into_iter()
-        .filter_map(|(floor, figure)| figure.map(|figure| (floor, figure)))
-        .map(|(floor, figure)| {
-            floor.judge(
-                figure.pairs_per_second.middle,
-                figure.resources(cores, disk),
-            )
+impl Figure {
+    fn of(cell: &Cell) -> Result<Figure> {
+        let over = |figure: fn(&Measurement) -> f64| median_of(&cell.rounds, figure);
+        Ok(Figure {
+            who: cell.who,
+            callers: cell.callers,
+            per_second: over(Measurement::per_second),
+            latency: Latencies::merged(cell.rounds.iter().map(|one| &one.latencies))?.figures(),
+            server_us: over(|one| one.us_each(one.watched_cpu.iter().sum())),
+            client_us: over(|one| one.us_each(one.client_cpu)),
+            fairness: over(|one| fairness(&one.each)).least,
         })
-        .collect())
+    }
+
+    /// `all` has the peers' figures to compare with.
+    fn row(&self, all: &[Figure]) -> Vec<String> {
+        let times = |peer| {
+            let wanted = (Subject::Peer(peer), self.callers);
+            let other = all.iter().find(|one| (one.who, one.callers) == wanted);
+            other.map_or("-".to_owned(), |other| {
+                format!("{:.2}", self.per_second.middle / other.per_second.middle)
+            })
+        };
+        vec![
+            self.who.to_string(),
+            self.callers.to_string(),
+            self.per_second.to_string(),
+            times(Peer::Etcd),
+            times(Peer::Nats),
+            format!("{:.2}", self.latency.p50_ms),
+            format!("{:.2}", self.latency.p99_ms),
+            number(self.server_us.middle),
+            number(self.client_us.middle),
+            format!("{:.3}", self.fairness),
+        ]
+    }
 }

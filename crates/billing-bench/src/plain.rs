@@ -1,17 +1,19 @@
 //! Unary calls through generated stubs, to each node in turn: what a program gets that knows only
-//! the protobuf files, and not which node leads. Empty calls beside them show the limit of gRPC.
+//! the protobuf files, and not which node leads. With one endpoint, all calls go to that node.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tonic::transport::Channel;
-use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{
+    invoices::Invoices,
     load::{Caller, Operation, Share, Workload},
-    ways::Invoices,
     wire::{self, Leases, Session},
 };
+
+/// A session gets no keep-alives, so it is replaced after this time, well before [`wire::TTL`].
+const SESSION_FOR: Duration = Duration::from_secs(200);
 
 /// A channel to each node, used in turns.
 struct Turns {
@@ -56,7 +58,9 @@ pub struct PlainPairs {
 
 pub struct PlainCaller {
     turns: Turns,
+    holder: String,
     session: Session,
+    opened: Instant,
     invoice: String,
     wait: Duration,
 }
@@ -72,6 +76,8 @@ impl Workload for PlainPairs {
             callers.push(PlainCaller {
                 session: Session::open(&mut leases, &holder, wire::TTL).await?,
                 turns,
+                holder,
+                opened: Instant::now(),
                 invoice: self.invoices.invoice(caller),
                 wait: self.invoices.wait(),
             });
@@ -82,6 +88,12 @@ impl Workload for PlainPairs {
 
 impl Caller for PlainCaller {
     async fn operate(&mut self) -> Result<Operation> {
+        if self.opened.elapsed() > SESSION_FOR {
+            let mut leases = Leases::new(self.turns.next());
+            self.session.close(&mut leases).await?;
+            self.session = Session::open(&mut leases, &self.holder, wire::TTL).await?;
+            self.opened = Instant::now();
+        }
         let acquire = self.session.acquire(&self.invoice, self.wait);
         let acquired = Leases::new(self.turns.next())
             .acquire_lease(acquire)
@@ -94,36 +106,6 @@ impl Caller for PlainCaller {
             released.into_inner().was_current,
             "the lease had ended before its release"
         );
-        Ok(Operation::Done(1))
-    }
-}
-
-/// Two health checks in the place of each pair. A node answers them from memory.
-#[derive(Clone)]
-pub struct EmptyCalls {
-    pub endpoints: Vec<String>,
-}
-
-pub struct EmptyCaller(Turns);
-
-impl Workload for EmptyCalls {
-    type Caller = EmptyCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<EmptyCaller>> {
-        let turns = connect(&self.endpoints, &share).await?;
-        Ok(turns
-            .into_iter()
-            .map(|(_, turns)| EmptyCaller(turns))
-            .collect())
-    }
-}
-
-impl Caller for EmptyCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        for _ in 0..2 {
-            let mut health = HealthClient::new(self.0.next());
-            health.check(HealthCheckRequest::default()).await?;
-        }
         Ok(Operation::Done(1))
     }
 }

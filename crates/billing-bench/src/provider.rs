@@ -15,8 +15,8 @@ use billing_testkit::harness::{Output, Process, Provider, Signal, binary, invoic
 use serde::Serialize;
 
 use crate::{
-    Common,
     cluster::BenchCluster,
+    common::Common,
     direct::{Direct, DirectCharges, KEY},
     disk,
     load::{self, Size, WARM_UP},

@@ -45,15 +45,6 @@ impl Report {
     pub fn fact(&mut self, name: &str, value: impl Into<serde_json::Value>) {
         self.json.insert(name.to_owned(), value.into());
     }
-
-    /// Appends another report, with its JSON under `name`.
-    pub fn section(&mut self, name: &str, other: Report) {
-        if !self.text.is_empty() {
-            self.text.push('\n');
-        }
-        self.text.push_str(&other.text);
-        self.fact(name, other.json);
-    }
 }
 
 /// Formats `12345.6` as `12,346`, numbers below 100 with one decimal and below 1 with two.

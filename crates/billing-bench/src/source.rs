@@ -10,8 +10,8 @@ use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{Output, Postgres, Process, Signal};
 
 use crate::{
-    Common,
     cluster::BenchCluster,
+    common::Common,
     cpu,
     provider::Shop,
     report::{Report, number},

@@ -1,11 +1,11 @@
-//! Calls through generated stubs, straight to the leader, without the Rust client's retries, guards
-//! and deadlines. The difference between both is the cost of the Rust client.
+//! Calls through generated stubs, without the Rust client's retries, guards and deadlines.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use billing_proto::v1::{
-    self, lease_service_client::LeaseServiceClient, pipeline_request, pipeline_response,
+    self, acquire_leases_response, lease_service_client::LeaseServiceClient, pipeline_request,
+    pipeline_response,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -168,4 +168,36 @@ impl Lane {
             result => Ok(result),
         }
     }
+}
+
+/// Acquires leases on all of `invoices` in one call. Returns their tokens in the same order.
+pub async fn acquire_all(
+    leases: &mut Leases,
+    session: &mut Session,
+    invoices: &[String],
+) -> Result<Vec<u64>> {
+    use acquire_leases_response::item::Result as Acquired;
+    let done_below = session.next_seq();
+    let items = invoices
+        .iter()
+        .map(|invoice| session.acquire_beside(invoice, Duration::ZERO, done_below))
+        .collect();
+    let request = v1::AcquireLeasesRequest { items };
+    let acquired = leases.acquire_leases(request).await?.into_inner();
+    ensure!(
+        acquired.items.len() == invoices.len(),
+        "{} answers for {} items",
+        acquired.items.len(),
+        invoices.len()
+    );
+    acquired
+        .items
+        .into_iter()
+        .map(
+            |item| match item.result.context("an item without a result")? {
+                Acquired::Granted(granted) => token(granted),
+                Acquired::Error(error) => bail!("refused: {}", error.message),
+            },
+        )
+        .collect()
 }

@@ -5,7 +5,7 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -14,6 +14,7 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use billing_proto::v1::{self, keep_alive_response};
 use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -138,13 +139,7 @@ impl Keepers {
         self.ended
             .await
             .map_err(|_| anyhow!("the keepers panicked"))??;
-        let beats = std::mem::take(
-            &mut *self
-                .shared
-                .beats
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        let beats = std::mem::take(&mut *self.shared.beats.lock());
         Ok(Kept {
             beats,
             lost: self.shared.lost.load(Ordering::Relaxed),
@@ -262,7 +257,7 @@ impl Hearts {
                 shared.lost.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let mut beats = shared.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut beats = shared.beats.lock();
         beats[beat.phase].record(beat.due.elapsed());
         Ok(())
     }

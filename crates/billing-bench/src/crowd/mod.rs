@@ -14,12 +14,13 @@ use serde::Serialize;
 
 use self::keepers::{Keepers, PHASES, Phase, last_beats};
 use crate::{
-    Common,
     cluster::{BenchCluster, Memory},
+    common::Common,
+    invoices::Invoices,
     load::Size,
     report::{Report, number},
     stats::{Latencies, Percentiles},
-    ways::{self, Invoices, Way, acquire_all},
+    ways::{self, Way},
     wire::{self, Lane, Leases, Session},
 };
 
@@ -95,7 +96,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("acquire storm");
     keepers.enter(Phase::Storm);
     let size = Size::of(STORM_CALLERS, CONNECTIONS);
-    let way = Way::PipelineStubs;
+    let way = Way::Pipeline;
     let storm = ways::measure(&mut cluster, way, Invoices::Own, size, PHASE_LENGTH).await?;
 
     eprintln!("{} leases expire", args.expiring);
@@ -120,7 +121,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     show_beats(&mut report, &kept.beats)?;
     report.line(format!(
         "storm: {} pairs/s by {STORM_CALLERS} callers",
-        number(storm.load.per_second())
+        number(storm.per_second())
     ));
     report.line(format!(
         "{} waiters on one invoice: {} served, {} out of order, {} hand-offs/s; wait once it was free: {}",
@@ -332,7 +333,7 @@ async fn hold_expiring(endpoint: &str, leases: u64) -> Result<Expiring> {
             async move {
                 let holder = format!("expiring-{first}");
                 let mut session = Session::open(&mut connection, &holder, EXPIRING_TTL).await?;
-                acquire_all(&mut connection, &mut session, &invoices).await?;
+                wire::acquire_all(&mut connection, &mut session, &invoices).await?;
                 anyhow::Ok(session)
             }
         })

@@ -4,7 +4,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, Client, FencingToken, LeaseGuard, Session, SessionOptions};
 use billing_proto::Failure;
 use billing_testkit::harness::check_lease;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::load::{Caller, Load, Operation, Share, Size, Workload};
 
@@ -50,7 +51,7 @@ pub struct Done {
 
 impl SharedLog {
     fn lock(&self) -> MutexGuard<'_, Log> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -152,9 +152,8 @@ async fn connect(endpoint: &str) -> Result<Channel> {
 pub struct EtcdPairs {
     /// The leader's address, so that no call is forwarded.
     pub endpoint: String,
-    pub lock_service: bool,
-    /// Whether all callers want the same key.
-    pub same: bool,
+    /// Whether all callers want the same key. They then use the lock service, which can wait.
+    pub shared: bool,
 }
 
 /// A caller with an etcd lease of its own, which is kept alive.
@@ -200,13 +199,13 @@ impl Workload for EtcdPairs {
         for caller in share.callers {
             let channel = channels[caller % channels.len()].clone();
             let alive = keep_alive(LeaseClient::new(channel.clone())).await?;
-            let name = if self.same {
+            let name = if self.shared {
                 "bench-one".to_owned()
             } else {
                 format!("bench-{caller}")
             };
             callers.push(EtcdCaller {
-                how: if self.lock_service {
+                how: if self.shared {
                     How::Locks(LockClient::new(channel))
                 } else {
                     How::Keys(KvClient::new(channel))

@@ -1,0 +1,30 @@
+//! The options that every measurement takes.
+
+use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
+
+/// Options of every measurement.
+#[derive(Debug, clap::Args)]
+pub struct Common {
+    /// Where the nodes' folders are made, on the disk to measure
+    #[arg(long, global = true, default_value = "target", value_name = "FOLDER")]
+    pub folder: PathBuf,
+    /// Write the figures there too, as JSON
+    #[arg(long, global = true, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+    /// How often everything is measured; medians are printed
+    #[arg(long, global = true, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub rounds: u8,
+    /// Seconds of each measurement
+    #[arg(long, global = true, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+}
+
+impl Common {
+    pub fn length(&self) -> Duration {
+        Duration::from_secs(u64::from(self.seconds))
+    }
+
+    pub fn each_round(&self) -> RangeInclusive<u8> {
+        1..=self.rounds
+    }
+}
