@@ -16,7 +16,7 @@ use clap::{Parser, Subcommand};
 use run::{RunOptions, Source};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What a shell reports for a program that ended by Ctrl-C.
+/// What a shell reports for a program that was stopped by Ctrl-C.
 const INTERRUPTED: u8 = 130;
 /// Long enough to see the others elect a leader.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
@@ -57,9 +57,9 @@ enum Demo {
         folder: Option<PathBuf>,
     },
     /// Three nodes in the foreground on ports 7101 to 7103 (nodes among themselves: 7201 to 7203).
-    /// The page and the metrics are on ports 8101 to 8103. Ctrl-C ends all.
+    /// The web UI and the metrics are on ports 8101 to 8103. Ctrl-C stops all.
     Cluster {
-        /// Contains a folder for each node. If it does not exist, a new cluster is founded
+        /// Contains a folder for each node. If it does not exist, a new cluster is bootstrapped
         #[arg(long, default_value = "data")]
         data: PathBuf,
         /// Log filter, such as info or billing_server=debug
@@ -131,7 +131,7 @@ async fn charge_run(source: Source, workers: usize, folder: Option<PathBuf>) -> 
         asked = asked_to_end() => {
             asked?;
             // Dropping the run kills and reaps every process.
-            eprintln!("\ndemo: interrupted, all processes ended");
+            eprintln!("\ndemo: interrupted, all processes exited");
             return Ok(ExitCode::from(INTERRUPTED));
         }
     };
@@ -179,11 +179,11 @@ async fn cluster(data: PathBuf, log: String, operator_token: bool) -> Result<Exi
     let mut cluster = Cluster::spawn(options)?;
     let mut restart: Vec<(usize, Instant)> = Vec::new();
     eprintln!(
-        "cluster: starting three nodes at {}; in another terminal: target/debug/billingctl cluster status; Ctrl-C ends all",
+        "cluster: starting three nodes at {}; in another terminal: target/debug/billingctl cluster status; Ctrl-C stops all",
         cluster.endpoints().join(", ")
     );
     eprintln!(
-        "cluster: the page is at http://{}/",
+        "cluster: the web UI is at http://{}/",
         cluster.http_address(1)
     );
     let mut look = tokio::time::interval(Duration::from_millis(200));
@@ -194,7 +194,7 @@ async fn cluster(data: PathBuf, log: String, operator_token: bool) -> Result<Exi
             ended = &mut asked => {
                 ended?;
                 cluster.stop().await?;
-                eprintln!("cluster: all nodes ended; the data stays in {}", cluster.folder().display());
+                eprintln!("cluster: all nodes exited; the data stays in {}", cluster.folder().display());
                 return Ok(ExitCode::SUCCESS);
             }
             _ = look.tick() => match cluster.ended()? {
@@ -206,7 +206,7 @@ async fn cluster(data: PathBuf, log: String, operator_token: bool) -> Result<Exi
                 }
                 Some((id, status)) => {
                     cluster.stop().await?;
-                    bail!("node {id} ended by itself ({status}) and says above why; the others were ended too");
+                    bail!("node {id} exited by itself ({status}) and says above why; the others were stopped too");
                 }
             },
         }
