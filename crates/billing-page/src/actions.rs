@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use billing_core::{Evidence, Reference, Rejection, limits::ALL_PROVIDERS};
+use billing_env::within;
 use billing_explain::invoice::{id, payments, same_kind};
 use billing_proto::Failure;
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
 use tonic::Status;
 
-use crate::api::within;
 use crate::visit::{Fields, Visit, version_of};
 
 /// After this time, the operator decides whether to record a reference that was not checked.

@@ -1,18 +1,17 @@
 //! Calls the node's gRPC services in this process, in the name of one viewer.
 
 use std::convert::Infallible;
-use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use billing_access::Origin;
-use billing_env::Clock;
+use billing_env::{Clock, within};
 use billing_proto::v1::{
     self, InvoiceStatus, charge_service_client::ChargeServiceClient,
     cluster_service_client::ClusterServiceClient, invoice_service_client::InvoiceServiceClient,
     lease_service_client::LeaseServiceClient,
 };
-use futures::future::{BoxFuture, Either, select};
+use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
 use tonic::{Code, Status, body::Body};
 use tower::{Service, util::BoxCloneSyncService};
@@ -138,16 +137,4 @@ impl Api {
 pub fn count(node: &v1::GetStatusResponse, status: InvoiceStatus) -> u64 {
     let found = node.invoices.iter().find(|row| row.status() == status);
     found.map_or(0, |row| row.count)
-}
-
-/// `None`: the time ran out, and `work` was dropped.
-pub async fn within<T>(
-    clock: &dyn Clock,
-    time: Duration,
-    work: impl Future<Output = T>,
-) -> Option<T> {
-    match select(pin!(work), clock.sleep(time)).await {
-        Either::Left((result, _)) => Some(result),
-        Either::Right(_) => None,
-    }
 }

@@ -13,9 +13,10 @@ mod views;
 mod visit;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use billing_env::Env;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use api::NodeApi;
@@ -59,8 +60,4 @@ pub fn router(node: NodeApi, reach: Reach, env: Env, options: Options) -> axum::
     axum::Router::new()
         .fallback(routes::respond)
         .with_state(site)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

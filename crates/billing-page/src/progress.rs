@@ -10,8 +10,8 @@ use billing_access::{Identity, Origin, Role};
 use billing_env::{Clock, MonoTime};
 use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
+use crate::Site;
 use crate::api::{Api, count};
-use crate::{Site, lock};
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
 /// An hour of samples. One more drops the oldest.
@@ -161,7 +161,7 @@ pub async fn keep_sampling(site: Weak<Site>) {
         if api.catch_up(&*clock).await
             && let Ok(node) = api.status().await
         {
-            lock(&site.history).record(Sample::new(&node, &*clock));
+            site.history.lock().record(Sample::new(&node, &*clock));
         }
         drop((api, site));
         pause.await;

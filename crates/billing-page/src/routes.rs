@@ -15,7 +15,7 @@ use crate::api::Api;
 use crate::sign_ins::SIGN_IN_TIME;
 use crate::views::{self, layout, sign_in};
 use crate::visit::{Fields, Visit, cookie, time_zone};
-use crate::{Site, guard, lock};
+use crate::{Site, guard};
 
 /// A larger form is refused with 413.
 const FORM_BYTES_MAX: usize = 16 << 10;
@@ -159,12 +159,15 @@ impl<'a> SignInCookie<'a> {
     }
 
     fn authorization(&self) -> Option<HeaderValue> {
-        lock(&self.site.sign_ins).authorization(self.id?, self.site.env.clock.boottime())
+        self.site
+            .sign_ins
+            .lock()
+            .authorization(self.id?, self.site.env.clock.boottime())
     }
 
     fn end(&self) {
         if let Some(id) = self.id {
-            lock(&self.site.sign_ins).end(id);
+            self.site.sign_ins.lock().end(id);
         }
     }
 
@@ -179,7 +182,9 @@ impl<'a> SignInCookie<'a> {
         } = self.site;
         let (id, age_s) = authorization.map_or((0, 0), |authorization| {
             let id = u128::from_le_bytes(env.random.id());
-            lock(sign_ins).begin(id, authorization, env.clock.boottime());
+            sign_ins
+                .lock()
+                .begin(id, authorization, env.clock.boottime());
             (id, SIGN_IN_TIME.as_secs())
         });
         let (name, secure) = (&self.name, if options.tls { "; Secure" } else { "" });

@@ -1,11 +1,8 @@
 //! Reads amounts as spreadsheets write them: `1.234,50 €`, `$1,234.50`. Never rounds.
 
-use billing_core::Currency;
+use billing_core::{Currency, Money};
 
-use crate::{
-    Money, decimals,
-    text::{is_digits, quoted, unanimous, wrong},
-};
+use crate::text::{is_digits, quoted, unanimous, wrong};
 
 /// Characters between thousands that are never a decimal mark.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
@@ -51,7 +48,7 @@ impl DecimalMark {
         let (_, number, _) = split_affixes(text).unwrap_or_default();
         let has_fraction = number.contains(if self == Self::Point { '.' } else { ',' });
         let has_two_readings = MARKS.iter().all(|mark| mark.split(number).is_some());
-        !has_two_readings || has_fraction == (decimals(currency) == 3)
+        !has_two_readings || has_fraction == (currency.decimals() == 3)
     }
 
     /// The digits before and after this mark. None: the number is not written with this mark.
@@ -159,7 +156,7 @@ pub fn decimal_amount(
         }
         (point, comma) => point.or(comma).ok_or_else(malformed)?,
     };
-    let places = decimals(currency) as usize;
+    let places = currency.decimals() as usize;
     if fraction.len() > places {
         let unit = Money::new(1, currency);
         return Err(fault(&format!(

@@ -5,13 +5,11 @@ use std::{cmp::Reverse, io::Read};
 use crate::{
     Column, Mapping, Options, Unreadable,
     records::Records,
-    text::{folded, quoted},
+    text::{folded, listed, quoted},
 };
 
 /// The header must be among this many lines at the top.
 const TOP_LINES_MAX: usize = 50;
-/// Headings in one message.
-const HEADINGS_SHOWN_MAX: usize = 30;
 /// Mappings that one message offers.
 const CHOICES_SHOWN_MAX: usize = 4;
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -250,13 +248,4 @@ impl Candidate {
             places,
         })
     }
-}
-
-pub(crate) fn listed<'a>(headings: impl Iterator<Item = &'a String>) -> String {
-    let mut headings = headings
-        .filter(|heading| !heading.is_empty())
-        .map(|heading| quoted(heading));
-    let mut shown: Vec<_> = headings.by_ref().take(HEADINGS_SHOWN_MAX).collect();
-    shown.extend(headings.next().map(|_| "...".to_owned()));
-    shown.join(", ")
 }

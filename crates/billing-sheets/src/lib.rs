@@ -7,6 +7,7 @@ mod columns;
 mod dates;
 mod header;
 mod lines;
+mod options;
 mod records;
 mod table;
 mod text;
@@ -20,8 +21,9 @@ pub use billing_core::money::{Money, grouped};
 pub use columns::{CUSTOMER_ID, Column, INVOICE_ID, Mapping};
 pub use dates::{DateOrder, date, split_time};
 pub use header::Header;
-pub use lines::{Encoding, open_file};
-pub use table::{Broken, Entry, Options, Row, Skipped, Table, Unreadable};
+pub use lines::open_file;
+pub use options::{Encoding, Options, Unreadable};
+pub use table::{Broken, Entry, Row, Skipped, Table};
 pub use text::{
     customer_id, folded, is_formula_error, is_one_of, is_rounded, is_total, quoted, wrong,
 };

@@ -5,13 +5,12 @@ use std::{
     fs::File,
     io::{self, BufRead, BufReader, Chain, Cursor, Read, Take},
     path::Path,
-    str::FromStr,
 };
 
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
-use crate::{Options, Unreadable, workbook};
+use crate::{Encoding, Options, Unreadable, workbook};
 
 /// Larger files are refused.
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -44,20 +43,6 @@ fn check_limit(count: u64, count_max: u64, what: &str) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     Ok(())
-}
-
-/// A character encoding, parsed from a name such as `windows-1250`.
-#[derive(Clone, Copy, Debug)]
-pub struct Encoding(&'static encoding_rs::Encoding);
-
-impl FromStr for Encoding {
-    type Err = &'static str;
-
-    fn from_str(name: &str) -> Result<Self, Self::Err> {
-        encoding_rs::Encoding::for_label_no_replacement(name.as_bytes())
-            .map(Encoding)
-            .ok_or("name an encoding such as windows-1252, windows-1250, shift_jis or macintosh")
-    }
 }
 
 pub struct Line {

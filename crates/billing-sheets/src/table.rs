@@ -6,39 +6,12 @@ use std::io::{self, Read};
 use encoding_rs::{WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
 use crate::{
-    Column, Encoding, Header, Mapping,
+    Column, Header, Options, Unreadable,
     amounts::{is_split_amount, thousandths},
     lines::Lines,
     records::{QUOTE_NOT_CLOSED, Record, Records, Unsplit},
     text::{is_formula_error, is_rounded, is_total, quoted, without_text_marks},
 };
-
-/// What the user has said about a file.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    pub columns: Mapping,
-    pub encoding: Option<Encoding>,
-    /// The name of a sheet, if the file is a workbook.
-    pub sheet: Option<String>,
-    /// For messages: `payers-` if the flags are `--payers-columns` and `--payers-encoding`.
-    pub flag_prefix: &'static str,
-}
-
-impl Options {
-    pub(crate) fn flag(&self, name: &str) -> String {
-        format!("--{}{name}", self.flag_prefix)
-    }
-}
-
-/// No line of the file can be read.
-#[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
-    /// The format or the header is wrong. The text says what to do.
-    #[error("{0}")]
-    Refused(String),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
 
 /// A row that is neither blank nor the header.
 #[derive(Debug, PartialEq, Eq)]

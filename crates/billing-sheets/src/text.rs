@@ -9,6 +9,8 @@ use unicode_normalization::UnicodeNormalization;
 
 /// Characters of a wrong value in a message.
 const SHOWN_CHARS_MAX: usize = 40;
+/// Headings in one message.
+const HEADINGS_SHOWN_MAX: usize = 30;
 const TOTAL_LABELS: &str = "total totals subtotal grandtotal sum summe gesamt gesamtsumme \
     gesamtbetrag gesamtergebnis ergebnis zwischensumme endsumme insgesamt totaal totale";
 
@@ -109,4 +111,14 @@ pub fn unanimous<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> 
     items
         .next()
         .filter(|first| items.all(|item| item == *first))
+}
+
+/// Quotes the first headings or sheet names for a message.
+pub fn listed<'a>(headings: impl Iterator<Item = &'a String>) -> String {
+    let mut headings = headings
+        .filter(|heading| !heading.is_empty())
+        .map(|heading| quoted(heading));
+    let mut shown: Vec<_> = headings.by_ref().take(HEADINGS_SHOWN_MAX).collect();
+    shown.extend(headings.next().map(|_| "...".to_owned()));
+    shown.join(", ")
 }

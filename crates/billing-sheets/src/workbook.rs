@@ -11,7 +11,7 @@ use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use quick_xml::events::Event;
 use zip::ZipArchive;
 
-use crate::{Options, Unreadable, header::listed, quoted, workbook_cells::cell_text};
+use crate::{Options, Unreadable, quoted, text::listed, workbook_cells::cell_text};
 
 const PACKED_BYTES_MAX: u64 = 64 << 20;
 /// Also bounds the text of the cells, because many cells can refer to one long string.

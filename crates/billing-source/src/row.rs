@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId};
-use billing_sheets::{Money, customer_id, decimals};
+use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId, Money};
+use billing_sheets::customer_id;
 use serde::{Deserialize, Serialize};
 
 use crate::database::Dialect;
@@ -222,7 +222,7 @@ fn wrong(rule: impl fmt::Display, value: &str) -> String {
 fn decimal_places(unit: Unit, currency: Currency) -> usize {
     match unit {
         Unit::Minor => 0,
-        Unit::Decimal => decimals(currency) as usize,
+        Unit::Decimal => currency.decimals() as usize,
     }
 }
 

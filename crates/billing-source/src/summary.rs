@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
-use billing_core::CustomerId;
-use billing_sheets::{Totals, grouped};
+use billing_core::{CustomerId, money::grouped};
+use billing_sheets::Totals;
 
 use crate::doubts::Reviewer;
 use crate::error::Error;

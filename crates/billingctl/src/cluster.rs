@@ -1,17 +1,13 @@
 //! The cluster that `--endpoints` names: billing-client, and quick errors when no node answers.
 
-use std::{
-    collections::BTreeMap,
-    future::ready,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::ready, time::Duration};
 
 use billing_client::{AcquireOptions, BuildError, Client, CredentialsError, LeaseGuard, is_denied};
-use billing_env::Env;
+use billing_env::{Env, within};
 use billing_proto::{Failure, v1};
 use billing_tls::HandshakeError;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -81,11 +77,7 @@ impl Cluster {
 
     /// Whether a node runs, but a certificate, a token or a role kept billingctl from using it.
     pub fn was_denied(&self) -> bool {
-        !self.denials().is_empty()
-    }
-
-    fn denials(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.denials.lock().unwrap_or_else(PoisonError::into_inner)
+        !self.denials.lock().is_empty()
     }
 
     /// The client, for any call. Fails at once when no endpoint accepts connections: the client
@@ -127,7 +119,7 @@ impl Cluster {
             false => ("no node answers".to_owned(), IS_IT_RUNNING),
         };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
-            let error = error.or_else(|| self.denials().get(endpoint).cloned());
+            let error = error.or_else(|| self.denials.lock().get(endpoint).cloned());
             let error = error.unwrap_or_else(|| "answers again".to_owned());
             what.push_str(&format!("\n  {endpoint:width$}  {error}"));
         }
@@ -140,16 +132,24 @@ impl Cluster {
             let connected = tls.connect(&self.env, endpoint, CONNECT_TIMEOUT).await;
             let error = connected.err()?;
             if let Some(why) = HandshakeError::find(&error) {
-                self.denials().insert(endpoint.to_owned(), why.to_string());
+                self.denials
+                    .lock()
+                    .insert(endpoint.to_owned(), why.to_string());
             }
             return Some(io_message(&error));
         }
-        tokio::select! {
-            biased;
-            connected = self.env.net.connect(endpoint) => connected.err().map(|error| io_message(&error)),
-            () = self.env.clock.sleep(CONNECT_TIMEOUT) => {
-                Some(format!("did not answer within {}", span(CONNECT_TIMEOUT.as_millis() as u64)))
-            }
+        match within(
+            &*self.env.clock,
+            CONNECT_TIMEOUT,
+            self.env.net.connect(endpoint),
+        )
+        .await
+        {
+            Some(connected) => connected.err().map(|error| io_message(&error)),
+            None => Some(format!(
+                "did not answer within {}",
+                span(CONNECT_TIMEOUT.as_millis() as u64)
+            )),
         }
     }
 
@@ -160,7 +160,7 @@ impl Cluster {
             let why = one_line(&failure);
             if is_denied(&failure) || HandshakeError::find(&tonic::Status::from(failure)).is_some()
             {
-                self.denials().insert(address.to_owned(), why.clone());
+                self.denials.lock().insert(address.to_owned(), why.clone());
             }
             why
         })

@@ -200,3 +200,12 @@ pub fn io_message(error: &io::Error) -> String {
         _ => error.to_string(),
     }
 }
+
+/// Separates a refusal, which concerns one invoice of many, from failures that end the command.
+pub fn or_rejection<T>(answer: Result<T, Failure>) -> Result<Result<T, Rejection>, Failure> {
+    match answer {
+        Ok(value) => Ok(Ok(value)),
+        Err(Failure::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(failure) => Err(failure),
+    }
+}

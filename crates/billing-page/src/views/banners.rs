@@ -4,7 +4,7 @@
 use billing_core::limits::ALL_PROVIDERS;
 use maud::{Markup, html};
 
-use super::{action::button, parts::banner};
+use super::{buttons::button, parts::banner};
 use crate::{actions::Action, visit::Visit};
 
 const DAY_S: u64 = 86_400;

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use tonic::Status;
 
 use super::parts::{amount, badge, banner, costly, customer, empty, fact, is_withdrawn, pager};
-use super::{action::button, layout};
+use super::{buttons::button, layout};
 use crate::actions::{Action, invoice_version};
 use crate::visit::{Visit, url, version_of};
 

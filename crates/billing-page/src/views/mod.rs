@@ -3,6 +3,7 @@
 
 pub mod action;
 mod banners;
+mod buttons;
 pub mod cluster;
 pub mod invoice;
 pub mod layout;

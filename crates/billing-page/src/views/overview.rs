@@ -12,10 +12,10 @@ use tonic::Status;
 use super::parts::{
     banner, cause, costly, empty, invoice_table, status_key, status_name, status_url, why,
 };
-use super::{action::button, layout};
+use super::{buttons::button, layout};
 use crate::actions::{Action, invoice_version};
 use crate::progress::{CHART_BARS, PROCESSED, Progress, Sample};
-use crate::{api::count, lock, visit::Visit};
+use crate::{api::count, visit::Visit};
 
 const ROWS_SHOWN: u32 = 5;
 /// The invoices in REVIEW that a refresh searches for unexpected payments.
@@ -27,7 +27,11 @@ const RECORDS_READ: u32 = 4;
 
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let Visit { api, node, .. } = visit;
-    let run = lock(&visit.site.history).progress(Sample::new(node, &*visit.site.env.clock));
+    let run = visit
+        .site
+        .history
+        .lock()
+        .progress(Sample::new(node, &*visit.site.env.clock));
     let mut reviews = api
         .first_invoices(InvoiceStatus::Review, REVIEWS_READ)
         .await?;

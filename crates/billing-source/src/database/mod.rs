@@ -9,9 +9,9 @@ mod postgres;
 mod sqlite;
 mod url;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) use self::address::Address;
@@ -74,7 +74,7 @@ impl Database {
     pub(crate) async fn session(&self) -> Result<Session<'_>, Error> {
         let permit = self.permits.acquire().await;
         let permit = permit.map_err(|error| Error::Unavailable(error.to_string()))?;
-        let idle = std::iter::from_fn(|| self.idle().pop()).find(|idle| idle.is_open());
+        let idle = std::iter::from_fn(|| self.idle.lock().pop()).find(|idle| idle.is_open());
         let connection = match idle {
             Some(connection) => connection,
             None => match within(CONNECT_TIMEOUT, self.driver.connect()).await {
@@ -98,10 +98,6 @@ impl Database {
 
     pub(crate) fn dialect(&self) -> Dialect {
         self.driver.dialect()
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Box<dyn Connection>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -208,7 +204,7 @@ impl Session<'_> {
             }
             // After a failover, only new connections reach the new primary.
             Err(Error::Unavailable(_) | Error::ReadOnly(_) | Error::Replica | Error::Setup(_)) => {
-                self.database.idle().clear();
+                self.database.idle.lock().clear();
             }
         }
         answer
@@ -218,7 +214,7 @@ impl Session<'_> {
 impl Drop for Session<'_> {
     fn drop(&mut self) {
         if !self.in_transaction {
-            self.database.idle().extend(self.connection.take());
+            self.database.idle.lock().extend(self.connection.take());
         }
     }
 }

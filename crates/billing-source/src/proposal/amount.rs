@@ -1,7 +1,6 @@
 //! Finds what a row still owes, its unit, and how a payment changes the amounts of the row.
 
 use billing_core::Currency;
-use billing_sheets::decimals;
 
 use super::fields::usual_columns;
 use super::survey::SAMPLE_MAX;
@@ -266,7 +265,7 @@ impl<'a> Proposer<'a> {
             conditions.join(" AND ")
         );
         let mut codes = self.survey.database.values(&sql, &[]).await?;
-        codes.retain(|code| Currency::new(code).is_ok_and(|currency| decimals(currency) != 2));
+        codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
         if !codes.is_empty() {
             self.ask(format!(
                 "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass --confirm {} if that is right, or else edit the amounts in the statements",

@@ -1,6 +1,5 @@
 //! Reads foreign keys, enums and CHECK constraints from the database's catalogue.
 
-use super::survey::mentions;
 use crate::database::{Database, Dialect};
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
@@ -155,4 +154,14 @@ fn literals(sql: &str) -> Vec<String> {
         }
     }
     values
+}
+
+/// Whether `sql` has `name` as a whole word outside its string literals.
+pub fn mentions(sql: &str, name: &str) -> bool {
+    let code = sql.split('\'').step_by(2).collect::<Vec<_>>().join(" ");
+    let (code, name) = (code.to_lowercase(), name.to_lowercase());
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    code.match_indices(&name).any(|(start, _)| {
+        !code[..start].ends_with(is_word) && !code[start + name.len()..].starts_with(is_word)
+    })
 }

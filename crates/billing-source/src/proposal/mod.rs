@@ -196,7 +196,7 @@ impl<'a> Proposer<'a> {
 
     fn is_in_condition(&self, name: &str) -> bool {
         let mut conditions = self.choices.conditions.iter();
-        conditions.any(|sql| survey::mentions(sql, name))
+        conditions.any(|sql| constraints::mentions(sql, name))
     }
 
     /// The columns that neither a step nor `--ignore` has dealt with.
@@ -243,8 +243,9 @@ impl<'a> Proposer<'a> {
             let enclosed = format!("({sql})");
             let counted = self.survey.count(&enclosed).await;
             counted.map_err(|error| setup_error!("--where {sql:?}: {error}"))?;
-            let binds_weakly =
-                sql.contains("||") || survey::mentions(sql, "or") || survey::mentions(sql, "xor");
+            let binds_weakly = sql.contains("||")
+                || constraints::mentions(sql, "or")
+                || constraints::mentions(sql, "xor");
             let condition = if binds_weakly { enclosed } else { sql.clone() };
             self.plan.is_invoice.push(condition);
         }

@@ -327,13 +327,3 @@ fn singular(name: &str) -> String {
         None => name.strip_suffix('s').unwrap_or(&name).to_owned(),
     }
 }
-
-/// Whether `sql` has `name` as a whole word outside its string literals.
-pub fn mentions(sql: &str, name: &str) -> bool {
-    let code = sql.split('\'').step_by(2).collect::<Vec<_>>().join(" ");
-    let (code, name) = (code.to_lowercase(), name.to_lowercase());
-    let is_word = |c: char| c.is_alphanumeric() || c == '_';
-    code.match_indices(&name).any(|(start, _)| {
-        !code[..start].ends_with(is_word) && !code[start + name.len()..].starts_with(is_word)
-    })
-}

@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::SourceInit;
-
-pub(super) const FILE_DEFAULT: &str = "billing.toml";
+use super::source_init::{FILE_DEFAULT, SourceInit};
 
 #[derive(Debug, Subcommand)]
 pub enum Source {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::source::FILE_DEFAULT;
+pub(super) const FILE_DEFAULT: &str = "billing.toml";
 
 const INIT_EXAMPLES: &str = "\
 Examples:

@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -12,6 +12,7 @@ use std::{
 use billing_client::{AcquireOptions, Failure, Session, SessionOptions, v1};
 use billing_env::Env;
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{context::Context, signals::Signals};
@@ -73,11 +74,6 @@ impl Tally {
             counted,
         })
     }
-
-    fn counted(&self) -> MutexGuard<'_, Counted> {
-        // No panic can interrupt a change of the counters, so they are valid even after one.
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Problem> {
@@ -124,7 +120,7 @@ pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Pro
     )
     .await;
     let closed = close(&sessions).await;
-    let counted = tally.counted();
+    let counted = tally.counted.lock();
     if counted.pairs > 0 {
         context.print(card(bench, took, &counted, prefix))?;
     }
@@ -191,7 +187,7 @@ async fn measure(
             break;
         }
         let (pairs, failed) = {
-            let counted = tally.counted();
+            let counted = tally.counted.lock();
             (counted.pairs, counted.failed)
         };
         let failed = if failed == 0 {
@@ -235,13 +231,13 @@ async fn call(env: Env, session: Session, tally: Arc<Tally>, mode: Mode, invoice
         match done {
             Ok(pairs) => {
                 let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-                let mut counted = tally.counted();
+                let mut counted = tally.counted.lock();
                 counted.rounds.saturating_record(us);
                 counted.pairs += pairs;
             }
             Err(failure) => {
                 {
-                    let mut counted = tally.counted();
+                    let mut counted = tally.counted.lock();
                     counted.failed += 1;
                     counted
                         .first_failure
@@ -356,9 +352,9 @@ mod tests {
     fn a_pair_of_any_length_is_recorded() {
         let tally = Tally::new().expect("the bounds are valid");
         for us in [0, 400, 90_000, u64::MAX] {
-            tally.counted().rounds.saturating_record(us);
+            tally.counted.lock().rounds.saturating_record(us);
         }
-        let rounds = &tally.counted().rounds;
+        let rounds = &tally.counted.lock().rounds;
         assert_eq!(rounds.len(), 4);
         assert!((400..=401).contains(&rounds.value_at_quantile(0.5)));
         assert!(rounds.max() >= PAIR_US_MAX);

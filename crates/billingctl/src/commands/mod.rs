@@ -6,6 +6,7 @@ mod backup;
 mod bench;
 mod bulk;
 mod cancel;
+mod cancellation;
 mod certificates;
 mod charge;
 mod cluster;

@@ -7,19 +7,17 @@ use std::{
     time::Duration,
 };
 
-use billing_client::Rejection;
-use billing_proto::Failure;
 use futures::StreamExt;
 
 use super::{
-    bulk::{self, Action, Change},
+    bulk::{self, Action, Change, plan::was_struck},
     context::{Context, call_each},
     lines::{Input, RefusedLine, Reporter, unreadable},
 };
 use crate::{
     args::{Paid, Selection},
     cluster::Cluster,
-    failure::{Exit, Problem},
+    failure::{Exit, Problem, or_rejection},
     invoices::{Broken, Payment, read_payments},
     output::{
         Card,
@@ -119,10 +117,6 @@ pub async fn refuse_used_reference(
         }
     }
     Ok(())
-}
-
-pub fn was_struck(reference: &str) -> String {
-    format!("payment {reference} was struck, and a bulk change does not restore it")
 }
 
 fn paid_another(reference: &str, other: &str) -> String {
@@ -239,15 +233,6 @@ async fn dry_run(
     let refused = report.refused.into_iter();
     changes.extend(refused.map(|line| Change::refused(line.invoice_id, line.reason)));
     bulk::report::print(&mut context, &changes, report.broken, true)
-}
-
-/// Separates a refusal, which concerns one invoice of many, from failures that end the command.
-pub fn or_rejection<T>(answer: Result<T, Failure>) -> Result<Result<T, Rejection>, Failure> {
-    match answer {
-        Ok(value) => Ok(Ok(value)),
-        Err(Failure::Rejected(rejection)) => Ok(Err(rejection)),
-        Err(failure) => Err(failure),
-    }
 }
 
 /// What the ledger knows about the references of a file.

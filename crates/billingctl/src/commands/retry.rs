@@ -5,13 +5,10 @@ use billing_client::{Client, Rejection};
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::StreamExt;
 
-use super::{
-    context::{Context, PAGE_ROWS, call_each},
-    paid::or_rejection,
-};
+use super::context::{Context, PAGE_ROWS, call_each};
 use crate::{
     args::Retry,
-    failure::{Exit, Problem},
+    failure::{Exit, Problem, or_rejection},
     output::{
         Json, Row,
         invoice::changed,

@@ -8,20 +8,19 @@ use std::{
 };
 
 use billing_client::Rejection;
-use billing_core::{Currency, InvoiceId};
+use billing_core::{Currency, InvoiceId, Money};
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
-use billing_sheets::{Money, Skipped, Total, Totals};
+use billing_sheets::{Skipped, Total, Totals};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
     context::{CALLS_AT_ONCE, Context},
     lines::{Input, RefusedLine, Reporter, unreadable},
-    paid::or_rejection,
 };
 use crate::{
     args::{Format, InvoiceSheet},
     cluster::Cluster,
-    failure::{Exit, Problem},
+    failure::{Exit, Problem, or_rejection},
     invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
     output::{
         Card, Json, Printer,

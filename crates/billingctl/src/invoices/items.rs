@@ -1,8 +1,7 @@
 //! Makes one invoice of all lines with the same id, or says why they are not one.
 
-use billing_core::{AmountMinor, Currency};
+use billing_core::{AmountMinor, Currency, Money};
 use billing_proto::v1;
-use billing_sheets::Money;
 use serde::{Deserialize, Serialize};
 
 /// What all lines of an invoice must agree on.

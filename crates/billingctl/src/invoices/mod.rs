@@ -1,5 +1,6 @@
 //! Files of invoices and payments: reads them, and generates invoices for tests.
 
+mod columns;
 mod generate;
 mod headings;
 mod items;
@@ -14,8 +15,10 @@ mod whole_file;
 
 pub use billing_sheets::{Broken, Unreadable};
 pub use generate::{Plan, write_csv};
+#[cfg(any(test, fuzzing))]
+pub use notation::due_at;
 pub use payments::{Payment, read_payments};
-pub use reader::{InvoiceLines, due_at};
+pub use reader::InvoiceLines;
 pub use whole_file::{Invoices, Line, Outcome};
 
 /// The header of a generated file of invoices.

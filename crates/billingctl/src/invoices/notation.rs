@@ -1,16 +1,13 @@
 //! Decides how a file writes its amounts and dates, from the flags and its first rows. Asks for a
 //! flag where the file leaves a choice.
 
-use billing_core::{AmountMinor, Currency};
+use billing_core::{AmountMinor, Currency, Money};
 use billing_sheets::{
-    DateOrder, DecimalMark, Header, Money, date, decimal_amount, is_one_of, is_rounded,
+    DateOrder, DecimalMark, Header, date, decimal_amount, is_one_of, is_rounded,
     is_workbook_number, quoted, split_time, wrong,
 };
 
-use super::{
-    due_at,
-    reader::{AMOUNT, CURRENCY, Cells, DUE_AT},
-};
+use super::columns::{AMOUNT, CURRENCY, Cells, DUE_AT};
 use crate::args::{Amounts, Dates, InvoiceSheet};
 
 /// Flags that seem to fit the file. The operator must confirm them.
@@ -236,4 +233,24 @@ fn has_cents(amount: &str) -> bool {
     let fraction = amount.rsplit_once(['.', ',']).unwrap_or_default().1;
     let mut digits = fraction.bytes().take_while(u8::is_ascii_digit);
     digits.clone().count() < 3 && digits.any(|digit| digit != b'0')
+}
+
+/// Parses RFC 3339, or a date, which means midnight UTC.
+pub fn due_at(text: &str) -> Result<prost_types::Timestamp, &'static str> {
+    const BOUND: &str =
+        "due_at must be RFC 3339 with an offset (2026-12-01T09:00:00Z) or a date (2026-12-01)";
+    let time = match text.parse::<jiff::Timestamp>() {
+        Ok(time) => time,
+        Err(_) if text.len() == "2026-12-01".len() => {
+            let date: jiff::civil::Date = text.parse().map_err(|_| BOUND)?;
+            date.to_zoned(jiff::tz::TimeZone::UTC)
+                .map_err(|_| BOUND)?
+                .timestamp()
+        }
+        Err(_) => return Err(BOUND),
+    };
+    Ok(prost_types::Timestamp {
+        seconds: time.as_second(),
+        nanos: time.subsec_nanosecond(),
+    })
 }

@@ -7,7 +7,7 @@ use billing_sheets::{
     Broken, Column, Entry, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
 };
 
-use super::reader::STATUS;
+use super::columns::STATUS;
 
 const REFERENCE: Column = Column::required("reference")
     .id()

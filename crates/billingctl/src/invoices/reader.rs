@@ -8,12 +8,13 @@ use std::{
 
 use billing_core::{CustomerId, InvoiceId, Priority};
 use billing_sheets::{
-    Broken, CUSTOMER_ID, Column, Entry, INVOICE_ID, Row, Skipped, Table, Unreadable, customer_id,
-    is_formula_error, is_one_of, is_total, quoted, wrong,
+    Broken, Entry, Row, Skipped, Table, Unreadable, customer_id, is_formula_error, is_one_of,
+    is_total, quoted, wrong,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
+    columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT},
     headings::Kind,
     items::{Rule, Terms},
     notation::{Notation, Proposal},
@@ -24,42 +25,6 @@ use crate::args::{InvoiceSheet, ItemAmounts};
 
 /// The rows at the top that decide the decimal mark and the order of day and month.
 const SAMPLE_ROWS: usize = 1_000;
-
-pub const STATUS: Column = Column::optional("status")
-    .keyword()
-    .aliases("invoicestatus paymentstatus zahlstatus zahlungsstatus");
-const COLUMNS: [Column; 8] = [
-    INVOICE_ID,
-    CUSTOMER_ID,
-    Column::required("amount_minor")
-        .key("amount")
-        .amount()
-        .aliases(
-            "amount* total totalamount invoiceamount* balance* openbalance outstanding* betrag* \
-         brutto* rechnungsbetrag* gesamtbetrag* summe offen offenerbetrag* restbetrag* linetotal",
-        )
-        .preferred(
-            "amountremaining openbalance openamount balancedue invoicebalance invoiceamountdue \
-             amountdue balance outstanding offenerbetrag restbetrag",
-        ),
-    Column::optional("currency")
-        .aliases("currency* curr ccy wahrung* waehrung* whg wkz devise moneda"),
-    Column::optional("due_at").aliases(
-        "due* datedue paymentdue* fallig* faellig* zahlbarbis zahlungsziel echeance vencimiento \
-         invoiceduedate",
-    ),
-    Column::optional("priority").aliases("prio*"),
-    STATUS,
-    Column::optional("transaction_type")
-        .keyword()
-        .aliases("type belegart"),
-];
-pub type Cells = [String; COLUMNS.len()];
-// Indexes into `COLUMNS` and `Cells`.
-const CUSTOMER: usize = 1;
-pub const AMOUNT: usize = 2;
-pub const CURRENCY: usize = 3;
-pub const DUE_AT: usize = 4;
 
 #[derive(Serialize, Deserialize)]
 pub struct ParsedLine {
@@ -337,24 +302,4 @@ fn priority(text: &str) -> Result<i32, String> {
         .map_err(|_| wrong(text, &"priority must be a whole number, such as 5 or -2"))?;
     let priority = Priority::new(number).map_err(|bound| wrong(text, &bound))?;
     Ok(priority.get().into())
-}
-
-/// Parses RFC 3339, or a date, which means midnight UTC.
-pub fn due_at(text: &str) -> Result<prost_types::Timestamp, &'static str> {
-    const BOUND: &str =
-        "due_at must be RFC 3339 with an offset (2026-12-01T09:00:00Z) or a date (2026-12-01)";
-    let time = match text.parse::<jiff::Timestamp>() {
-        Ok(time) => time,
-        Err(_) if text.len() == "2026-12-01".len() => {
-            let date: jiff::civil::Date = text.parse().map_err(|_| BOUND)?;
-            date.to_zoned(jiff::tz::TimeZone::UTC)
-                .map_err(|_| BOUND)?
-                .timestamp()
-        }
-        Err(_) => return Err(BOUND),
-    };
-    Ok(prost_types::Timestamp {
-        seconds: time.as_second(),
-        nanos: time.subsec_nanosecond(),
-    })
 }

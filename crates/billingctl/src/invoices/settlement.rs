@@ -4,9 +4,9 @@
 use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
 
 use super::{
+    columns::AMOUNT,
     headings::{Kind, Meaning, meaning},
     notation::names_minor_units,
-    reader::AMOUNT,
     statuses::{
         AFTER_PAID, CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES,
     },

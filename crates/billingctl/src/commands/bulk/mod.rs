@@ -12,14 +12,13 @@ use billing_core::{Evidence, Reference};
 use billing_proto::v1::{self, InvoiceStatus};
 
 use super::{
-    cancel,
+    cancellation,
     context::{Context, call_each},
-    paid::or_rejection,
     signals::Signals,
 };
 use crate::{
     args::Selection,
-    failure::{Exit, Problem},
+    failure::{Exit, Problem, or_rejection},
     refusal::explained,
 };
 
@@ -75,7 +74,7 @@ impl Action<'_> {
 
     async fn send(self, client: &Client, invoice_id: &str) -> Result<InvoiceStatus, Failure> {
         match self {
-            Action::Cancel(reason) => cancel::send(client, invoice_id, reason).await,
+            Action::Cancel(reason) => cancellation::send(client, invoice_id, reason).await,
             Action::Requeue(reason) => client.requeue_invoice(invoice_id, reason).await,
             Action::MarkPaid(reference) => client.mark_invoice_paid(invoice_id, reference).await,
         }
@@ -105,7 +104,7 @@ impl Change {
             (_, InvoiceStatus::Paid) => {
                 Outcome::Refused("the money moved before the payment could be cancelled".into())
             }
-            (_, open) if cancel::has_open_payment(open) || open == InvoiceStatus::Review => {
+            (_, open) if cancellation::has_open_payment(open) || open == InvoiceStatus::Review => {
                 Outcome::Withdrawn
             }
             _ => Outcome::Refused("a worker or another operator changed it".into()),
@@ -235,7 +234,8 @@ async fn apply(
     {
         let left = wait.saturating_sub(clock.monotonic().since(began));
         let state =
-            cancel::outcome(&context.cluster, clock, &change.invoice.invoice_id, left).await?;
+            cancellation::outcome(&context.cluster, clock, &change.invoice.invoice_id, left)
+                .await?;
         change.accepted(action, state.status());
     }
     Ok(())

@@ -10,9 +10,8 @@ use crate::{
     commands::{
         context::{Context, PAGE_ROWS, call_each},
         list::matching,
-        paid::{or_rejection, was_struck},
     },
-    failure::Problem,
+    failure::{Problem, or_rejection},
     output::invoice::payments,
     refusal::explained,
     text::counted,
@@ -139,4 +138,8 @@ fn predict(action: Action<'_>, state: &GetInvoiceResponse) -> Outcome {
         (Action::Requeue(_), ..) if !state.struck_references.is_empty() => Outcome::Refunded,
         (_, _, [], None) => Outcome::Planned,
     }
+}
+
+pub fn was_struck(reference: &str) -> String {
+    format!("payment {reference} was struck, and a bulk change does not restore it")
 }

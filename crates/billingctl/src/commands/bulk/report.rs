@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Change, Outcome};
 use crate::{
-    commands::{cancel::has_open_payment, context::Context},
+    commands::{cancellation::has_open_payment, context::Context},
     failure::{Exit, Problem},
     invoices::Broken,
     output::{

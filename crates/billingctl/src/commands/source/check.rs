@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use billing_core::CustomerId;
-use billing_sheets::{CUSTOMER_ID, Column, Entry, Money, Options, customer_id, open_file};
+use billing_core::{CustomerId, Money};
+use billing_sheets::{CUSTOMER_ID, Column, Entry, Options, customer_id, open_file};
 use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey};
 
 use super::print;

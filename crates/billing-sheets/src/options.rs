@@ -1,0 +1,46 @@
+//! What the user has said about a file, and the error that asks the user to say more.
+
+use std::{io, str::FromStr};
+
+use crate::columns::Mapping;
+
+/// What the user has said about a file.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub columns: Mapping,
+    pub encoding: Option<Encoding>,
+    /// The name of a sheet, if the file is a workbook.
+    pub sheet: Option<String>,
+    /// For messages: `payers-` if the flags are `--payers-columns` and `--payers-encoding`.
+    pub flag_prefix: &'static str,
+}
+
+impl Options {
+    pub(crate) fn flag(&self, name: &str) -> String {
+        format!("--{}{name}", self.flag_prefix)
+    }
+}
+
+/// No line of the file can be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Unreadable {
+    /// The format or the header is wrong. The text says what to do.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A character encoding, parsed from a name such as `windows-1250`.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoding(pub(crate) &'static encoding_rs::Encoding);
+
+impl FromStr for Encoding {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        encoding_rs::Encoding::for_label_no_replacement(name.as_bytes())
+            .map(Encoding)
+            .ok_or("name an encoding such as windows-1252, windows-1250, shift_jis or macintosh")
+    }
+}
