@@ -1,6 +1,9 @@
-//! The state and the history of an invoice in sentences for people.
+//! An invoice as programs and people see it: JSON and CSV in [`fields`], sentences in [`story`].
 
+pub mod attempt;
+pub mod fields;
 pub mod invoice;
+pub mod json;
 pub mod refusal;
 pub mod story;
 pub mod text;

@@ -4,7 +4,11 @@
 use billing_proto::v1;
 
 use crate::{
-    output::{Card, Json, Row, json::object, node::role},
+    output::{
+        Card, Json, Row,
+        json::object,
+        node::{member_json, role},
+    },
     survey::{MemberAnswer, Survey},
     text::counted,
 };
@@ -43,7 +47,7 @@ impl Row for MemberRow {
     }
     fn json(self) -> Json {
         let reachable = self.error.is_none();
-        Json::from(self.member)
+        member_json(self.member)
             .merge(object! { role: self.role, lag: self.lag, reachable })
             .and("error", self.error)
     }
@@ -165,7 +169,10 @@ pub fn changed(mut members: Vec<v1::Member>) -> Card {
             ("now", strength(voters)),
         ],
         name: ids(|_| true, "\n"),
-        json: object! { members, voters, tolerated_failures: tolerated(voters) },
+        json: object! {
+            members: Json::list(members, member_json), voters,
+            tolerated_failures: tolerated(voters),
+        },
     }
 }
 

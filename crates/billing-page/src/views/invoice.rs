@@ -1,7 +1,8 @@
 //! One invoice: its state, its story, and the actions that fit it.
 
 use axum::response::Response;
-use billing_explain::invoice::{due, payments, terms};
+use billing_explain::fields::details;
+use billing_explain::invoice::payments;
 use billing_explain::story;
 use billing_explain::text::{clean, time};
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
@@ -72,22 +73,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
 }
 
 pub fn facts(state: &GetInvoiceResponse) -> Markup {
-    html! {
-        (fact("Customer", customer(state)))
-        (fact("Due", &state.invoice.as_ref().map(due).unwrap_or_default()))
-        (fact("Attempts", &state.attempts.to_string()))
-        @if let Some(terms) = terms(state) {
-            (fact("Provider", &format!("{}, account {}", terms.provider, terms.account)))
-            (fact("Mode", if terms.live { "Live" } else { "Test" }))
-        }
-        @if let Some(attempt) = &state.open_attempt {
-            (fact("Idempotency key", &attempt.idempotency_key))
-            (fact("Provider's object", &attempt.provider_object))
-        }
-        (fact("Payments", &payments(state).join(", ")))
-        (fact("Struck payments", &state.struck_references.join(", ")))
-        @if let Some(lease) = &state.lease { (fact("Held by", &lease.holder)) }
-    }
+    html! { @for (label, value) in details(state) { (fact(label, &value)) } }
 }
 
 fn remedy(state: &GetInvoiceResponse) -> &'static str {

@@ -81,10 +81,8 @@ impl From<RefusedLine> for Json {
     }
 }
 
-impl From<Broken> for Json {
-    fn from(broken: Broken) -> Json {
-        object! { Broken { line, reason } = broken }
-    }
+pub fn broken_json(lines: Vec<Broken>) -> Json {
+    Json::list(lines, |broken| object! { Broken { line, reason } = broken })
 }
 
 /// Shows the progress, and reports single lines as they occur.

@@ -37,11 +37,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
         (shows_dates || paid.is_bounded()).then(|| PaymentDates::new(client.clone(), read.stale));
     let batch_rows = page_size(if paid.is_bounded() { 0 } else { limit });
     let batches = matching(&client, &filter, clock.wall_ms(), batch_rows, read.stale)?
-        .map_ok(|state| InvoiceRow {
-            state,
-            paid_at: None,
-            now_ms: clock.wall_ms(),
-        })
+        .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
         .try_ready_chunks(batch_rows as usize)
         .map_err(|error| error.1);
     let dated = stream::try_unfold(

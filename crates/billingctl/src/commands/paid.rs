@@ -12,7 +12,7 @@ use futures::StreamExt;
 use super::{
     bulk::{self, Action, Change, plan::was_struck},
     context::{Context, call_each},
-    lines::{Input, RefusedLine, Reporter, unreadable},
+    lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
 use crate::{
     args::{Paid, Selection},
@@ -66,7 +66,9 @@ impl Report {
                 ("broken", broken.to_string()),
             ],
             name: paid.to_string(),
-            json: object! { paid, refused, broken, refused_lines, broken_lines },
+            json: object! {
+                paid, refused, broken, refused_lines, broken_lines: broken_json(broken_lines),
+            },
         }
     }
 }

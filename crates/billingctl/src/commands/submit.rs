@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::{
     context::{CALLS_AT_ONCE, Context},
-    lines::{Input, RefusedLine, Reporter, unreadable},
+    lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
 use crate::{
     args::{Format, InvoiceSheet},
@@ -127,9 +127,10 @@ impl Report {
             lines,
             name: submitted.to_string(),
             json: taken.merge(object! {
-                corrected, unchanged, refused, broken, refused_lines, broken_lines,
+                corrected, unchanged, refused, broken, refused_lines,
+                broken_lines: broken_json(broken_lines),
                 still_cancelled, skipped,
-                skipped_lines: Json::List(skipped_lines.into_iter().map(skipped_line).collect()),
+                skipped_lines: Json::list(skipped_lines, skipped_line),
                 totals: Json::List(totals.iter().map(total_json).collect()),
             }),
         }

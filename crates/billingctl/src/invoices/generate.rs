@@ -49,7 +49,7 @@ impl Plan {
             amount_minor: i64::try_from(amount).unwrap_or(i64::MAX),
             currency: self.currency.clone(),
             due_at: self.due_at,
-            priority: 0,
+            ..Default::default()
         }
     }
 }

@@ -1,46 +1,18 @@
 //! How invoices look, and which command ends a REVIEW.
 
-pub use billing_explain::invoice::{
-    due, id, last_decline, next_attempt, next_attempt_in_ms, payments, terms,
+pub use billing_explain::invoice::{id, last_decline, payments};
+use billing_explain::{
+    attempt::{account, attempt_state},
+    fields::{self, amount, customer_lines},
+    invoice::terms,
 };
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
 
 use super::{
     Card, Json, Row,
-    attempt::{account, attempt_lines, attempt_state},
-    json::{self, object, status, time},
-    lease::lease_lines,
+    json::{object, status},
 };
 use crate::text::quoted;
-
-impl From<v1::Invoice> for Json {
-    fn from(invoice: v1::Invoice) -> Json {
-        object! {
-            v1::Invoice {
-                invoice_id, customer_id, amount_minor, currency, due_at: due_at.as_ref().map(time),
-                priority,
-            } = invoice
-        }
-    }
-}
-
-impl From<GetInvoiceResponse> for Json {
-    fn from(mut state: GetInvoiceResponse) -> Json {
-        state.charge_references = payments(&state).to_vec();
-        object! {
-            GetInvoiceResponse {
-                invoice, status: json::status(status), lease, open_attempt, charge_reference, attempts,
-                note, applied_index, next_attempt_in_ms, reason, charge_references,
-                struck_references, last_terms,
-            } = state
-        }
-    }
-}
-
-/// The amount in minor units, and the currency: `1250 EUR`.
-pub fn amount(invoice: &v1::Invoice) -> String {
-    format!("{} {}", invoice.amount_minor, invoice.currency)
-}
 
 /// A row of `charge list`: the JSON of the invoice, with the columns of its open attempt.
 pub struct ChargeRow(pub GetInvoiceResponse);
@@ -88,40 +60,11 @@ impl Row for ChargeRow {
 
 /// The answer of `invoice get`. `now_ms` and `zone` are this machine's clock and time zone.
 pub fn invoice(state: GetInvoiceResponse, now_ms: u64, zone: &jiff::tz::TimeZone) -> Card {
-    let mut lines = vec![
-        ("invoice", id(&state)),
-        ("status", status(state.status)),
-        ("next attempt", next_attempt(&state, now_ms, zone)),
-        ("reason", state.reason.clone()),
-        ("note", state.note.clone()),
-        ("next", review_next(&state)),
-    ];
-    if let Some(invoice) = &state.invoice {
-        lines.extend(customer_lines(invoice));
-        lines.push(("due", due(invoice)));
-        lines.push(("priority", invoice.priority.to_string()));
-    }
-    lines.push(("charge", payments(&state).join(", ")));
-    lines.push(("attempts", state.attempts.to_string()));
-    match &state.open_attempt {
-        Some(attempt) => lines.extend(attempt_lines(attempt)),
-        None => lines.push(("provider", terms(&state).map(account).unwrap_or_default())),
-    }
-    if let Some(lease) = &state.lease {
-        lines.extend(lease_lines(lease).into_iter().skip(1));
-    }
     Card {
-        lines,
+        lines: fields::lines(&state, now_ms, zone, review_next(&state)),
         name: id(&state),
         json: state.into(),
     }
-}
-
-fn customer_lines(invoice: &v1::Invoice) -> [(&'static str, String); 2] {
-    [
-        ("customer", invoice.customer_id.clone()),
-        ("amount", format!("{} (minor units)", amount(invoice))),
-    ]
 }
 
 /// The commands by which an operator ends a REVIEW. Empty for an invoice in another status.
@@ -225,13 +168,7 @@ mod tests {
                 .find(|(label, _)| *label == "provider");
             (
                 provider.expect("a line for the provider").1,
-                InvoiceRow {
-                    state: state.clone(),
-                    paid_at: None,
-                    now_ms: 0,
-                }
-                .cells()[2]
-                    .clone(),
+                InvoiceRow::new(state.clone(), 0).cells()[2].clone(),
                 ChargeRow(state).cells()[5].clone(),
             )
         };

@@ -1,24 +1,13 @@
 //! How leases, and the answers of `billingctl lease`, look.
 
+use billing_explain::attempt::{attempt_lines, lease_lines};
 use billing_proto::v1;
 
 use super::{
     Card, Json, Row,
-    attempt::attempt_lines,
-    json::{enum_name, hex, object, status},
+    json::{enum_name, object, status},
 };
 use crate::text::span;
-
-impl From<v1::Lease> for Json {
-    fn from(lease: v1::Lease) -> Json {
-        object! {
-            v1::Lease {
-                invoice_id, token: token.to_string(), holder, session_id: hex(&session_id),
-                expires_in_ms,
-            } = lease
-        }
-    }
-}
 
 impl Row for v1::Lease {
     const HEADERS: &'static [&'static str] = &["INVOICE", "TOKEN", "HOLDER", "EXPIRES IN"];
@@ -35,15 +24,6 @@ impl Row for v1::Lease {
     fn json(self) -> Json {
         self.into()
     }
-}
-
-pub fn lease_lines(lease: &v1::Lease) -> Vec<(&'static str, String)> {
-    vec![
-        ("invoice", lease.invoice_id.clone()),
-        ("token", lease.token.to_string()),
-        ("holder", lease.holder.clone()),
-        ("expires in", span(lease.expires_in_ms)),
-    ]
 }
 
 /// A lease that was acquired or renewed. `open_attempt`: a charge attempt in doubt, which the new

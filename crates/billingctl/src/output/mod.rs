@@ -1,14 +1,12 @@
 //! How answers look: each kind of answer has its JSON for programs and its lines or cells for
 //! people in one place, and [`Printer`] writes the one that was asked for. Calls no node.
 
-mod attempt;
 pub mod audit;
 pub mod backup;
 pub mod certificate;
 pub mod csv;
 pub mod invoice;
 mod invoice_row;
-pub mod json;
 pub mod lease;
 pub mod node;
 mod printer;
@@ -16,6 +14,8 @@ pub mod story;
 mod table;
 pub mod token;
 
-pub use invoice_row::InvoiceRow;
-pub use json::Json;
+pub use billing_explain::{
+    fields::InvoiceRow,
+    json::{self, Json},
+};
 pub use printer::{Card, Listing, Printer, Row};

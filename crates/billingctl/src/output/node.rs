@@ -18,29 +18,26 @@ pub struct Node {
     pub answer: Result<GetStatusResponse, String>,
 }
 
-impl From<GetStatusResponse> for Json {
-    fn from(answer: GetStatusResponse) -> Json {
-        object! {
-            GetStatusResponse {
-                node_id, ledger_id, role: self::role(role), term, leader_id, leader_address, members,
-                last_log_index, committed_index, applied_index, snapshot_index, cluster_time_ms,
-                state_hash: hex(&state_hash), state_hash_index, charges_allowed,
-                invoices: by_status(named(&invoices)), leases, sessions, wall_clock_alarm,
-                charge_alarms, version, format, paused_providers,
-                wall_time: wall_time.as_ref().map(time), fsync_p50_us, fsync_p99_us,
-                first_log_index, data_bytes, waiters, release, release_in_use, disk_free_bytes,
-                disk_size_bytes, disk_full_in_s, disk_full, grants_in_ms, not_ready,
-                pending_retries,
-            } = answer
-        }
+fn status_json(answer: GetStatusResponse) -> Json {
+    object! {
+        GetStatusResponse {
+            node_id, ledger_id, role: self::role(role), term, leader_id, leader_address,
+            members: Json::list(members, member_json),
+            last_log_index, committed_index, applied_index, snapshot_index, cluster_time_ms,
+            state_hash: hex(&state_hash), state_hash_index, charges_allowed,
+            invoices: by_status(named(&invoices)), leases, sessions, wall_clock_alarm,
+            charge_alarms, version, format, paused_providers,
+            wall_time: wall_time.as_ref().map(time), fsync_p50_us, fsync_p99_us,
+            first_log_index, data_bytes, waiters, release, release_in_use, disk_free_bytes,
+            disk_size_bytes, disk_full_in_s, disk_full, grants_in_ms, not_ready,
+            pending_retries,
+        } = answer
     }
 }
 
-impl From<v1::Member> for Json {
-    fn from(member: v1::Member) -> Json {
-        object! {
-            v1::Member { node_id, client_address, raft_address, voter, matched_index } = member
-        }
+pub fn member_json(member: v1::Member) -> Json {
+    object! {
+        v1::Member { node_id, client_address, raft_address, voter, matched_index } = member
     }
 }
 
@@ -109,7 +106,7 @@ impl Row for Node {
     fn json(self) -> Json {
         let Node { endpoint, answer } = self;
         match answer {
-            Ok(status) => object! { endpoint, status },
+            Ok(status) => object! { endpoint, status: status_json(status) },
             Err(error) => object! { endpoint, error },
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Change, Outcome};
 use crate::{
-    commands::{cancellation::has_open_payment, context::Context},
+    commands::{cancellation::has_open_payment, context::Context, lines::broken_json},
     failure::{Exit, Problem},
     invoices::Broken,
     output::{
@@ -114,7 +114,10 @@ pub fn print(
     ];
     let others = others.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(others.map(|(label, count)| (label, count.to_string())));
-    let summary = object! { dry_run, would_change, changed, unchanged, refused, unknown, broken, broken_lines };
+    let summary = object! {
+        dry_run, would_change, changed, unchanged, refused, unknown, broken,
+        broken_lines: broken_json(broken_lines),
+    };
     let rows = changes.iter().collect();
     let printed = context
         .printer()

@@ -6,14 +6,16 @@
 
 use std::borrow::Cow;
 
-pub use billing_explain::text::time;
 use billing_proto::v1;
 use serde::{Serialize, Serializer};
 use serde_json::Number;
 
+pub use crate::{object, text::time};
+
 /// `serde_json::Value` sorts the fields of an object. Its feature that keeps them in order would
 /// apply to every crate in the same build.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Json {
     Null,
     Bool(bool),
@@ -27,22 +29,27 @@ pub enum Json {
 ///
 /// `object! { v1::Lease { invoice_id, token: token.to_string() } = lease }`: an object with all
 /// fields of a struct. It does not compile without one of them, so no new field is forgotten.
+#[macro_export]
 macro_rules! object {
-    (@value $field:ident) => { $crate::output::Json::from($field) };
-    (@value $field:ident $value:expr) => { $crate::output::Json::from($value) };
+    (@value $field:ident) => { $crate::json::Json::from($field) };
+    (@value $field:ident $value:expr) => { $crate::json::Json::from($value) };
     ($($field:ident $(: $value:expr)?),* $(,)?) => {
-        $crate::output::Json::Object(vec![
-            $((stringify!($field).into(), $crate::output::json::object!(@value $field $($value)?))),*
+        $crate::json::Json::Object(vec![
+            $((stringify!($field).into(), $crate::object!(@value $field $($value)?))),*
         ])
     };
     ($type:path { $($field:ident $(: $value:expr)?),* $(,)? } = $from:expr) => {{
         let $type { $($field),* } = $from;
-        $crate::output::json::object! { $($field $(: $value)?),* }
+        $crate::object! { $($field $(: $value)?),* }
     }};
 }
-pub(crate) use object;
 
 impl Json {
+    /// A list of items whose type has no conversion into [`Json`].
+    pub fn list<T>(items: Vec<T>, json: impl FnMut(T) -> Json) -> Json {
+        Json::List(items.into_iter().map(json).collect())
+    }
+
     /// Adds a field that is left out when it has no value.
     pub fn and(self, name: &'static str, value: Option<impl Into<Json>>) -> Json {
         match value {
@@ -108,13 +115,13 @@ impl<T: Into<Json>> From<Option<T>> for Json {
 
 impl<T: Into<Json>> From<Vec<T>> for Json {
     fn from(items: Vec<T>) -> Json {
-        Json::List(items.into_iter().map(Into::into).collect())
+        Json::list(items, Into::into)
     }
 }
 
 /// Lower-case hex.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// `PAID` for INVOICE_STATUS_PAID.
@@ -127,7 +134,7 @@ pub fn status(status: impl Into<i32>) -> String {
 }
 
 /// The name of an enum's value, without the prefix. A value of a newer server, which this
-/// billingctl has no name for, is shown by its number.
+/// program has no name for, is shown by its number.
 pub fn enum_name<E: TryFrom<i32>>(number: i32, name: fn(&E) -> &str, prefix: &str) -> String {
     match E::try_from(number) {
         Ok(value) => name(&value).trim_start_matches(prefix).to_owned(),

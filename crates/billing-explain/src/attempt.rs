@@ -1,11 +1,32 @@
-//! How charge attempts look.
+//! Leases and charge attempts as JSON, and as labelled values for people.
 
 use billing_proto::v1;
 
-use super::{
-    Json,
-    json::{enum_name, hex, object},
+use crate::{
+    json::{Json, enum_name, hex, object},
+    text::span,
 };
+
+impl From<v1::Lease> for Json {
+    fn from(lease: v1::Lease) -> Json {
+        object! {
+            v1::Lease {
+                invoice_id, token: token.to_string(), holder, session_id: hex(&session_id),
+                expires_in_ms,
+            } = lease
+        }
+    }
+}
+
+/// The invoice, the token, the holder and the time left.
+pub fn lease_lines(lease: &v1::Lease) -> Vec<(&'static str, String)> {
+    vec![
+        ("invoice", lease.invoice_id.clone()),
+        ("token", lease.token.to_string()),
+        ("holder", lease.holder.clone()),
+        ("expires in", span(lease.expires_in_ms)),
+    ]
+}
 
 impl From<v1::ChargeTerms> for Json {
     fn from(terms: v1::ChargeTerms) -> Json {
@@ -41,6 +62,7 @@ impl From<v1::ChargeAttempt> for Json {
     }
 }
 
+/// `OPEN`, `WITHDRAWN` and so on.
 pub fn attempt_state(attempt: &v1::ChargeAttempt) -> String {
     if attempt.withdrawn {
         return "WITHDRAWN".to_owned();
@@ -52,6 +74,7 @@ pub fn attempt_state(attempt: &v1::ChargeAttempt) -> String {
     )
 }
 
+/// The labelled values of an open attempt.
 pub fn attempt_lines(attempt: &v1::ChargeAttempt) -> Vec<(&'static str, String)> {
     let taken_over = if attempt.taken_over {
         ", taken over"
