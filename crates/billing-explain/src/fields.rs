@@ -1,5 +1,6 @@
 //! Every form in which programs and people see the fields of an invoice: JSON, CSV, the lines of
-//! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file alone.
+//! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file
+//! alone.
 
 use billing_core::WallTime;
 use billing_proto::{

@@ -1,4 +1,4 @@
-//! The operator's actions: when the page offers each, what it checks first, and what it calls.
+//! The operator's actions: when the web UI offers each, what it checks first, and what it calls.
 //! The ledger has the rules about money. The checks here catch a person's mistakes, like those of
 //! `billingctl`.
 
@@ -100,7 +100,7 @@ impl Action {
         matches!(self, Action::Charged | Action::MarkPaid)
     }
 
-    /// Whether the page offers this action for the invoice.
+    /// Whether the web UI offers this action for the invoice.
     pub fn fits(self, state: &GetInvoiceResponse) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
         let (status, attempt) = (state.status(), state.open_attempt.as_ref());

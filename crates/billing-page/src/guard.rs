@@ -1,5 +1,5 @@
-//! Keeps other web sites from reading the page, or acting through the viewer's browser. The checks
-//! use no cookie, because a browser also sends a client certificate without being asked.
+//! Keeps other web sites from reading the web UI, or acting through the viewer's browser. The
+//! checks use no cookie, because a browser also sends a client certificate without being asked.
 
 use std::net::IpAddr;
 

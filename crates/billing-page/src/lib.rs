@@ -1,7 +1,7 @@
-//! The web page of a node: the charge run, its invoices, and the actions of the operator.
+//! The web UI of a node: the charge run, its invoices, and the actions of the operator.
 //!
-//! The page is a gRPC client of its own node, and calls it with the viewer's identity. So the node
-//! checks the roles, and the audit log names the viewer. See docs/operate/page.md.
+//! The web UI is a gRPC client of its own node, and calls it with the viewer's identity. So the
+//! node checks the roles, and the audit log names the viewer. See docs/operate/page.md.
 
 mod actions;
 mod api;
@@ -24,12 +24,12 @@ pub use api::NodeApi;
 /// Whether this node reaches each other member, by node id. A missing id means "not known yet".
 pub type Reach = watch::Receiver<BTreeMap<u64, bool>>;
 
-/// How browsers reach the page.
+/// How browsers reach the web UI.
 #[derive(Clone)]
 pub struct Options {
     /// Whether the listener uses TLS.
     pub tls: bool,
-    /// The configured addresses, as `host:port`. Without TLS, the page answers only under their
+    /// The configured addresses, as `host:port`. Without TLS, the web UI answers only under their
     /// host names, `localhost` and IP addresses.
     pub addresses: Vec<String>,
 }
@@ -44,7 +44,7 @@ struct Site {
     history: Mutex<progress::History>,
 }
 
-/// Serves the page on all paths. Each request must have a [`billing_access::Origin`] extension.
+/// Serves the web UI on all paths. Each request must have a [`billing_access::Origin`] extension.
 ///
 /// Spawns a task that samples the invoice counts until the router is dropped.
 pub fn router(node: NodeApi, reach: Reach, env: Env, options: Options) -> axum::Router {

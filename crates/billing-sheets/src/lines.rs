@@ -10,7 +10,7 @@ use std::{
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
-use crate::{Encoding, Options, Unreadable, workbook};
+use crate::{Options, Unreadable, workbook};
 
 /// Larger files are refused.
 const FILE_BYTES_MAX: u64 = 1 << 30;

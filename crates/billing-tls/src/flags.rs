@@ -22,7 +22,7 @@ pub trait ClientVariables {
 /// The flags. They may stand before or after a subcommand.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientFlags<V: ClientVariables> {
-    /// Connect to the nodes with TLS, and trust the authorities in this PEM file.
+    /// Connect to the nodes with TLS, and trust the CAs in this PEM file.
     #[arg(long, global = true, value_name = "FILE", env = V::CACERT, hide_env_values = true,
           help_heading = HEADING)]
     pub cacert: Option<PathBuf>,

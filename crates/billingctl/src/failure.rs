@@ -1,5 +1,5 @@
-//! How `billingctl` ends: the exit code of each outcome, and the message with the next step. A lost
-//! answer is an unknown outcome, never a failed one.
+//! How `billingctl` exits: the exit code of each outcome, and the message with the next step. A
+//! lost answer is an unknown outcome, never a failed one.
 
 use std::io;
 

@@ -59,7 +59,7 @@ pub fn payments(bytes: &[u8]) {
 /// A due date.
 pub fn due(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes)
-        && let Ok(time) = due_at(text)
+        && let Ok(time) = due_at(text, &jiff::tz::TimeZone::UTC)
     {
         assert!(time.seconds.unsigned_abs() < 1 << 40);
     }

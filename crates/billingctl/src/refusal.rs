@@ -24,7 +24,7 @@ pub fn explained(rejection: &Rejection) -> Message {
 fn next_after(rejection: &Rejection) -> String {
     let id = |invoice: &InvoiceId| quoted(invoice.as_str());
     match rejection {
-        Rejection::NotBootstrapped => "start every founding node once with --bootstrap".to_owned(),
+        Rejection::NotBootstrapped => "start every initial member once with --bootstrap".to_owned(),
         Rejection::StaleToken { .. }
         | Rejection::LeaseExpired { .. }
         | Rejection::LeaseEnded { .. } => {

@@ -16,7 +16,7 @@ pub enum Audit {
     },
     /// Read the audit log and recompute its hash chain.
     ///
-    /// Ends with 2 if a record was changed, removed or inserted, and names the first such record.
+    /// Exits with 2 if a record was changed, removed or inserted, and names the first such record.
     Verify {
         /// The hash that the last record must have, such as one that an earlier verify printed.
         #[arg(long, value_name = "HEX")]

@@ -52,10 +52,10 @@ pub struct IssueCert {
 
 #[derive(Debug, Args)]
 pub struct CertificateOptions {
-    /// The folder of the authority (ca.crt, ca.key) and of the certificates.
+    /// The folder of the CA (ca.crt, ca.key) and of the certificates.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// How long each certificate is valid, at most until the authority's ten years end.
+    /// How long each certificate is valid, at most until the CA expires after ten years.
     #[arg(long, value_name = "SPAN", value_parser = timeout, default_value = "365d")]
     pub valid_for: Duration,
 }
@@ -96,7 +96,7 @@ fn client_name(name: &str) -> Result<String, String> {
     // Some file systems ignore case.
     let lower = name.to_lowercase();
     if lower == "ca" || lower.starts_with("node-") {
-        return Err("`ca` and `node-...` are the names of the authority and the nodes".to_owned());
+        return Err("`ca` and `node-...` are the names of the CA and the nodes".to_owned());
     }
     Ok(name.to_owned())
 }

@@ -42,7 +42,7 @@ Examples:
 pub enum Cluster {
     /// Show the status of every endpoint.
     ///
-    /// Ends with 2 unless all endpoints answer and name the same leader.
+    /// Exits with 2 unless all endpoints answer and name the same leader.
     Status,
     /// Show the members of the cluster: role, vote, addresses, log position, and whether the node
     /// answers.
@@ -67,7 +67,7 @@ pub enum Cluster {
     Remove(Remove),
     /// Transfer the leadership to another voter, for example before a machine is serviced.
     ///
-    /// Ends when the other node leads.
+    /// Exits when the other node leads.
     TransferLeader {
         /// The id of the new leader. Default: the voter with the longest log.
         #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
@@ -115,7 +115,7 @@ pub enum Cluster {
     /// is charged before `billingctl cluster allow-charges`.
     #[command(after_help = RESTORE_EXAMPLES)]
     Restore(Restore),
-    /// Create a private certificate authority, and a certificate for each node.
+    /// Create a private CA, and a certificate for each node.
     ///
     /// Writes ca.crt, ca.key, node-ID.crt and node-ID.key, and prints the commands that start the
     /// nodes. Needs no cluster, and overwrites no file.
@@ -123,7 +123,7 @@ pub enum Cluster {
     InitTls(InitTls),
     /// Issue or renew the certificate of a node, a person or a program.
     ///
-    /// Signs with the authority that init-tls created. Needs no cluster.
+    /// Signs with the CA that init-tls created. Needs no cluster.
     #[command(after_help = ISSUE_CERT_EXAMPLES)]
     IssueCert(IssueCert),
     /// Allow charges after a restore, or after a bootstrap that was not the first. Audited.

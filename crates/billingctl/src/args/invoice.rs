@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::selection::{Filter, PaymentFilter, Selection};
-use super::shared::{Limit, Read, Reason, span};
+use super::shared::{Limit, Read, Reason, Zone, span};
 
 const RETRY_USAGE: &str = "\
 billingctl invoice retry [OPTIONS] <INVOICE_ID>...
@@ -28,7 +28,7 @@ const REQUEUE_USAGE: &str =
 const LIST_EXAMPLES: &str = "\
 Examples:
   billingctl invoice list --unpaid --since 2026-12-01     who did not pay, and why
-  billingctl invoice list --paid-since today -o csv > paid.csv";
+  billingctl invoice list --paid-since today --time-zone local -o csv > paid.csv";
 
 const RETRY_EXAMPLES: &str = "\
 Examples:
@@ -59,8 +59,8 @@ pub enum Invoice {
     /// Submit invoices from a CSV file or an .xlsx workbook.
     ///
     /// The columns are invoice_id,customer_id,amount_minor,currency,due_at,priority (the last two
-    /// are optional). due_at is RFC 3339 (2026-12-01T09:00:00Z) or a date (2026-12-01, midnight
-    /// UTC); empty means now. amount_minor is in the currency's minor unit (cents).
+    /// are optional). due_at is RFC 3339 (2026-12-01T09:00:00Z) or a date (2026-12-01, midnight in
+    /// --time-zone); empty means now. amount_minor is in the currency's minor unit (cents).
     ///
     /// Exports of spreadsheets and accounting programs work too. billingctl finds the separator and
     /// the header, skips titles, totals and paid invoices, and proposes flags for other headings.
@@ -158,6 +158,8 @@ pub struct List {
     pub filter: Filter,
     #[command(flatten)]
     pub payment: PaymentFilter,
+    #[command(flatten)]
+    pub zone: Zone,
     /// Leave the payment dates empty. This is faster, since they come from the audit log.
     #[arg(long, conflicts_with_all = ["paid_since", "paid_before"])]
     pub no_payment_dates: bool,
@@ -184,9 +186,12 @@ pub struct Generate {
     /// The currency (ISO 4217).
     #[arg(long, value_name = "CODE", default_value = "EUR")]
     pub currency: String,
-    /// The due date of all invoices: RFC 3339 or a date. Default: due when submitted.
+    /// The due date of all invoices: 2026-12-01, RFC 3339, today, or 30d for 30 days ago. Default:
+    /// due when submitted.
     #[arg(long, value_name = "TIME")]
     pub due: Option<String>,
+    #[command(flatten)]
+    pub zone: Zone,
     /// Submit the invoices instead of printing them.
     #[arg(long)]
     pub submit: bool,

@@ -17,13 +17,13 @@ Examples:
 pub enum Lease {
     /// Acquire the lease on an invoice, or hold it while a command runs.
     ///
-    /// Without a command: prints the lease and its token, and ends. The lease lasts for --ttl.
+    /// Without a command: prints the lease and its token, and exits. The lease lasts for --ttl.
     ///
-    /// With a command: renews the lease while the command runs, and ends with the command's exit
-    /// code (126 or 127 if it cannot be started, 128 + n if signal n ended it). The command finds
+    /// With a command: renews the lease while the command runs, and exits with the command's exit
+    /// code (126 or 127 if it cannot be started, 128 + n if signal n killed it). The command finds
     /// BILLING_INVOICE and BILLING_TOKEN in its environment. When the lease is lost, the command
-    /// gets SIGTERM, and SIGKILL 5 s later, and billingctl ends with 2. When billingctl is killed,
-    /// the command ends in the same way, before another holder can get the lease.
+    /// gets SIGTERM, and SIGKILL 5 s later, and billingctl exits with 2. When billingctl is killed,
+    /// the command is stopped in the same way, before another holder can get the lease.
     ///
     /// The signal may come too late, for example after the machine slept. Systems that the command
     /// changes should therefore check the token.
@@ -67,7 +67,7 @@ pub enum Lease {
     },
     /// Print grants and ends of leases as they happen, each with its index, until Ctrl-C.
     ///
-    /// Continues over another node when one fails. Ctrl-C ends it with 0 and prints the --from that
+    /// Continues over another node when one fails. Ctrl-C exits with 0 and prints the --from that
     /// resumes it: no event is missed or repeated. Renewals are not shown. A --from index that the
     /// cluster no longer keeps is refused (1): start again with --list.
     ///
@@ -114,7 +114,7 @@ pub struct Watch {
     /// First print the current leases, without an index.
     #[arg(long, conflicts_with = "from")]
     pub list: bool,
-    /// End after so many events. The leases that --list prints do not count.
+    /// Exit after so many events. The leases that --list prints do not count.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
 }

@@ -29,8 +29,8 @@ pub use charge::{Charge, Resolve};
 pub use cluster::{Add, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use invoice::{Cancel, Generate, Invoice, List, Paid, Retry};
 pub use lease::{Acquire, Lease, Watch};
-pub use selection::{Filter, Selection, TimeBound};
-pub use shared::Limit;
+pub use selection::{Filter, Selection};
+pub use shared::{Limit, Zone};
 pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
 pub use source::Source;
 pub use source_init::{SourceFileVersion, SourceInit, SourceUnit};
@@ -170,8 +170,8 @@ pub enum Noun {
     /// Asks every endpoint and every member twice, and changes nothing. Each line says ok, WARN or
     /// FAIL, with the next step below it.
     ///
-    /// Ends with 0 if no check fails (warnings do not count), with 1 if one fails, and with 2 if no
-    /// node answers.
+    /// Exits with 0 if no check fails (warnings do not count), with 1 if one fails, and with 2 if
+    /// no node answers.
     #[command(after_help = DOCTOR_EXAMPLES)]
     Doctor,
     /// Print a completion script for a shell.

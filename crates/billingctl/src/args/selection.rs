@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use billing_proto::v1::InvoiceStatus;
+use billing_sheets::TimeArg;
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
 
-const DAY_MS: i64 = 86_400_000;
+use super::shared::Zone;
+
 const FILTERS: &str = "Filters";
 
 // An invoice must match every flag that is given.
@@ -26,23 +27,23 @@ pub struct Filter {
     /// Only invoices whose last decline has this code, such as expired_card.
     #[arg(long, value_name = "CODE", value_parser = NonEmptyStringValueParser::new(), help_heading = FILTERS)]
     pub declined: Option<String>,
-    /// Only invoices due at or after this time: 2026-12-01 or today (midnight UTC), RFC 3339, now,
-    /// or 30d for 30 days ago.
-    #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = time, help_heading = FILTERS)]
-    pub due_since: Option<TimeBound>,
+    /// Only invoices due at or after this time: 2026-12-01, 2026-12, 2026-12-01T09:00, RFC 3339,
+    /// today, yesterday, last-month, now, or 30d for 30 days ago. A day or a month means its start.
+    #[arg(long, visible_alias = "since", value_name = "TIME", help_heading = FILTERS)]
+    pub due_since: Option<TimeArg>,
     /// Only invoices due before this time.
-    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FILTERS)]
-    pub due_before: Option<TimeBound>,
+    #[arg(long, value_name = "TIME", help_heading = FILTERS)]
+    pub due_before: Option<TimeArg>,
 }
 
 #[derive(Debug, Args)]
 pub struct PaymentFilter {
     /// Only invoices that became PAID at or after this time.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "unpaid", help_heading = FILTERS)]
-    pub paid_since: Option<TimeBound>,
+    #[arg(long, value_name = "TIME", conflicts_with = "unpaid", help_heading = FILTERS)]
+    pub paid_since: Option<TimeArg>,
     /// Only invoices that became PAID before this time.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "unpaid", help_heading = FILTERS)]
-    pub paid_before: Option<TimeBound>,
+    #[arg(long, value_name = "TIME", conflicts_with = "unpaid", help_heading = FILTERS)]
+    pub paid_before: Option<TimeArg>,
 }
 
 // The invoices that a command changes: one id, a file, or a filter.
@@ -68,50 +69,15 @@ pub struct Selection {
     pub expect: Option<u64>,
     #[command(flatten)]
     pub filter: Filter,
+    // Not a part of `Filter`: by itself, it would count as a filter that selects every invoice.
+    #[command(flatten)]
+    pub zone: Zone,
 }
 
 impl Selection {
     /// The id, if the command is to change one invoice.
     pub fn single(&self) -> Option<String> {
         self.invoice_id.clone().filter(|_| !self.dry_run)
-    }
-}
-
-/// One end of a period.
-#[derive(Clone, Copy, Debug)]
-pub enum TimeBound {
-    At(Timestamp),
-    Today,
-    AgoMs(i64),
-}
-
-impl TimeBound {
-    pub fn unix_ms(self, now_ms: u64) -> i64 {
-        let now_ms = i64::try_from(now_ms).unwrap_or(i64::MAX);
-        match self {
-            TimeBound::At(time) => time.as_millisecond(),
-            TimeBound::Today => now_ms - now_ms % DAY_MS,
-            TimeBound::AgoMs(ms) => now_ms - ms,
-        }
-    }
-}
-
-fn time(text: &str) -> Result<TimeBound, &'static str> {
-    let midnight = || {
-        // jiff also reads a date from a time without a zone, and would drop the hours.
-        let date: Date = text.parse().ok().filter(|_| text.len() == 10)?;
-        Some(date.to_zoned(TimeZone::UTC).ok()?.timestamp())
-    };
-    let ago = || {
-        let ms = humantime::parse_duration(text).ok()?.as_millis();
-        ms.try_into().ok().map(TimeBound::AgoMs)
-    };
-    match text {
-        "now" => Ok(TimeBound::AgoMs(0)),
-        "today" => Ok(TimeBound::Today),
-        _ => (text.parse().ok().or_else(midnight).map(TimeBound::At))
-            .or_else(ago)
-            .ok_or("write 2026-12-01, 2026-12-01T09:00:00Z, today, now, or 30d for 30 days ago"),
     }
 }
 

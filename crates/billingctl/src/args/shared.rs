@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use jiff::tz::TimeZone;
 
 #[derive(Debug, Args)]
 pub struct Read {
@@ -23,6 +24,20 @@ pub struct Reason {
     /// The reason, for the audit log.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct Zone {
+    /// The time zone of dates, and of times without an offset: a name such as Europe/Berlin, or
+    /// local for that of this machine. Default: UTC.
+    #[arg(long, value_name = "ZONE", value_parser = billing_sheets::time_zone)]
+    pub time_zone: Option<TimeZone>,
+}
+
+impl Zone {
+    pub fn or_utc(&self) -> TimeZone {
+        self.time_zone.clone().unwrap_or(TimeZone::UTC)
+    }
 }
 
 /// A time-out: a span above zero.

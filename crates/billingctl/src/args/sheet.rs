@@ -4,6 +4,8 @@ use billing_core::Currency;
 use billing_sheets::{Encoding, Mapping, Options};
 use clap::{Args, ValueEnum};
 
+use super::shared::Zone;
+
 const HEADING: &str = "Reading the file";
 
 // For every kind of file.
@@ -56,6 +58,8 @@ pub struct InvoiceSheet {
     /// repeated.
     #[arg(long, value_name = "HEADING", help_heading = HEADING)]
     pub ignore_column: Vec<String>,
+    #[command(flatten)]
+    pub zone: Zone,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

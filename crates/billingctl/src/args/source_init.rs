@@ -14,7 +14,7 @@ Examples:
 
 /// Find the table of invoices, and write a draft of billing.toml.
 ///
-/// Asks about everything that may change what is owed, and then ends with 2. Answer with options,
+/// Asks about everything that may change what is owed, and then exits with 2. Answer with options,
 /// or edit the draft. Prints the SQL that prepares the database, and the GRANTs for the worker. The
 /// file never contains a password.
 #[derive(Debug, Args)]

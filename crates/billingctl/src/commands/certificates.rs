@@ -30,7 +30,7 @@ pub fn init_tls(mut context: Context<'_, '_>, init: &InitTls) -> Result<Exit, Pr
     for subject in node_subjects(&init.nodes)? {
         issued.push(authority.issue(subject, now, init.options.valid_for)?);
     }
-    let next = "add or renew certificates with `billingctl cluster issue-cert`; a new authority needs another --dir";
+    let next = "add or renew certificates with `billingctl cluster issue-cert`; a new CA needs another --dir";
     refuse_existing(dir, &issued, next)?;
     write_all(&mut context, dir, issued, false)?;
     for line in first_commands(dir, &init.nodes) {

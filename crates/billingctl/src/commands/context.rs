@@ -8,11 +8,13 @@ use std::{
 };
 
 use billing_env::Env;
+use billing_sheets::{TimeArg, zone_name};
 use futures::{Stream, StreamExt};
+use jiff::{Timestamp, Zoned};
 
 use crate::{
     Streams,
-    args::{Global, Limit},
+    args::{Global, Limit, Zone},
     cluster::Cluster,
     failure::{Exit, Problem},
     output::{Card, Printer, Row},
@@ -97,6 +99,22 @@ impl Context<'_, '_> {
         Ok(Exit::Done)
     }
 
+    /// The current time in the zone of `--time-zone`. Names the zone on stderr if it decides the
+    /// meaning of one of `times`.
+    pub fn now_for(&mut self, zone: &Zone, times: &[Option<TimeArg>]) -> Zoned {
+        let now = self.now_in(zone);
+        if times.iter().flatten().any(|time| time.depends_on_zone()) {
+            self.say(&zone_note(&now));
+        }
+        now
+    }
+
+    pub fn now_in(&self, zone: &Zone) -> Zoned {
+        let now_ms = i64::try_from(self.env.clock.wall_ms()).unwrap_or(i64::MAX);
+        let now = Timestamp::from_millisecond(now_ms).unwrap_or(Timestamp::MAX);
+        now.to_zoned(zone.or_utc())
+    }
+
     /// Writes a line to stderr, after the output so far.
     pub fn say(&mut self, text: &str) {
         // A failed write to stdout fails the command when it ends.
@@ -138,6 +156,11 @@ impl Context<'_, '_> {
             "nothing changed; to go on, add --yes",
         ))
     }
+}
+
+/// Tells the operator how the dates of the command are read.
+pub fn zone_note(now: &Zoned) -> String {
+    format!("reading dates in time zone {}", zone_name(now))
 }
 
 /// How many rows to request at a time, to print `limit` rows (0: all) and to learn whether there

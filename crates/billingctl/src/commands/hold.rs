@@ -176,11 +176,11 @@ impl Running {
             tokio::select! {
                 biased;
                 ended = self.child.wait() => {
-                    let status = ended.map_err(|error| Problem::unknown(format!("cannot tell how {name} ended: {error}"), ""))?;
+                    let status = ended.map_err(|error| Problem::unknown(format!("cannot tell how {name} exited: {error}"), ""))?;
                     // If the machine slept, the lease may have ended before the command did.
                     return match guard.loss() {
                         None => Ok(exit_of(status)),
-                        Some(loss) => Err(lost(guard, name, &loss, "ended after that")),
+                        Some(loss) => Err(lost(guard, name, &loss, "exited after that")),
                     };
                 }
                 loss = guard.lost() => {

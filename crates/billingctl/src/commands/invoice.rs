@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use billing_core::{CustomerId, InvoiceId, currency::Currency};
+use billing_sheets::{BadTime, TimeArg};
 
 use super::{
     bulk::{self, Action},
@@ -13,7 +14,7 @@ use super::{
 use crate::{
     args::{Generate, Invoice as Verb},
     failure::{Exit, Problem},
-    invoices::{Plan, due_at, write_csv},
+    invoices::{Plan, wire_time, write_csv},
     output::invoice,
 };
 
@@ -56,7 +57,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
     }
 }
 
-async fn generate(context: Context<'_, '_>, generate: Generate) -> Result<Exit, Problem> {
+async fn generate(mut context: Context<'_, '_>, generate: Generate) -> Result<Exit, Problem> {
     let Generate {
         count,
         seed,
@@ -64,20 +65,31 @@ async fn generate(context: Context<'_, '_>, generate: Generate) -> Result<Exit, 
         customers,
         currency,
         due,
+        zone,
         submit,
     } = generate;
     let refused = |bound: &dyn std::fmt::Display| {
         Problem::refused(bound.to_string(), "see billingctl invoice generate --help")
     };
     let currency = Currency::new(&currency).map_err(|bound| refused(&bound))?;
-    let due_at = due.as_deref().map(due_at).transpose();
+    let bad_due = |error: BadTime| refused(&format_args!("--due: {error}"));
+    let due = due
+        .as_deref()
+        .map(str::parse::<TimeArg>)
+        .transpose()
+        .map_err(bad_due)?;
+    let now = context.now_for(&zone, &[due]);
+    let due_at = due
+        .map(|due| due.start(&now))
+        .transpose()
+        .map_err(bad_due)?;
     let plan = Plan {
         count,
         seed,
         prefix,
         customers,
         currency: currency.as_str().to_owned(),
-        due_at: due_at.map_err(|bound| refused(&bound))?,
+        due_at: due_at.map(wire_time),
     };
     // The last invoice has the longest ids: if they are within bounds, all are.
     if let Some(last) = plan.last() {

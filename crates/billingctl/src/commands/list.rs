@@ -4,7 +4,9 @@ use std::{future::ready, ops::Range};
 
 use billing_client::Client;
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
+use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use jiff::Zoned;
 use prost_types::Timestamp;
 
 use super::{
@@ -12,7 +14,7 @@ use super::{
     payment_dates::PaymentDates,
 };
 use crate::{
-    args::{Filter, Format, List, TimeBound},
+    args::{Filter, Format, List},
     failure::{Exit, Problem},
     output::{InvoiceRow, invoice::last_decline},
 };
@@ -21,13 +23,21 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let List {
         mut filter,
         payment,
+        zone,
         no_payment_dates,
         limit,
         read,
     } = list;
     let clock = context.env.clock.clone();
     let limit = context.limit(&limit);
-    let paid = Period::new(payment.paid_since, payment.paid_before, clock.wall_ms())?;
+    let times = [
+        filter.due_since,
+        filter.due_before,
+        payment.paid_since,
+        payment.paid_before,
+    ];
+    let now = context.now_for(&zone, &times);
+    let paid = Period::new(payment.paid_since, payment.paid_before, &now)?;
     if paid.is_bounded() && filter.status.is_empty() {
         filter.status.push(InvoiceStatus::Paid);
     }
@@ -36,7 +46,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let dates =
         (shows_dates || paid.is_bounded()).then(|| PaymentDates::new(client.clone(), read.stale));
     let batch_rows = page_size(if paid.is_bounded() { 0 } else { limit });
-    let batches = matching(&client, &filter, clock.wall_ms(), batch_rows, read.stale)?
+    let batches = matching(&client, &filter, &now, batch_rows, read.stale)?
         .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
         .try_ready_chunks(batch_rows as usize)
         .map_err(|error| error.1);
@@ -71,7 +81,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
 pub fn matching<'f>(
     client: &Client,
     filter: &'f Filter,
-    now_ms: u64,
+    now: &Zoned,
     rows_wanted: u32,
     stale_ok: bool,
 ) -> Result<impl Stream<Item = Result<GetInvoiceResponse, Problem>> + use<'f>, Problem> {
@@ -83,7 +93,7 @@ pub fn matching<'f>(
         due_since,
         due_before,
     } = filter;
-    let due = Period::new(*due_since, *due_before, now_ms)?;
+    let due = Period::new(*due_since, *due_before, now)?;
     let drops_rows = status.len() > 1 || *unpaid || declined.is_some() || due.is_bounded();
     let invoices = client.invoices(v1::ListInvoicesRequest {
         status: match status[..] {
@@ -114,12 +124,16 @@ struct Period(Range<i64>);
 
 impl Period {
     fn new(
-        since: Option<TimeBound>,
-        before: Option<TimeBound>,
-        now_ms: u64,
+        since: Option<TimeArg>,
+        before: Option<TimeArg>,
+        now: &Zoned,
     ) -> Result<Period, Problem> {
-        let since = since.map_or(i64::MIN, |time| time.unix_ms(now_ms));
-        let before = before.map_or(i64::MAX, |time| time.unix_ms(now_ms));
+        let unix_ms = |time: TimeArg| match time.start(now) {
+            Ok(time) => Ok(time.as_millisecond()),
+            Err(error) => Err(Problem::failed(error.to_string(), "")),
+        };
+        let since = since.map_or(Ok(i64::MIN), unix_ms)?;
+        let before = before.map_or(Ok(i64::MAX), unix_ms)?;
         if since >= before {
             return Err(Problem::failed(
                 "the period is empty: it must begin before it ends",

@@ -14,7 +14,7 @@ use billing_sheets::{Skipped, Total, Totals};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
-    context::{CALLS_AT_ONCE, Context},
+    context::{CALLS_AT_ONCE, Context, zone_note},
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
 use crate::{
@@ -199,6 +199,7 @@ pub async fn file(
     dry_run: bool,
     sheet: &InvoiceSheet,
 ) -> Result<Exit, Problem> {
+    let now = context.now_in(&sheet.zone);
     let (streams, format) = (&mut *context.streams, context.options.output);
     let Input { name, text, bytes } = Input::open(path, streams.stdin)?;
     let refused = |error| {
@@ -207,6 +208,7 @@ pub async fn file(
     };
     let (lines, proposal) = InvoiceLines::open(text, sheet).map_err(refused)?;
     let ignored_columns = lines.ignored_columns();
+    let zone_note = lines.depends_on_zone().then(|| zone_note(&now));
     if let Some(proposal) = proposal {
         let mut what = vec![format!("{name} seems to need {}", proposal.flags)];
         what.extend(preview(lines));
@@ -228,7 +230,7 @@ pub async fn file(
     let invoices = invoices.map_err(refused)?;
     let last_line = invoices.last_line;
     let mut progress = Progress::new(streams.stderr, terminal, clock, Some(last_line));
-    if let Some(note) = ignored_columns {
+    for note in [ignored_columns, zone_note].into_iter().flatten() {
         progress.say(&format!("{}: {note}\n", clean(&name)));
     }
     let reporter = Reporter::new(name.clone(), progress, format);

@@ -17,6 +17,7 @@ pub use billing_sheets::{Broken, Unreadable};
 pub use generate::{Plan, write_csv};
 #[cfg(any(test, fuzzing))]
 pub use notation::due_at;
+pub use notation::wire_time;
 pub use payments::{Payment, read_payments};
 pub use reader::InvoiceLines;
 pub use whole_file::{Invoices, Line, Outcome};

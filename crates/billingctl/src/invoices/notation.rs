@@ -6,9 +6,17 @@ use billing_sheets::{
     DateOrder, DecimalMark, Header, date, decimal_amount, is_one_of, is_rounded,
     is_workbook_number, quoted, split_time, wrong,
 };
+use jiff::{
+    Timestamp,
+    civil::{Date, Time},
+    tz::TimeZone,
+};
 
 use super::columns::{AMOUNT, CURRENCY, Cells, DUE_AT};
 use crate::args::{Amounts, Dates, InvoiceSheet};
+
+const NO_ZONE: &str = "has no time zone: pass --time-zone, or add an offset \
+    (2026-12-01T09:00:00+01:00), or (UTC) to the heading";
 
 /// Flags that seem to fit the file. The operator must confirm them.
 pub struct Proposal {
@@ -25,8 +33,11 @@ pub struct Notation {
     has_cents: bool,
     is_workbook: bool,
     date_order: Option<DateOrder>,
-    /// The heading of the due date says UTC.
-    times_are_utc: bool,
+    /// UTC if the heading of the due date says so, or else `--time-zone`. None: dates are in UTC,
+    /// and a time needs a zone of its own.
+    zone: Option<TimeZone>,
+    /// `--time-zone`, or its default, decides a due date in the first rows.
+    pub depends_on_zone: bool,
     currency: Option<Currency>,
 }
 
@@ -65,10 +76,19 @@ impl Notation {
             flags.push("--amounts decimal".to_owned());
             sheet.amounts = Some(Amounts::Decimal);
         }
+        let says_utc = header.heading(DUE_AT).is_some_and(names_utc);
+        let has_no_zone = |due: &str| {
+            !(due.is_empty() || due.ends_with(" UTC") || due.parse::<Timestamp>().is_ok())
+        };
         let notation = Notation {
             mark,
             is_workbook,
-            times_are_utc: header.heading(DUE_AT).is_some_and(names_utc),
+            zone: if says_utc {
+                Some(TimeZone::UTC)
+            } else {
+                sheet.zone.time_zone.clone()
+            },
+            depends_on_zone: !says_utc && column(DUE_AT).any(has_no_zone),
             has_cents: column(AMOUNT).any(has_cents),
             unit: match sheet.amounts {
                 None | Some(Amounts::Minor) => Unit::Minor,
@@ -191,16 +211,31 @@ impl Notation {
     }
 
     pub fn due_at(&self, text: &str) -> Result<prost_types::Timestamp, String> {
-        due_at(text).or_else(|bound| {
-let without_zone = text.strip_suffix(" UTC");
-let (day, time) = split_time(without_zone.unwrap_or(text));
-let day = date(day, self.date_order).ok_or_else(|| wrong(text, &bound))?.map_err(|fault| format!("due_at {fault}"))?;
-// Exports add midnight to a date that has no time.
-if time != jiff::civil::Time::midnight() && without_zone.is_none() && !self.times_are_utc {
-return Err(format!("due_at {} has no time zone: add an offset (2026-12-01T09:00:00+01:00), or (UTC) to the heading", quoted(text)));
-}
-due_at(&format!("{day}T{time}Z")).map_err(|bound| wrong(text, &bound))
-})
+        let (local, zone) = match text.strip_suffix(" UTC") {
+            Some(local) => (local, Some(TimeZone::UTC)),
+            None => (text, self.zone.clone()),
+        };
+        let zone_of_dates = zone.clone().unwrap_or(TimeZone::UTC);
+        let bound = match due_at(text, &zone_of_dates) {
+            Ok(time) => return Ok(time),
+            Err(bound) => bound,
+        };
+        let (day, time) = split_time(local);
+        let day = date(day, self.date_order).ok_or_else(|| wrong(text, &bound))?;
+        let day = day.map_err(|fault| format!("due_at {fault}"))?;
+        // Exports add midnight to a date that has no time.
+        if time == Time::midnight() {
+            return due_at(&day.to_string(), &zone_of_dates).map_err(|bound| wrong(text, &bound));
+        }
+        let fault = |fault: &str| format!("due_at {} {fault}", quoted(text));
+        let zone = zone.ok_or_else(|| fault(NO_ZONE))?;
+        let time = zone.to_ambiguous_timestamp(day.to_datetime(time));
+        if time.is_ambiguous() {
+            return Err(fault("falls into a change of the clocks: add an offset"));
+        }
+        time.unambiguous()
+            .map(wire_time)
+            .map_err(|_| wrong(text, &bound))
     }
 }
 
@@ -235,22 +270,26 @@ fn has_cents(amount: &str) -> bool {
     digits.clone().count() < 3 && digits.any(|digit| digit != b'0')
 }
 
-/// Parses RFC 3339, or a date, which means midnight UTC.
-pub fn due_at(text: &str) -> Result<prost_types::Timestamp, &'static str> {
+/// Parses RFC 3339, or a date, which means midnight in `zone`. Unlike a flag, a file cannot say
+/// `today`: it must mean the same when it is submitted again.
+pub fn due_at(text: &str, zone: &TimeZone) -> Result<prost_types::Timestamp, &'static str> {
     const BOUND: &str =
         "due_at must be RFC 3339 with an offset (2026-12-01T09:00:00Z) or a date (2026-12-01)";
-    let time = match text.parse::<jiff::Timestamp>() {
+    let time = match text.parse::<Timestamp>() {
         Ok(time) => time,
         Err(_) if text.len() == "2026-12-01".len() => {
-            let date: jiff::civil::Date = text.parse().map_err(|_| BOUND)?;
-            date.to_zoned(jiff::tz::TimeZone::UTC)
-                .map_err(|_| BOUND)?
-                .timestamp()
+            let date: Date = text.parse().map_err(|_| BOUND)?;
+            date.to_zoned(zone.clone()).map_err(|_| BOUND)?.timestamp()
         }
         Err(_) => return Err(BOUND),
     };
-    Ok(prost_types::Timestamp {
+    Ok(wire_time(time))
+}
+
+/// The same time as the API has it.
+pub fn wire_time(time: Timestamp) -> prost_types::Timestamp {
+    prost_types::Timestamp {
         seconds: time.as_second(),
         nanos: time.subsec_nanosecond(),
-    })
+    }
 }

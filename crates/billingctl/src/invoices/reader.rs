@@ -145,6 +145,11 @@ impl<R: Read> InvoiceLines<R> {
         Some(format!("ignored columns: {ignored}{warning}"))
     }
 
+    /// Whether the first rows have a due date without a time zone.
+    pub fn depends_on_zone(&self) -> bool {
+        self.notation.depends_on_zone
+    }
+
     /// `amounts_differ`: some invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
         let kind = self.settlement.amount_kind;

@@ -139,7 +139,7 @@ pub async fn run(
         (plan::by_id(&mut context, wanted).await?, broken)
     } else {
         (
-            plan::by_filter(&mut context, &selection.filter, action).await?,
+            plan::by_filter(&mut context, &selection.filter, &selection.zone, action).await?,
             Vec::new(),
         )
     };

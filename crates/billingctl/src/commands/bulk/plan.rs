@@ -6,7 +6,7 @@ use futures::TryStreamExt;
 
 use super::{Action, Change, INVOICES_MAX, Outcome};
 use crate::{
-    args::Filter,
+    args::{Filter, Zone},
     commands::{
         context::{Context, PAGE_ROWS, call_each},
         list::matching,
@@ -46,6 +46,7 @@ pub async fn by_id<'a>(
 pub async fn by_filter(
     context: &mut Context<'_, '_>,
     filter: &Filter,
+    zone: &Zone,
     action: Action<'_>,
 ) -> Result<Vec<Change>, Problem> {
     // An unset shell variable must not select all customers.
@@ -56,8 +57,8 @@ pub async fn by_filter(
         ));
     }
     let client = context.cluster.client().await?;
-    let now_ms = context.env.clock.wall_ms();
-    let mut invoices = Box::pin(matching(&client, filter, now_ms, PAGE_ROWS, false)?);
+    let now = context.now_for(zone, &[filter.due_since, filter.due_before]);
+    let mut invoices = Box::pin(matching(&client, filter, &now, PAGE_ROWS, false)?);
     let (mut changes, mut skipped) = (Vec::new(), 0);
     while let Some(state) = invoices.try_next().await? {
         if filter.status.is_empty() && !is_selected_by_default(action, state.status()) {

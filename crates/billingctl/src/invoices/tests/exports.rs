@@ -255,6 +255,25 @@ fn a_time_needs_a_zone_in_its_cell_or_its_heading() {
 }
 
 #[test]
+fn due_dates_are_in_the_chosen_zone_unless_the_file_names_one() {
+    for (heading, due, expected) in [
+        ("due_at", "2026-12-04", "2026-12-03 23:00 UTC"),
+        ("due_at", "31.07.2026 00:00", "2026-07-30 22:00 UTC"),
+        ("due_at", "2026-12-04 12:33", "2026-12-04 11:33 UTC"),
+        ("due_at", "2026-12-04T12:33:00Z", "2026-12-04 12:33 UTC"),
+        ("due_at", "2026-12-04 12:33 UTC", "2026-12-04 12:33 UTC"),
+        ("Due (UTC)", "2026-12-04 12:33", "2026-12-04 12:33 UTC"),
+        ("due_at", "2026-10-25 02:30", "a change of the clocks"),
+        ("due_at", "today", "due_at must be"),
+    ] {
+        let file =
+            format!("invoice_id,customer_id,amount_minor,currency,{heading}\na,c,1,EUR,{due}\n");
+        let read = read(file, "--time-zone Europe/Berlin").join("\n");
+        assert!(read.contains(expected), "{due}: {read}");
+    }
+}
+
+#[test]
 fn an_endless_line_is_refused() {
     let pipe = HEADER.as_bytes().chain(io::repeat(b'x'));
     let error = InvoiceLines::open(pipe, &InvoiceSheet::default()).err();
