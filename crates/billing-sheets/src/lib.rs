@@ -17,7 +17,6 @@ mod workbook;
 mod workbook_cells;
 
 pub use amounts::{DecimalMark, decimal_amount};
-pub use billing_core::money::{Money, grouped};
 pub use columns::{CUSTOMER_ID, Column, INVOICE_ID, Mapping};
 pub use dates::{DateOrder, date, split_time};
 pub use header::Header;
