@@ -35,21 +35,17 @@ impl ProviderUnits {
 
     pub fn decimals(&self, currency: Currency) -> u32 {
         let stated = self.0.get(&currency).copied();
-        stated.unwrap_or_else(|| iso_decimals(currency))
+        stated.unwrap_or_else(|| currency.decimals())
     }
 
     /// None: the provider cannot express the amount exactly.
     pub fn to_provider(&self, amount_minor: u64, currency: Currency) -> Option<u64> {
-        rescale(
-            amount_minor,
-            iso_decimals(currency),
-            self.decimals(currency),
-        )
+        rescale(amount_minor, currency.decimals(), self.decimals(currency))
     }
 
     /// None: the amount is not a whole number of minor units.
     pub fn to_minor(&self, amount: u64, currency: Currency) -> Option<u64> {
-        rescale(amount, self.decimals(currency), iso_decimals(currency))
+        rescale(amount, self.decimals(currency), currency.decimals())
     }
 }
 
@@ -58,16 +54,6 @@ fn rescale(amount: u64, from_decimals: u32, to_decimals: u32) -> Option<u64> {
     match to_decimals >= from_decimals {
         true => amount.checked_mul(factor),
         false => amount.is_multiple_of(factor).then_some(amount / factor),
-    }
-}
-
-fn iso_decimals(currency: Currency) -> u32 {
-    match currency.as_str() {
-        "BIF" | "CLP" | "DJF" | "GNF" | "ISK" | "JPY" | "KMF" | "KRW" | "PYG" | "RWF" | "UGX"
-        | "UYI" | "VND" | "VUV" | "XAF" | "XOF" | "XPF" => 0,
-        "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
-        "CLF" | "UYW" => 4,
-        _ => 2,
     }
 }
 
@@ -105,17 +91,6 @@ mod tests {
             &[("IDR", 0), ("idr", 2)],
         ] {
             assert!(units(wrong).is_err(), "{wrong:?}");
-        }
-    }
-
-    #[test]
-    fn the_gate_and_the_reader_of_exports_agree_on_minor_units() {
-        for number in 0..26_u32.pow(3) {
-            let letter = |place| char::from(b'A' + (number / 26_u32.pow(place) % 26) as u8);
-            if let Ok(currency) = Currency::new(&(0..3).map(letter).collect::<String>()) {
-                let exports = billing_sheets::decimals(currency);
-                assert_eq!(iso_decimals(currency), exports, "{currency}");
-            }
         }
     }
 }
