@@ -1,16 +1,13 @@
-//! Runs what the manual tells new users to run: the commands of its first page, the Rust client's
-//! examples and the Python program.
+//! Runs the Rust client's examples and the Python program of the manual.
 
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use billing_client::{
     Client,
     v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
 };
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Output, Process, Provider, binary, invoice,
-};
+use billing_testkit::harness::{Cluster, ClusterOptions, Output, Process, binary, invoice};
 use futures::TryStreamExt;
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
@@ -29,42 +26,6 @@ async fn run_example(name: &str, cluster: &Cluster) -> Result<String> {
     let mut example = start_example(name, cluster)?;
     example.expect_exit(0, &[]).await?;
     Ok(example.printed())
-}
-
-/// The commands of the second terminal, and a pipe from the help of `billingctl`, against the test's own cluster and payment provider.
-#[tokio::test]
-async fn the_start_page_leads_to_a_first_lease_and_a_first_charge() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
-    let billingctl = binary("billingctl")?;
-    let programs = billingctl.parent().context("it lies in a folder")?;
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
-    let endpoints = cluster.endpoints().join(",");
-
-    let lines = include_str!("../../docs/start.md").lines();
-    let typed = lines.filter_map(|line| line.strip_prefix("$ "));
-    let typed = typed.skip_while(|command| !command.starts_with("billingctl"));
-    let typed = typed.filter(|command| !command.ends_with("/billing-sandbox"));
-    let piped = "billingctl invoice generate 3 --prefix piped- | billingctl invoice submit - | grep 'submitted  3'";
-    for command in typed.chain([piped]) {
-        let mut shell = Command::new("sh");
-        shell
-            .args(["-c", command])
-            .env("PATH", &path)
-            .env("BILLINGCTL_ENDPOINTS", &endpoints)
-            .env("BILLING_WORKER_ENDPOINTS", &endpoints)
-            .env(
-                "BILLING_WORKER_PROVIDER_URL",
-                format!("http://{}", provider.address()),
-            );
-        let mut shell = start("sh", shell, &cluster)?;
-        shell.expect_exit(0, &[]).await.context(command)?;
-    }
-    ensure!(provider.charged().await? == 5, "five invoices are charged");
-    let invoice = cluster.client.get_invoice("inv-000001", false).await?;
-    ensure!(invoice.status() == InvoiceStatus::Paid, "{invoice:?}");
-    cluster.stop().await
 }
 
 /// The invoices of the customer that the examples charge.

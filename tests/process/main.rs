@@ -3,6 +3,7 @@
 
 mod badinput;
 mod charge_run;
+mod console;
 mod corrections;
 mod crowd;
 mod disks;

@@ -1,0 +1,121 @@
+//! Runs the `console` blocks of the README and the start page, and compares what the commands print.
+//!
+//! A line `...` stands for any number of lines, and `...` within a line for any text. Spaces that
+//! align columns are ignored. A command must exit with 0, or with 1 if the page shows `refused:`.
+//! The cluster and the sandbox use free ports, which the comparison replaces by the default ones.
+
+use std::{fs, os::unix::fs::symlink, process::Command};
+
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{Cluster, ClusterOptions, Output, Process, binary, free_ports};
+
+const ANY: &str = "...";
+
+/// The commands of a page without their comments, each with the output that the page shows.
+fn commands(page: &str) -> Vec<(&str, &str)> {
+    let blocks = page.split("```console").skip(1);
+    let blocks = blocks.filter_map(|rest| rest.split("\n```").next());
+    let typed = blocks.flat_map(|block| block.split("\n$ ").skip(1));
+    let typed = typed.map(|typed| typed.split_once('\n').unwrap_or((typed, "")));
+    let typed = typed.map(|(line, shown)| (line.split(" #").next().unwrap_or(line).trim(), shown));
+    typed.collect()
+}
+
+fn line_matches(shown: &str, printed: &str) -> bool {
+    let Some((start, rest)) = shown.split_once(ANY) else {
+        return shown == printed;
+    };
+    printed.strip_prefix(start).is_some_and(|printed| {
+        let mut ends = (0..=printed.len()).filter_map(|skipped| printed.get(skipped..));
+        ends.any(|end| line_matches(rest, end))
+    })
+}
+
+fn lines_match(shown: &[String], printed: &[String]) -> bool {
+    match (shown, printed) {
+        ([first, rest @ ..], _) if first == ANY => {
+            (0..=printed.len()).any(|skipped| lines_match(rest, &printed[skipped..]))
+        }
+        ([first, rest @ ..], [line, lines @ ..]) => {
+            line_matches(first, line) && lines_match(rest, lines)
+        }
+        _ => shown.is_empty() && printed.is_empty(),
+    }
+}
+
+fn output_matches(shown: &str, printed: &str) -> bool {
+    let words = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ");
+    let lines = |text: &str| Vec::from_iter(text.lines().map(words));
+    lines_match(&lines(shown), &lines(printed))
+}
+
+/// Runs the commands of a page as in a clone in which `make cluster` runs.
+async fn follow(page: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    fs::create_dir(folder.path().join("target"))?;
+    let billingctl = binary("billingctl")?;
+    let programs = billingctl.parent().context("a program is in a folder")?;
+    symlink(programs, folder.path().join("target/debug"))?;
+    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("data"))).await?;
+    cluster.wait_for_agreement().await?;
+    let endpoints = cluster.endpoints().join(",");
+    let sandbox = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    let mut default_ports = Vec::from_iter(cluster.endpoints().into_iter().zip(7101..));
+    default_ports.push((sandbox.clone(), 7301));
+
+    let commands = commands(page);
+    ensure!(!commands.is_empty(), "the page has no console block");
+    let (mut exports, mut background) = (String::new(), Vec::new());
+    for (number, (command, shown)) in commands.into_iter().enumerate() {
+        let server = command.strip_suffix(" &");
+        let line = server.map_or(command.to_owned(), |server| format!("exec {server}"));
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", &format!("{exports}{line}")])
+            .current_dir(folder.path())
+            .env("BILLINGCTL_ENDPOINTS", &endpoints)
+            .env("BILLING_WORKER_ENDPOINTS", &endpoints)
+            .env("BILLING_WORKER_PROVIDER_URL", format!("http://{sandbox}"))
+            .env("BILLING_SANDBOX_LISTEN", &sandbox);
+        let output = Output::File(folder.path().join(format!("{number}.txt")));
+        let mut shell = Process::start(command, shell, &output)?;
+        if server.is_some() {
+            shell.wait_for_words(&format!("{sandbox}\n")).await?;
+        } else {
+            let code = i32::from(shown.starts_with("refused:"));
+            shell.expect_exit(code, &[]).await?;
+        }
+        let mut printed = shell.printed();
+        for (address, port) in &default_ports {
+            printed = printed.replace(address, &format!("127.0.0.1:{port}"));
+        }
+        ensure!(
+            output_matches(shown, &printed),
+            "$ {command}\nThe page shows:\n{shown}\nThe command printed:\n{printed}"
+        );
+        if command.starts_with("export ") {
+            exports += &format!("{command}\n");
+        }
+        background.push(shell);
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn the_commands_of_the_readme_print_what_it_shows() -> Result<()> {
+    follow(include_str!("../../README.md")).await
+}
+
+#[tokio::test]
+async fn the_commands_of_the_start_page_print_what_it_shows() -> Result<()> {
+    follow(include_str!("../../docs/start.md")).await
+}
+
+#[test]
+fn only_dots_stand_for_other_output() {
+    assert!(output_matches("a  ...\n...\nd", "a b\nc\nd\n"));
+    assert!(output_matches("...\na...c", "abc\n"));
+    for printed in ["", "a\n", "a b\nc\n", "a b\nd\ne\n", "b a\nd\n"] {
+        assert!(!output_matches("a ...\nd", printed), "{printed}");
+    }
+}
