@@ -131,9 +131,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
             .collect();
         report.line(format!("{}: {}", figure.kind, gaps.join(" ")));
     }
-    report.line(
-        "every acknowledged lease that was not released stood under its token after every fall",
-    );
+    report.line("after each fault, every lease that was looked up still had its token");
     report.fact("figures", serde_json::to_value(&figures)?);
     Ok(report)
 }

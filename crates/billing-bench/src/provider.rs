@@ -26,7 +26,7 @@ use crate::{
 
 /// Charges a second for which customers and invoices are created before the first round. Later
 /// rounds go by the round before.
-const FIRST_PER_SECOND: f64 = 1_000.0;
+const FIRST_PER_SECOND: f64 = 4_000.0;
 const SPARE: f64 = 1.5;
 
 #[derive(Debug, clap::Args)]
