@@ -63,8 +63,14 @@ impl Upgrade {
             .await
         };
         let numbers = 0..ARCHIVED + SETTLED_KEPT;
-        let invoices = numbers.clone().map(|n| invoice(settled(n), "solvent", 700));
-        self.cluster.submit(invoices).await?;
+        // A stream that breaks is sent again, which changes no invoice twice.
+        for part in Vec::from_iter(numbers.clone()).chunks(1_000) {
+            wait_until("the invoices are submitted", TIMEOUT, async || {
+                let invoices = part.iter().map(|n| invoice(settled(*n), "solvent", 700));
+                Ok(self.cluster.submit(Vec::from_iter(invoices)).await.is_ok())
+            })
+            .await?;
+        }
         let cancelled = stream::iter(numbers).map(cancel).buffer_unordered(64);
         cancelled.try_collect::<()>().await?;
         for node in 1..=3 {
@@ -354,7 +360,7 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
         ("invoice list --customer broke --limit 1", "FAILED"),
         ("audit verify", "holds"),
         ("lease acquire report --holder ana --ttl 5m", "ana"),
-        ("lease force-release report --reason done", "ana"),
+        ("lease force-release report --reason done", "ended"),
     ] {
         test.billingctl(&released.billingctl, 1, line, words)?;
     }
