@@ -383,7 +383,7 @@ fn the_authority_is_never_overwritten_and_settings_are_checked_offline() -> Resu
          init-tls --dir new --node 1=a --node 1=b                 => 2 => named twice
          init-tls --dir new --node 1=a:7101                       => 2 => without a port
          issue-cert --dir new --name ben --roles reader           => 2 => init-tls
-         issue-cert --dir tls --name ca --roles reader --renew    => 2 => the authority
+         issue-cert --dir tls --name ca --roles reader --renew    => 2 => the CA
          issue-cert --dir tls --name ./ca --roles reader --renew  => 2 => letters
          issue-cert --dir tls --name ben --roles node             => 2 => use --node
          issue-cert --dir tls --name ana --roles reader           => 1 => --renew
