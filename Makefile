@@ -4,6 +4,9 @@ SHELL := /bin/bash
 CARGO ?= cargo
 # The shipped binaries. A build of the whole workspace would give them the simulation's features.
 SHIPPED := -p billing-server -p billingctl -p billing-worker -p billing-sandbox -p billing-demo
+# Debug builds select the whole workspace, so that they all have the same features and compile each crate once.
+DEBUG_BUILD := $(CARGO) build --locked --workspace
+SKIPPED := $(CURDIR)/target/skipped-tests
 DATA ?= data
 INVOICES ?= 10000
 BENCH ?= all
@@ -18,22 +21,20 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
-# The sim profile is optimized and keeps every assertion. Only the second binary can switch off safety rules.
-SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --bin
-SABOTAGE_BUILD := $(SIM_BUILD) billing-sim-sabotaged --features sabotage
-# Each switch must break the rule that it names.
-SABOTAGE_TESTS := $(CARGO) test --quiet --locked --profile sim -p billing-core -p billing-gate -p billing-store --features billing-core/sabotage,billing-gate/sabotage,billing-store/sabotage --test sabotage
+# The sim profile is optimized and keeps every assertion. One build serves the sweeps and the canaries: every safety rule
+# is in force until a run switches it off.
+SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
-.PHONY: help build debug profiled deb check fix test test-install test-release test-stripe-types test-upgrade demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-kept sim-canary model test-faults clean
+.PHONY: help build debug profiled deb check fix test test-install test-release test-stripe-types test-upgrade test-switches demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-canary model test-faults clean
 
 help: ## this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## optimized binaries in target/release: billingd, billingctl, billing-worker, billing-sandbox, billing-demo
 	$(CARGO) build --release --locked $(SHIPPED)
 
-debug: ## the same binaries in target/debug, for the demo and the tests: built in minutes, and slower
-	$(CARGO) build --locked $(SHIPPED)
+debug: ## the same binaries in target/debug, for the demo and the tests: built in minutes, slower, and not for production
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox --bin billing-demo
 
 # The compiler takes code that is not used here for rarely used. So the load has every kind of call, and a node that joins by snapshot.
 profiled: ## faster binaries in target/profiled/release: built, put under load, and built again by what ran (rustup component add llvm-tools)
@@ -41,8 +42,8 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	rm -rf $(PROFILED)
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-generate=$(CURDIR)/$(PROFILED)/runs"]' -p billing-server -p billing-bench
 	rm -rf $(PROFILED)/runs
-	$(PROFILED)/release/billing-bench pairs --rounds 1 --callers 1,256 --ways unary,pipeline,batch --threads 1
-	$(PROFILED)/release/billing-bench charges --rounds 1
+	$(PROFILED)/release/billing-bench pairs --rounds 1 --callers 1,256 --ways plain,unary,pipeline,batch
+	$(PROFILED)/release/billing-bench large --nodes 3 --paid 100000 --open 1000
 	$(PROFILED)/release/billing-bench join --rounds 1 --invoices 20000
 	'$(PROFDATA)' merge -o $(PROFILED)/profile $(PROFILED)/runs
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
@@ -53,8 +54,7 @@ deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profil
 
 check: ## format, clippy with warnings denied, licences and sources where cargo-deny is installed
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --all-targets -- -D warnings
-	$(CARGO) clippy --locked -p billing-sim --all-targets -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --test faults -- -D warnings
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
@@ -63,11 +63,15 @@ fix: ## format, and apply clippy's own suggestions
 	$(CARGO) fmt --all
 	$(CARGO) clippy --fix --allow-dirty --allow-staged --all-targets
 
-test: debug ## stories, model, disks, processes, the simulation's smoke test
-	$(CARGO) test --locked
-	$(CARGO) test --locked -p billing-sim
+test: debug ## stories, model, disks, processes, the simulation's smoke test; ends with the list of skipped tests
+	@: > '$(SKIPPED)'
+	@SKIPPED_TESTS='$(SKIPPED)' $(CARGO) test --locked --workspace --no-fail-fast; status=$$?; \
+	if [ -s '$(SKIPPED)' ]; then sort -u '$(SKIPPED)'; else echo "no test was skipped"; fi; exit $$status
 
-test-release: ## with the optimized billingd: a node whose state differs from the majority's must end
+test-switches: ## each switch of a safety rule must break the rule that it names
+	$(CARGO) test --quiet --locked --workspace --features billing-sim/sabotage --test sabotage
+
+test-release: ## with a release build of billingd: a node whose state differs from the majority's must exit
 	$(CARGO) build --release --locked -p billing-server
 	TESTED_BILLINGD=target/release/billingd $(CARGO) test --locked --test process divergence::
 
@@ -77,11 +81,11 @@ test-stripe-types: ## compare the gate's requests with Stripe's generated types;
 	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
 	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(CARGO) test --locked --test gate -- --ignored stripe_types
 
-test-upgrade: debug ## upgrade a cluster from the released version during a charge run; builds that version first, from the history
+test-upgrade: debug ## upgrade a cluster from each released version during a charge run; builds those versions first, from the history (UPGRADE_FROM=COMMIT chooses)
 	$(CARGO) test --locked --test releases -- --ignored
 
 # Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
-test-faults: debug ## cut networks, wrong clocks, power cuts; names the tests that it skips, and the missing tool (FAULT=partition chooses)
+test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of them can run (FAULT=partition chooses)
 	$(CARGO) test --locked --test faults -- $(FAULT)
 
 # Needs root. It names the tools that are missing.
@@ -94,8 +98,8 @@ demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (
 cluster: debug ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; OPERATOR_TOKEN=1 makes you the only operator; Ctrl-C ends all
 	@target/debug/billing-demo cluster --data '$(DATA)' $(if $(filter-out 0,$(OPERATOR_TOKEN)),--operator-token)
 
-bench: build bench-binary ## pairs, hand-offs, charges and held leases beside the disk's fdatasync rate (BENCH='pairs --rounds 1')
-	@target/release/billing-bench $(BENCH) --json target/bench.json
+bench: build bench-binary $(if $(filter all peers,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a few minutes (BENCH='pairs --rounds 1' measures one thing)
+	@PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH" target/release/billing-bench $(BENCH) --json target/bench.json
 
 bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
 	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json
@@ -122,32 +126,26 @@ peers: ## fetch etcd and NATS for make bench-peers into target/peers, from Debia
 sim: sim-binary ## simulate clusters with faults: SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues an interrupted sweep
 	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' --seeds '$(SEEDS)' --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
 
-sim-one: ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
+sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
 ifdef WITHOUT
-	@$(SABOTAGE_BUILD)
 	@target/sim/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
 else
-	@$(SIM_BUILD) billing-sim
 	@target/sim/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
 endif
 
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
 	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
 
-sim-kept: sim-binary ## run every seed that once found a bug (tests/seeds.txt)
-	@target/sim/billing-sim kept
-
-sim-canary: ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
-	@$(SABOTAGE_TESTS)
-	@$(SABOTAGE_BUILD)
+sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
 	@target/sim/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
 
 .PHONY: sim-binary
 sim-binary:
-	@$(SIM_BUILD) billing-sim
+	@$(SIM_BUILD)
 
 model: ## search every order of events around one invoice for a double charge, also without single rules (MODEL='show not-sticky/second-key')
-	$(CARGO) run --quiet --release --locked -p billing-model -- $(MODEL)
+	@$(DEBUG_BUILD) --quiet --bin billing-model
+	@target/debug/billing-model $(MODEL)
 
 clean: ## remove build output; data folders stay
 	$(CARGO) clean
