@@ -2,18 +2,18 @@
 //! Tells a caller that is refused, such as one that speaks plain text, why.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::{BoxFuture, BoxIo, Clock, MonoTime};
 use billing_tls::{Accepted, HandshakeError, Port, Tls};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tonic::Status;
 
-use crate::connections::Connection;
-use crate::serve::METADATA_BYTES_MAX;
+use crate::connection::{Connection, METADATA_BYTES_MAX};
 
 /// A follower watches its leader through a silent connection, which it replaces after 10 s.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
@@ -97,8 +97,7 @@ impl TlsListener {
 
     fn log_refusal(&self, from: SocketAddr, why: &str) {
         let (now, port) = (self.clock.monotonic(), self.port);
-        let next_warning = self.next_warning.lock();
-        let mut next_warning = next_warning.unwrap_or_else(PoisonError::into_inner);
+        let mut next_warning = self.next_warning.lock();
         if now >= *next_warning {
             *next_warning = now + WARN_EVERY;
             tracing::warn!(%from, ?port, why, "a TLS handshake failed");

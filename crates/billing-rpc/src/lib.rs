@@ -6,9 +6,10 @@
 //! billing-server. So no public function here is generic or `async`: each takes a `dyn` service or
 //! returns a boxed future.
 
+mod acceptor;
 mod admission;
 mod connect;
-mod connections;
+mod connection;
 mod handshakes;
 mod health;
 mod operators;
@@ -16,9 +17,10 @@ mod permissions;
 mod revocation;
 mod serve;
 
+pub use acceptor::Acceptor;
 pub use admission::{Admission, CallSpan, ClientApi, LeaderHint};
 pub use connect::{Connector, channel};
-pub use connections::{Acceptor, Connection};
+pub use connection::Connection;
 pub use health::Health;
 pub use operators::serve_operators;
 pub use permissions::{RESOLVE_AS_NOT_CHARGED, RETRY_FAILED, permit};

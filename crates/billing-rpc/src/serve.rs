@@ -16,16 +16,16 @@ use tonic::codegen::BoxStream;
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
+use crate::acceptor::Acceptor;
 use crate::admission::Admission;
-use crate::connections::Acceptor;
+use crate::connection::METADATA_BYTES_MAX;
 
 /// The largest request. A batch of 1,000 full items fits, but not much more: an empty item takes 2
 /// bytes on the wire and 136 in memory, and the items can only be counted after they are decoded.
 pub const MESSAGE_BYTES_MAX: usize = 512 << 10;
 /// Concurrent calls on one connection. HTTP/2 makes the client wait with the next one.
 pub(crate) const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
-/// The largest metadata of one request.
-pub(crate) const METADATA_BYTES_MAX: u32 = 16 << 10;
+
 /// A connection is pinged when it was silent for this long, and closed after another
 /// [`PING_TIMEOUT`] without an answer.
 const PING_EVERY: Duration = Duration::from_secs(10);

@@ -1,29 +1,19 @@
 //! Accepts connections for tonic's servers and bounds their number. A connection beyond the bound
 //! is accepted and closed at once, since its client would otherwise wait in the kernel's backlog
 //! without an error.
-//!
-//! A connection that does not send the HTTP/2 preface in time is closed, so that idle sockets
-//! cannot use up the bound. Clients and nodes send the preface right after they connect. Later,
-//! HTTP/2 pings detect dead connections.
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use billing_access::Origin;
-use billing_env::{BoxFuture, BoxIo, Clock, Listener};
+use billing_env::{Clock, Listener};
 use billing_tls::{Port, Tls};
 use futures::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::transport::server::Connected;
+use tokio::sync::Semaphore;
 
+use crate::connection::Connection;
 use crate::handshakes::Handshakes;
 
-const PREFACE_WITHIN: Duration = Duration::from_secs(10);
-const PREFACE_BYTES: usize = 24;
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, which an immediate
 /// retry would not solve.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -98,13 +88,7 @@ impl Acceptor {
             match Arc::clone(&self.free).try_acquire_owned() {
                 Ok(permit) => {
                     self.refusing &= self.free.available_permits() < self.max / 2;
-                    let connection = Connection {
-                        io,
-                        origin: from.into(),
-                        missing: PREFACE_BYTES,
-                        preface_timeout: Some(self.clock.sleep(PREFACE_WITHIN)),
-                        _permit: permit,
-                    };
+                    let connection = Connection::new(io, from.into(), &*self.clock, permit);
                     match &mut self.handshakes {
                         None => return Ok(connection),
                         Some(handshakes) => handshakes.begin(connection),
@@ -124,90 +108,19 @@ impl Acceptor {
     }
 }
 
-/// An accepted connection. It counts until it is dropped.
-pub struct Connection {
-    pub(crate) io: BoxIo,
-    pub(crate) origin: Origin,
-    /// Bytes of the preface that have not arrived yet.
-    missing: usize,
-    /// `None` once the preface has arrived.
-    preface_timeout: Option<BoxFuture<'static, ()>>,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl Connected for Connection {
-    type ConnectInfo = Origin;
-
-    fn connect_info(&self) -> Origin {
-        self.origin.clone()
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let read = Pin::new(&mut self.io).poll_read(cx, buf);
-        let Some(preface_timeout) = &mut self.preface_timeout else {
-            return read;
-        };
-        if read.is_pending() && preface_timeout.as_mut().poll(cx).is_ready() {
-            self.preface_timeout = None;
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-        }
-        self.missing = self.missing.saturating_sub(buf.filled().len() - before);
-        if self.missing == 0 {
-            self.preface_timeout = None;
-        }
-        read
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
     use std::sync::Mutex;
 
-    use billing_env::{BootTime, MonoTime, RealClock};
+    use billing_env::{BootTime, BoxFuture, BoxIo, MonoTime, RealClock};
     use futures::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio::sync::mpsc;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
+    use crate::connection::{PREFACE_BYTES, PREFACE_WITHIN};
 
     /// A clock whose sleeps all end when the test cancels `over`.
     #[derive(Default)]
