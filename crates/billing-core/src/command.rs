@@ -1,5 +1,9 @@
-//! The commands of the ledger. Each field checks its bounds when it is created. Commands are stored
-//! in the Raft log, so adding a field needs a new format version.
+//! The commands of the ledger, and what a node must know about each before it proposes it. Each
+//! field checks its bounds when it is created. The Raft log stores commands, so a released one never
+//! changes: a new field needs a new command.
+
+mod facts;
+mod older_form;
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -9,6 +13,10 @@ use crate::ids::*;
 #[cfg(doc)]
 use crate::limits::ALL_PROVIDERS;
 use crate::limits::RETRY_WAITS_MAX;
+use Work::{New, Ongoing};
+use facts::command_table;
+
+pub use facts::{NamesSessions, Sender, Work};
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
 /// its position, so a new one goes to the end.
@@ -61,99 +69,156 @@ pub enum Command {
     WithRecords(Box<WithRecords>),
 }
 
-impl Command {
-    /// True if the first release cannot read this command. Its log entry then has a newer format
-    /// number, and an older binary asks for an upgrade instead of reporting damage.
-    #[must_use]
-    pub fn needs_second_release(&self) -> bool {
-        match self {
-            Self::SettleCharge(settle) => settle.outcome.needs_second_release(),
-            Self::SubmitOrCorrect(_)
-            | Self::PostponeInvoice(_)
-            | Self::RetryInvoice(_)
-            | Self::MarkInvoicePaid(_)
-            | Self::WithdrawInvoice(_)
-            | Self::StrikePayment(_)
-            | Self::ForgetObject(_)
-            | Self::PauseCharges(_)
-            | Self::FinishUpgrade(_)
-            | Self::WithRecords(_) => true,
-            Self::Bootstrap(_)
-            | Self::BootstrapWithin(_)
-            | Self::Restore(_)
-            | Self::OpenSession(_)
-            | Self::KeepAlive(_)
-            | Self::CloseSession(_)
-            | Self::AcquireLease(_)
-            | Self::WithdrawWaiter(_)
-            | Self::RenewLease(_)
-            | Self::ReleaseLease(_)
-            | Self::ClaimInvoices(_)
-            | Self::SubmitInvoice(_)
-            | Self::CancelInvoice(_)
-            | Self::RequeueInvoice(_)
-            | Self::BeginCharge(_)
-            | Self::AttachProviderObject(_)
-            | Self::ResolveCharge(_)
-            | Self::ForceRelease(_)
-            | Self::PauseProvider(_)
-            | Self::AllowCharges(_)
-            | Self::Tick
-            | Self::AcquireLeases(_)
-            | Self::RenewLeases(_)
-            | Self::ReleaseLeases(_) => false,
-        }
-    }
+const NONE: FencingToken = FencingToken::NONE;
 
-    /// The invoices whose records this command reads. A release reads none, because an archived
-    /// invoice has no lease.
-    pub(crate) fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
-        let (mut acquires, mut renews): (&[AcquireLease], &[RenewLease]) = (&[], &[]);
-        let one = match self {
-            Self::AcquireLease(acquire) => Some(&acquire.invoice),
-            Self::RenewLease(renew) => Some(&renew.invoice),
-            Self::SubmitInvoice(submit) | Self::SubmitOrCorrect(submit) => Some(&submit.invoice),
-            Self::CancelInvoice(cancel) | Self::WithdrawInvoice(cancel) => Some(&cancel.invoice),
-            Self::RequeueInvoice(requeue) => Some(&requeue.invoice),
-            Self::RetryInvoice(retry) => Some(&retry.invoice),
-            Self::PostponeInvoice(postpone) => Some(&postpone.invoice),
-            Self::MarkInvoicePaid(mark) => Some(&mark.invoice),
-            Self::StrikePayment(strike) => Some(&strike.invoice),
-            Self::ForgetObject(forget) => Some(&forget.invoice),
-            Self::BeginCharge(begin) => Some(&begin.invoice),
-            Self::AttachProviderObject(attach) => Some(&attach.invoice),
-            Self::SettleCharge(settle) => Some(&settle.invoice),
-            Self::ResolveCharge(resolve) => Some(&resolve.invoice),
-            Self::ForceRelease(force) => Some(&force.invoice),
-            Self::AcquireLeases(items) => {
-                acquires = items;
-                None
-            }
-            Self::RenewLeases(items) => {
-                renews = items;
-                None
-            }
-            // `WithRecords` runs its command once the records are in memory.
-            Self::WithRecords(_)
-            | Self::Bootstrap(_)
-            | Self::BootstrapWithin(_)
-            | Self::Restore(_)
-            | Self::OpenSession(_)
-            | Self::KeepAlive(_)
-            | Self::CloseSession(_)
-            | Self::WithdrawWaiter(_)
-            | Self::ReleaseLease(_)
-            | Self::ReleaseLeases(_)
-            | Self::ClaimInvoices(_)
-            | Self::PauseProvider(_)
-            | Self::PauseCharges(_)
-            | Self::AllowCharges(_)
-            | Self::FinishUpgrade(_)
-            | Self::Tick => None,
-        };
-        let acquired = acquires.iter().map(|acquire| &acquire.invoice);
-        let renewed = renews.iter().map(|renew| &renew.invoice);
-        one.into_iter().chain(acquired).chain(renewed)
+// One row for each command. `facts.rs` explains the columns.
+command_table! {
+    Bootstrap(_) {
+        release: 1, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    Restore(_) {
+        release: 1, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    OpenSession(it) {
+        release: 1, work: New, calls: ["OpenSession" => Worker],
+        token: NONE, reads: (), sessions: it.session,
+    }
+    KeepAlive(it) {
+        release: 1, work: Ongoing, calls: ["KeepAlive" => Worker],
+        token: NONE, reads: (), sessions: it.session,
+    }
+    CloseSession(it) {
+        release: 1, work: Ongoing, calls: ["CloseSession" => Worker],
+        token: NONE, reads: (), sessions: it.session,
+    }
+    AcquireLease(it) {
+        release: 1, work: New, calls: ["AcquireLease" => Worker],
+        token: NONE, reads: it.invoice, sessions: it,
+    }
+    WithdrawWaiter(it) {
+        release: 1, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: it.session,
+    }
+    RenewLease(it) {
+        release: 1, work: Ongoing, calls: ["RenewLease" => Worker],
+        token: it.token, reads: it.invoice, sessions: (),
+    }
+    // An archived invoice has no lease, so a release reads no record.
+    ReleaseLease(it) {
+        release: 1, work: Ongoing, calls: ["ReleaseLease" => Worker],
+        token: it.token(), reads: (), sessions: it,
+    }
+    ClaimInvoices(it) {
+        release: 1, work: New, calls: ["ClaimInvoices" => Worker],
+        token: NONE, reads: (), sessions: it.session,
+    }
+    SubmitInvoice(it) {
+        release: 1, work: New, calls: [],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    CancelInvoice(it) {
+        release: 1, work: Ongoing, calls: ["CancelInvoice" => Operator],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    RequeueInvoice(it) {
+        release: 1, work: Ongoing, calls: ["RequeueInvoice" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    BeginCharge(it) {
+        release: 1, work: New, calls: ["BeginCharge" => Gate],
+        token: it.token, reads: it.invoice, sessions: (),
+    }
+    AttachProviderObject(it) {
+        release: 1, work: Ongoing, calls: ["AttachProviderObject" => Gate],
+        token: it.token, reads: it.invoice, sessions: (),
+    }
+    SettleCharge(it) {
+        release: it.outcome.min_release(), work: Ongoing, calls: ["SettleCharge" => Gate],
+        token: it.token_needed(), reads: it.invoice, sessions: (),
+    }
+    // The verdict "not charged" allows a new charge without proof.
+    ResolveCharge(it) {
+        release: 1, work: Ongoing,
+        calls: ["ResolveCharge" => NamedGate, "ResolveCharge with not_charged" => Operator],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    ForceRelease(it) {
+        release: 1, work: Ongoing, calls: ["ForceRelease" => Operator],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    PauseProvider(_) {
+        release: 1, work: Ongoing, calls: ["PauseProvider" => Operator],
+        token: NONE, reads: (), sessions: (),
+    }
+    AllowCharges(_) {
+        release: 1, work: Ongoing, calls: ["AllowCharges" => Operator],
+        token: NONE, reads: (), sessions: (),
+    }
+    Tick {
+        release: 1, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    AcquireLeases(it) {
+        release: 1, work: New, calls: ["AcquireLeases" => Worker],
+        token: NONE, reads: *it, sessions: it,
+    }
+    RenewLeases(it) {
+        release: 1, work: Ongoing, calls: ["RenewLeases" => Worker],
+        token: NONE, reads: *it, sessions: (),
+    }
+    ReleaseLeases(it) {
+        release: 1, work: Ongoing, calls: ["ReleaseLeases" => Worker],
+        token: NONE, reads: (), sessions: it,
+    }
+    BootstrapWithin(_) {
+        release: 1, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    SubmitOrCorrect(it) {
+        release: 2, work: New, calls: ["SubmitInvoices" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    PostponeInvoice(it) {
+        release: 2, work: Ongoing, calls: ["PostponeInvoice" => Gate],
+        token: it.token, reads: it.invoice, sessions: (),
+    }
+    // `billing-worker` sends it when the payers file changes. Without `only_waiting` it requeues.
+    RetryInvoice(it) {
+        release: 2, work: Ongoing,
+        calls: ["RetryInvoice" => Gate, "RetryInvoice without only_waiting" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    MarkInvoicePaid(it) {
+        release: 2, work: Ongoing, calls: ["MarkInvoicePaid" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    WithdrawInvoice(it) {
+        release: 2, work: Ongoing, calls: ["WithdrawInvoice" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    StrikePayment(it) {
+        release: 2, work: Ongoing, calls: ["StrikePayment" => NamedGate],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    ForgetObject(it) {
+        release: 2, work: Ongoing, calls: ["ForgetProviderObject" => Operator],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    // The method `PauseProvider` sends it too.
+    PauseCharges(_) {
+        release: 2, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    FinishUpgrade(it) {
+        release: it.release.max(2), work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    // Its command reads the records once they are in memory.
+    WithRecords(it) {
+        release: it.command.min_release().max(2), work: it.command.work(), calls: [],
+        token: it.command.token_needed(), reads: (), sessions: it.command,
     }
 }
 
@@ -293,6 +358,15 @@ pub enum ReleaseLease {
     /// For a request whose answer was lost: removes the waiter, or ends the lease (all leases of a
     /// claim). A copy of the request that arrives later is refused.
     BySeq { session: SessionId, seq: Seq },
+}
+
+impl ReleaseLease {
+    fn token(&self) -> FencingToken {
+        match self {
+            Self::ByToken { token, .. } => *token,
+            Self::BySeq { .. } => NONE,
+        }
+    }
 }
 
 /// Leases the next due invoices. Uses the same sequence of seqs as AcquireLease.
@@ -435,6 +509,21 @@ pub struct SettleCharge {
     pub outcome: Outcome,
 }
 
+impl SettleCharge {
+    fn token_needed(&self) -> FencingToken {
+        match self.outcome {
+            Outcome::Declined { .. }
+            | Outcome::NotCharged(_)
+            | Outcome::LookedUp(None)
+            | Outcome::Undecided { .. }
+            | Outcome::Pending { .. }
+            | Outcome::Unknown { .. } => self.token,
+            // The ledger records a payment from every client, also with a wrong token.
+            Outcome::Charged(_) | Outcome::LookedUp(Some(_)) | Outcome::Cancelled { .. } => NONE,
+        }
+    }
+}
+
 /// The outcome of a charge attempt. docs/internals/ledger.md says what each one proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
@@ -465,18 +554,29 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// True if the first release cannot read this outcome.
+    /// The first release that can read this outcome.
     #[must_use]
-    pub fn needs_second_release(&self) -> bool {
+    pub fn min_release(&self) -> u32 {
         match self {
-            Self::NotCharged(_) | Self::Undecided { .. } => true,
-            Self::Declined { finality, .. } => *finality == Finality::NoObject,
-            Self::Charged(_)
+            Self::NotCharged(_)
+            | Self::Undecided { .. }
+            | Self::Declined {
+                finality: Finality::NoObject,
+                ..
+            } => 2,
+            Self::Declined { .. }
+            | Self::Charged(_)
             | Self::LookedUp(_)
             | Self::Cancelled { .. }
             | Self::Pending { .. }
-            | Self::Unknown { .. } => false,
+            | Self::Unknown { .. } => 1,
         }
+    }
+
+    /// True if the first release cannot read this outcome.
+    #[must_use]
+    pub fn needs_second_release(&self) -> bool {
+        self.min_release() > 1
     }
 
     /// The customer paid the whole amount. `reference` is the provider's id of the payment.

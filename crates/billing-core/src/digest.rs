@@ -1,5 +1,5 @@
 //! Hashes for the state hash. serde turns a record into canonical bytes (fixed-width little-endian
-//! numbers, lengths before contents, variants by number), so a new field is hashed automatically.
+//! numbers, lengths before contents, variants by number), so every stored field is hashed.
 //! Audit records are hashed in another form, see ledger/audit.rs.
 
 use serde::ser::{self, Serialize};
@@ -34,6 +34,7 @@ pub(crate) enum Tag {
     Request = 3,
     Ended = 4,
     Outcome = 5,
+    ExtendedInvoice = 6,
 }
 
 struct Canonical<'a> {

@@ -9,7 +9,7 @@ mod table;
 
 pub mod command;
 pub mod currency;
-mod first_release;
+pub mod extension;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod ids;
@@ -17,6 +17,7 @@ pub mod ledger;
 pub mod limits;
 pub mod money;
 pub mod rejection;
+pub mod release;
 pub mod reply;
 pub mod rules;
 mod status;

@@ -2,6 +2,8 @@
 //! field. At a bound on a number of records the ledger answers Overloaded, unless the comment says
 //! otherwise.
 
+pub use crate::release::RELEASE;
+
 const DAY_MS: u64 = 86_400_000;
 
 // Texts.
@@ -47,9 +49,6 @@ pub const OLD_KEYS_MS: u64 = 2 * KEY_RETENTION_MS_MAX;
 pub const IN_FLIGHT_MS_MAX: u64 = 7 * DAY_MS;
 /// How long a provider may need for a payment. A bank debit takes a few days.
 pub const PENDING_MS_MAX: u64 = 30 * DAY_MS;
-
-/// The newest release whose commands this program understands. ff7b829 is release 1.
-pub const RELEASE: u32 = 2;
 
 // Records that are kept.
 

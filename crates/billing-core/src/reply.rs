@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::command::Terms;
 use crate::currency::Currency;
+use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
 use crate::rejection::Rejection;
 pub use crate::status::InvoiceStatus;
@@ -246,7 +247,7 @@ pub enum AttemptState {
     Withdrawn,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvoiceView {
     pub invoice: InvoiceId,
     /// None: never submitted. The id is only leased, or a charge was reported for it.
@@ -273,6 +274,9 @@ pub struct InvoiceView {
     /// Why the last attempt failed or no attempt was made yet, in the words of the provider or the
     /// worker.
     pub reason: Option<Detail>,
+    pub extension: InvoiceExtension,
+    /// Of the unresolved attempt.
+    pub attempt_extension: AttemptExtension,
 }
 
 /// Why an operator must decide about an invoice.

@@ -1,18 +1,17 @@
 //! Encodes the consensus types for the wire and the disk: one version byte, then postcard. Refuses
 //! bytes of a newer version, with advice, and bytes that are left over.
 
+use billing_core::release::{Formats, RELEASE};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::types::{BatchBytes, Entry};
 
-/// Version 4 is the format of the first release. Version 5 is for log entries with commands that
-/// the first release does not know; everything else is still written as version 4. Raise this with
-/// every change that an older binary would misread, and keep reading the older versions. Versions 1
-/// to 3 were never released.
-pub const FORMAT: u8 = 5;
-const FORMAT_OLDEST: u8 = 4;
+/// The newest version that this program reads. Only a log entry has a version above the oldest: that
+/// of the first release that can read all its commands.
+pub const FORMAT: u8 = Formats::NEWEST.log_entry;
+const FORMAT_OLDEST: u8 = Formats::OLDEST.log_entry;
 
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum CodecError {
@@ -37,14 +36,21 @@ pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Bytes, Code
 
 /// Encodes a log entry in the oldest version that has all its commands.
 pub fn encode_entry(entry: &Entry) -> Result<Bytes, CodecError> {
-    let newer = match &entry.payload {
+    let release = match &entry.payload {
         EntryPayload::Normal(proposal) => {
-            let mut commands = proposal.batch().commands.iter();
-            commands.any(|(_, command)| command.needs_second_release())
+            let commands = proposal.batch().commands.iter();
+            commands.map(|(_, command)| command.min_release()).max()
         }
-        EntryPayload::Blank | EntryPayload::Membership(_) => false,
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
     };
-    let format = if newer { FORMAT } else { FORMAT_OLDEST };
+    if release > Some(RELEASE) {
+        // This node must not apply the end of an upgrade to a release that it does not know.
+        return Err(CodecError::Newer {
+            what: "log entry",
+            found: FORMAT + 1,
+        });
+    }
+    let format = Formats::of(release.unwrap_or(1)).log_entry;
     encode_as(format, "log entry", entry)
 }
 
@@ -95,7 +101,7 @@ fn broken(what: &'static str, why: impl std::fmt::Display) -> CodecError {
 mod tests {
     use std::error::Error;
 
-    use billing_core::{Actor, CancelInvoice, Command, Stamp};
+    use billing_core::{Actor, CancelInvoice, Command, FinishUpgrade, Stamp};
 
     use super::*;
     use crate::types::{Batch, Proposal, log_id_at};
@@ -127,6 +133,31 @@ mod tests {
         Ok(())
     }
 
+    fn entry_with(command: Command) -> Entry {
+        let batch = Batch {
+            stamp: Stamp::default(),
+            commands: vec![(Actor::new("tester").expect("a name"), command)],
+        };
+        Entry {
+            log_id: log_id_at(1),
+            payload: EntryPayload::Normal(Proposal::new(batch)),
+        }
+    }
+
+    #[test]
+    fn an_upgrade_to_an_unknown_release_is_not_stored() {
+        let stored = |release| {
+            let finish = FinishUpgrade {
+                release,
+                settled_kept: 1,
+                audit_kept: 1,
+            };
+            encode_entry(&entry_with(Command::FinishUpgrade(finish)))
+        };
+        assert!(stored(RELEASE).is_ok());
+        assert!(matches!(stored(RELEASE + 1), Err(CodecError::Newer { .. })));
+    }
+
     #[test]
     fn only_entries_with_newer_commands_carry_the_newer_version() -> Result<(), CodecError> {
         let withdrawal = CancelInvoice {
@@ -134,18 +165,11 @@ mod tests {
             reason: None,
         };
         let cases = [
-            (Command::CancelInvoice(withdrawal.clone()), FORMAT_OLDEST),
-            (Command::WithdrawInvoice(withdrawal), FORMAT),
+            (Command::CancelInvoice(withdrawal.clone()), 4),
+            (Command::WithdrawInvoice(withdrawal), 5),
         ];
         for (command, version) in cases {
-            let batch = Batch {
-                stamp: Stamp::default(),
-                commands: vec![(Actor::new("tester").expect("a name"), command)],
-            };
-            let entry = Entry {
-                log_id: log_id_at(1),
-                payload: EntryPayload::Normal(Proposal::new(batch)),
-            };
+            let entry = entry_with(command);
             let bytes = encode_entry(&entry)?;
             assert_eq!(bytes.first(), Some(&version));
             assert_eq!(decode::<Entry>("log entry", &bytes)?, entry);

@@ -199,10 +199,11 @@ impl PeerClient {
 pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let request: AppendEntriesRequest<TypeConfig> = body("append", message)?;
     match request.leader_commit {
-        Some(commit) if commit.leader_id > request.vote.leader_id => Err(Status::aborted(format!(
-            "the commit {commit} is from a later leadership than the vote {}",
-            request.vote
-        ))),
+        Some(commit) if commit.leader_id > request.vote.leader_id => {
+            let why = "its commit is from a later leadership than its vote";
+            tracing::warn!(%commit, vote = %request.vote, "an append is refused: {why}");
+            Err(Status::aborted(why))
+        }
         Some(_) | None => Ok(request),
     }
 }

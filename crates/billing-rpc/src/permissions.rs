@@ -1,7 +1,9 @@
-//! Which role may call which method. A method that the table does not name is refused.
+//! Which role may call which method. The table of commands in `billing-core` says it for methods that
+//! send a command, and this file for the others. A method that neither names is refused.
 
 use billing_access::Principal;
 use billing_access::Role::{self, Gate, Node, Operator, Reader, Worker};
+use billing_core::{Command, Sender};
 use tonic::Status;
 
 /// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
@@ -21,27 +23,14 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "GetInvoiceHistory"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],
-        "OpenSession" | "KeepAlive" | "CloseSession" | "ClaimInvoices" | "AcquireLease"
-        | "AcquireLeases" | "RenewLease" | "RenewLeases" | "ReleaseLease" | "ReleaseLeases" => {
-            &[Worker]
-        }
-        "BeginCharge" | "AttachProviderObject" | "SettleCharge" | "PostponeInvoice" => &[Gate],
-        // `billing-worker` calls this when the payers file changes.
-        "RetryInvoice" => &[Gate],
-        _ if CORRECTIONS.contains(&method) => &[Gate],
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
-        RESOLVE_AS_NOT_CHARGED
-        | "CancelInvoice"
-        | "ForgetProviderObject"
-        | "ForceRelease"
-        | "PauseProvider"
-        | "AllowCharges"
-        | "RemoveMember"
-        | "TransferLeader"
-        | "TakeSnapshot"
-        | "Backup" => &[Operator],
-        _ => return None,
+        "RemoveMember" | "TransferLeader" | "TakeSnapshot" | "Backup" => &[Operator],
+        _ => match Command::sender_of(method)? {
+            Sender::Worker => &[Worker],
+            Sender::Gate | Sender::NamedGate => &[Gate],
+            Sender::Operator => &[Operator],
+        },
     })
 }
 
@@ -51,25 +40,13 @@ pub const RESOLVE_AS_NOT_CHARGED: &str = "ResolveCharge with not_charged";
 /// This request requeues a FAILED invoice, so it needs as much as `RequeueInvoice` does.
 pub const RETRY_FAILED: &str = "RetryInvoice without only_waiting";
 
-/// These change invoices or payments outside a charge, so an anonymous gate may not call them.
-/// `billing-worker` needs them for `--source`, webhooks and `reconcile --fix`.
-const CORRECTIONS: [&str; 7] = [
-    "SubmitInvoices",
-    "WithdrawInvoice",
-    "RequeueInvoice",
-    RETRY_FAILED,
-    "MarkInvoicePaid",
-    "StrikePayment",
-    "ResolveCharge",
-];
-
 /// Refuses a caller that may not call `method`, such as `AcquireLease`.
 pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let Some(needed) = roles_for(method) else {
         return Err(Status::unimplemented("this node does not know the method"));
     };
     if needed.is_empty() || needed.iter().any(|role| caller.roles().contains(role)) {
-        if caller.identity().is_none() && CORRECTIONS.contains(&method) {
+        if caller.identity().is_none() && Command::sender_of(method) == Some(Sender::NamedGate) {
             return Err(Status::unauthenticated(format!(
                 "{method} needs a token. Run billingctl as root or as the node's Unix user. Give \
                  another program --token-file with a token from `billingctl token create`, and \

@@ -37,6 +37,9 @@ pub(super) struct Totals {
     sum: u128,
 }
 
+// `Totals::counts` is stored and hashed with this length. A new status needs its count elsewhere.
+const _: () = assert!(InvoiceStatus::ALL.len() == 9);
+
 fn id_bits(id: &InvoiceId) -> u128 {
     let hash = blake3::hash(id.as_str().as_bytes());
     let mut first = [0; 16];
@@ -112,18 +115,25 @@ impl Archive {
     }
 }
 
-/// A record as it is stored: the invoice and its notes.
+/// A record as it is stored: the invoice, its notes, and its extensions if it has any.
 fn pack(invoice: &Invoice) -> Vec<u8> {
+    let packed = match invoice.extensions() {
+        None => postcard::to_allocvec(&(invoice, &invoice.notes)),
+        Some(extensions) => postcard::to_allocvec(&(invoice, &invoice.notes, extensions)),
+    };
     // Fails only for a sequence of unknown length, which no record has.
-    postcard::to_allocvec(&(invoice, &invoice.notes)).expect("a record is packed into memory")
+    packed.expect("a record is packed into memory")
 }
 
 fn unpack(record: &[u8]) -> Option<Invoice> {
-    let (unpacked, rest): ((Invoice, Option<Box<Notes>>), _) =
+    let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
         postcard::take_from_bytes(record).ok()?;
-    let (mut invoice, notes) = unpacked;
     invoice.notes = notes;
-    (rest.is_empty() && invoice.index_entries(ClusterTime(0)).settled.is_some()).then_some(invoice)
+    let whole = rest.is_empty() || {
+        let (extensions, rest) = postcard::take_from_bytes(rest).ok()?;
+        rest.is_empty() && invoice.extend(&extensions)
+    };
+    (whole && invoice.index_entries(ClusterTime(0)).settled.is_some()).then_some(invoice)
 }
 
 impl ArchivedInvoice {

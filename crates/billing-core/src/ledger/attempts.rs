@@ -7,8 +7,12 @@ use crate::command::{AttachProviderObject, BeginCharge, Terms};
 use crate::reply::{AttemptState, ChargeAttempt};
 
 impl Ledger {
-    pub(super) fn begin(&mut self, begin: &BeginCharge) -> Result<Reply, Rejection> {
-        let invoice = self.leased_invoice(&begin.invoice, begin.token)?;
+    pub(super) fn begin(
+        &mut self,
+        invoice: &mut Taken,
+        begin: &BeginCharge,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, begin.token)?;
         let sum = invoice
             .submission
             .as_ref()
@@ -36,7 +40,7 @@ impl Ledger {
                 if !rule!(WithdrawnAttemptNeverSent)
                     && attempt.state == AttemptState::Withdrawn =>
             {
-                self.take_over(begin)
+                self.take_over(invoice, begin)
             }
             Some(attempt) if attempt.state != AttemptState::Open => Err(Rejection::Closing {
                 invoice: begin.invoice.clone(),
@@ -45,16 +49,17 @@ impl Ledger {
             }),
             Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
             Some(_) if !rule!(TakeOverKeepsKey) => {
-                if let Some(invoice) = self.invoice_mut(&begin.invoice) {
-                    invoice.attempts.retain(|attempt| !attempt.is_unresolved());
-                }
-                self.open_attempt(begin)
+                invoice
+                    .change()
+                    .attempts
+                    .retain(|attempt| !attempt.is_unresolved());
+                self.open_attempt(invoice, begin)
             }
             Some(attempt) => {
                 if let Some(recorded) = &attempt.terms {
                     check_same_terms(&begin.invoice, recorded, &begin.terms)?;
                 }
-                self.take_over(begin)
+                self.take_over(invoice, begin)
             }
             None => {
                 // If the two clocks differ, the later due time counts. A wrong clock can delay a
@@ -75,14 +80,13 @@ impl Ledger {
                         &begin.terms,
                     )?;
                 }
-                self.open_attempt(begin)
+                self.open_attempt(invoice, begin)
             }
         }
     }
 
-    /// The record, if the token holds the lease.
-    fn leased_invoice(&self, id: &InvoiceId, token: FencingToken) -> Result<&Invoice, Rejection> {
-        let invoice = self.known_invoice(id)?;
+    /// Refuses a token that does not hold the lease.
+    fn check_holder(&self, invoice: &Invoice, token: FencingToken) -> Result<(), Rejection> {
         if invoice.phase == Phase::Paid
             && let Some(refused) = self.lease_refusal(invoice)
         {
@@ -91,29 +95,27 @@ impl Ledger {
         if rule!(TokenCheckedAtBegin) {
             self.check_token(invoice, token)?;
         }
-        Ok(invoice)
+        Ok(())
     }
 
     /// Continues the same attempt under the same key. Another gate may have sent requests already,
     /// even under this token: the gate may have restarted.
-    fn take_over(&mut self, begin: &BeginCharge) -> Result<Reply, Rejection> {
-        let number = self
-            .invoice_mut(&begin.invoice)
-            .and_then(Invoice::unresolved_attempt_mut)
-            .map(|attempt| {
-                attempt.taken_over |=
-                    rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
-                attempt.token = begin.token;
-                attempt.number
-            });
+    fn take_over(&mut self, invoice: &mut Taken, begin: &BeginCharge) -> Result<Reply, Rejection> {
+        let attempt = invoice.change_attempt();
+        attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
+        attempt.token = begin.token;
+        let number = Some(attempt.number);
         self.append_audit(What::TakenOver, Some(&begin.invoice), begin.token, number);
-        self.begun_reply(&begin.invoice)
+        self.begun_reply(invoice)
     }
 
-    pub(super) fn open_attempt(&mut self, begin: &BeginCharge) -> Result<Reply, Rejection> {
+    pub(super) fn open_attempt(
+        &mut self,
+        invoice: &mut Taken,
+        begin: &BeginCharge,
+    ) -> Result<Reply, Rejection> {
         let (now, wall) = (self.scalars.now, self.wall_reached());
-        let invoice = self.invoice(&begin.invoice);
-        let number = invoice.map_or(Ok(AttemptNumber::FIRST), Invoice::next_number)?;
+        let number = invoice.next_number()?;
         let valid_for_ms = begin.terms.valid_for.get();
         let attempt = Attempt {
             number,
@@ -126,19 +128,18 @@ impl Ledger {
             not_after_wall: wall.plus(valid_for_ms),
             decline: None,
             proof: None,
+            extension: Default::default(),
         };
-        if let Some(invoice) = self.invoice_mut(&begin.invoice) {
-            assert!(
-                invoice.status() == InvoiceStatus::Processing,
-                "a new attempt on {} only while PROCESSING",
-                invoice.id
-            );
-            invoice.doubts = 0;
-            invoice.add_attempt(attempt);
-        }
+        let changed = invoice.change();
+        assert!(
+            changed.status() == InvoiceStatus::Processing,
+            "a new attempt on {} only while PROCESSING",
+            changed.id
+        );
+        changed.doubts = 0;
+        changed.add_attempt(attempt);
         self.append_audit(What::Begun, Some(&begin.invoice), begin.token, Some(number));
-        self.reindex(&begin.invoice);
-        self.begun_reply(&begin.invoice)
+        self.begun_reply(invoice)
     }
 
     /// After a restore, the key may have been used before. The provider may then forget an old
@@ -155,19 +156,20 @@ impl Ledger {
         })
     }
 
-    fn begun_reply(&self, id: &InvoiceId) -> Result<Reply, Rejection> {
-        let attempt = self
-            .invoice(id)
-            .and_then(|invoice| self.open_attempt_view(invoice));
-        attempt
+    fn begun_reply(&self, invoice: &Invoice) -> Result<Reply, Rejection> {
+        self.open_attempt_view(invoice)
             .map(|attempt| Reply::Begun(Box::new(attempt)))
             .ok_or_else(|| Rejection::NoOpenAttempt {
-                invoice: id.clone(),
+                invoice: invoice.id.clone(),
             })
     }
 
-    pub(super) fn attach(&mut self, attach: &AttachProviderObject) -> Result<Reply, Rejection> {
-        let invoice = self.leased_invoice(&attach.invoice, attach.token)?;
+    pub(super) fn attach(
+        &mut self,
+        invoice: &mut Taken,
+        attach: &AttachProviderObject,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, attach.token)?;
         let attempt = invoice.require_unresolved_attempt()?;
         if rule!(FirstObjectStays)
             && let Some(object) = invoice.standing_object()
@@ -197,15 +199,13 @@ impl Ledger {
             });
         }
         let number = attempt.number;
-        if let Some(invoice) = self.invoice_mut(&attach.invoice) {
-            invoice.object = Some(Box::new(ProviderObject {
-                id: attach.object.clone(),
-                provider: terms.provider.clone(),
-                account: terms.account.clone(),
-                live: terms.live,
-                cancelled: false,
-            }));
-        }
+        invoice.change().object = Some(Box::new(ProviderObject {
+            id: attach.object.clone(),
+            provider: terms.provider.clone(),
+            account: terms.account.clone(),
+            live: terms.live,
+            cancelled: false,
+        }));
         let what = What::ObjectAttached {
             object: attach.object.clone(),
         };

@@ -11,36 +11,44 @@ use crate::command::{
 use crate::reply::{AttemptState, ReviewReason};
 
 impl Ledger {
-    pub(super) fn postpone(&mut self, postpone: &PostponeInvoice) -> Result<Reply, Rejection> {
+    pub(super) fn postpone(
+        &mut self,
+        invoice: &mut Taken,
+        postpone: &PostponeInvoice,
+    ) -> Result<Reply, Rejection> {
         let id = &postpone.invoice;
         let now = self.scalars.now;
-        let invoice = self.submitted_invoice(id)?;
         self.check_token(invoice, postpone.token)?;
         Self::check_not_charged(invoice)?;
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.next_try = now.plus(postpone.retry_in.get());
-            invoice.notes_mut().reason = Some(postpone.reason.clone());
-        }
+        let changed = invoice.change();
+        changed.next_try = now.plus(postpone.retry_in.get());
+        changed.notes_mut().reason = Some(postpone.reason.clone());
         let what = What::Postponed {
             reason: postpone.reason.clone(),
         };
         self.append_audit(what, Some(id), postpone.token, None);
-        self.end_lease_by_command(id);
-        self.status_reply(id)
+        self.end_lease_by_command(invoice);
+        invoice.status_reply()
     }
 
-    pub(super) fn retry(&mut self, retry: &RetryInvoice) -> Result<Reply, Rejection> {
+    pub(super) fn retry(
+        &mut self,
+        invoice: &mut Taken,
+        retry: &RetryInvoice,
+    ) -> Result<Reply, Rejection> {
         let id = &retry.invoice;
         let now = self.scalars.now;
-        let invoice = self.submitted_invoice(id)?;
         match invoice.phase {
             Phase::Ready => {}
-            Phase::Failed if retry.only_waiting => return self.status_reply(id),
+            Phase::Failed if retry.only_waiting => return invoice.status_reply(),
             Phase::Failed => {
-                return self.requeue(&RequeueInvoice {
-                    invoice: id.clone(),
-                    reason: retry.reason.clone(),
-                });
+                return self.requeue(
+                    invoice,
+                    &RequeueInvoice {
+                        invoice: id.clone(),
+                        reason: retry.reason.clone(),
+                    },
+                );
             }
             Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
                 Self::check_not_charged(invoice)?;
@@ -53,46 +61,46 @@ impl Ledger {
         }
         let waits = invoice.next_try > now || invoice.waiting_until.is_some();
         if waits && invoice.lease.is_none() {
-            if let Some(invoice) = self.invoice_mut(id) {
-                invoice.next_try = now;
-                invoice.waiting_until = None;
-            }
+            let changed = invoice.change();
+            changed.next_try = now;
+            changed.waiting_until = None;
             let what = What::RetriedNow {
                 reason: retry.reason.clone(),
             };
             self.append_audit(what, Some(id), FencingToken::NONE, None);
-            self.reindex(id);
-            self.review_if_unanswered(id);
+            self.review_if_unanswered(invoice);
         }
-        self.status_reply(id)
+        invoice.status_reply()
     }
 
     /// Records the payment under the next attempt number, without a charge attempt.
-    pub(super) fn mark_paid(&mut self, mark: &MarkInvoicePaid) -> Result<Reply, Rejection> {
+    pub(super) fn mark_paid(
+        &mut self,
+        invoice: &mut Taken,
+        mark: &MarkInvoicePaid,
+    ) -> Result<Reply, Rejection> {
         let (id, reference) = (&mark.invoice, &mark.reference);
-        let invoice = self.submitted_invoice(id)?;
         let paid_by = invoice.charges.first().map(|charge| &charge.reference);
         if invoice.phase == Phase::Paid && paid_by == Some(reference) {
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
         Self::check_not_charged(invoice)?;
         let number = invoice.next_number()?;
-        if let Some(invoice) = self.invoice_mut(id) {
-            let charged = Charged {
-                reference: reference.clone(),
-                amount: None,
-                currency: None,
-            };
-            invoice.charges.push(Charge::new(&charged, number));
-            invoice.settle_attempt(number, reference);
-            invoice.unstrike(reference);
-        }
+        let changed = invoice.change();
+        let charged = Charged {
+            reference: reference.clone(),
+            amount: None,
+            currency: None,
+        };
+        changed.charges.push(Charge::new(&charged, number));
+        changed.settle_attempt(number, reference);
+        changed.unstrike(reference);
         let what = What::MarkedPaid {
             reference: reference.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.close_invoice(id, Phase::Paid, What::Paid);
-        self.status_reply(id)
+        self.close_invoice(invoice, Phase::Paid, What::Paid);
+        invoice.status_reply()
     }
 
     /// Cancels at once if no payment can still succeed. Otherwise the attempt is withdrawn: the
@@ -100,29 +108,28 @@ impl Ledger {
     /// if the charge came first.
     pub(super) fn withdraw_invoice(
         &mut self,
+        invoice: &mut Taken,
         withdraw: &CancelInvoice,
     ) -> Result<Reply, Rejection> {
         let id = &withdraw.invoice;
-        let invoice = self.submitted_invoice(id)?;
         if invoice.unresolved_attempt().is_none()
             && let Some(withdrawn) = self.new_withdrawal(invoice)?
         {
             let number = withdrawn.number;
-            if let Some(invoice) = self.invoice_mut(id) {
-                invoice.add_attempt(withdrawn);
-                invoice.phase = Phase::Ready;
-            }
-            return self.request_withdrawal(withdraw, number);
+            let changed = invoice.change();
+            changed.add_attempt(withdrawn);
+            changed.phase = Phase::Ready;
+            return self.request_withdrawal(invoice, withdraw, number);
         }
         let Some(attempt) = invoice
             .unresolved_attempt()
             .filter(|_| invoice.phase == Phase::Ready)
         else {
-            return self.cancel(withdraw);
+            return self.cancel(invoice, withdraw);
         };
         let number = attempt.number;
         match attempt.state {
-            AttemptState::Withdrawn => return self.status_reply(id),
+            AttemptState::Withdrawn => return invoice.status_reply(),
             AttemptState::Open => {}
             AttemptState::Closing
             | AttemptState::Settled
@@ -135,13 +142,8 @@ impl Ledger {
                 });
             }
         }
-        if let Some(attempt) = self
-            .invoice_mut(id)
-            .and_then(Invoice::unresolved_attempt_mut)
-        {
-            attempt.state = AttemptState::Withdrawn;
-        }
-        self.request_withdrawal(withdraw, number)
+        invoice.change_attempt().state = AttemptState::Withdrawn;
+        self.request_withdrawal(invoice, withdraw, number)
     }
 
     /// The customer may still complete the payment of an earlier attempt in the browser. Returns a
@@ -164,35 +166,38 @@ impl Ledger {
             not_after_wall: self.wall_reached(),
             decline: None,
             proof: None,
+            extension: Default::default(),
         }))
     }
 
     fn request_withdrawal(
         &mut self,
+        invoice: &mut Taken,
         withdraw: &CancelInvoice,
         number: AttemptNumber,
     ) -> Result<Reply, Rejection> {
         let (id, now) = (&withdraw.invoice, self.scalars.now);
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.waiting_until = None;
-            invoice.doubts = 0;
-            invoice.next_try = now;
-        }
+        let changed = invoice.change();
+        changed.waiting_until = None;
+        changed.doubts = 0;
+        changed.next_try = now;
         let what = What::WithdrawalAsked {
             reason: withdraw.reason.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.reindex(id);
-        self.review_if_unanswered(id);
-        self.status_reply(id)
+        self.review_if_unanswered(invoice);
+        invoice.status_reply()
     }
 
     /// The remaining payments decide the new status.
-    pub(super) fn strike(&mut self, strike: &StrikePayment) -> Result<Reply, Rejection> {
+    pub(super) fn strike(
+        &mut self,
+        invoice: &mut Taken,
+        strike: &StrikePayment,
+    ) -> Result<Reply, Rejection> {
         let (id, reference) = (&strike.invoice, &strike.reference);
-        let invoice = self.submitted_invoice(id)?;
         if invoice.struck(reference) {
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
         let Some(struck) = invoice
             .charges
@@ -205,22 +210,17 @@ impl Ledger {
             });
         };
         let number = struck.number;
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.strike(number, strike);
-        }
+        invoice.change().strike(number, strike);
         let what = What::PaymentStruck {
             reference: reference.clone(),
             evidence: strike.evidence.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.close_by_payments(id);
-        self.status_reply(id)
+        self.close_by_payments(invoice);
+        invoice.status_reply()
     }
 
-    fn close_by_payments(&mut self, id: &InvoiceId) {
-        let Some(invoice) = self.invoice(id) else {
-            return;
-        };
+    fn close_by_payments(&mut self, invoice: &mut Taken) {
         let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
         let (open, payments) = (
             invoice.unresolved_attempt().is_some(),
@@ -229,21 +229,24 @@ impl Ledger {
         match (open, payments, &invoice.submission) {
             (false, [], _) if was_cancelled => {
                 let what = What::InvoiceCancelled { reason: None };
-                self.close_invoice(id, Phase::Cancelled, what);
+                self.close_invoice(invoice, Phase::Cancelled, what);
             }
-            (false, [], _) => self.close_invoice(id, Phase::Failed, What::Failed),
+            (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
             (false, [payment], Some(sum)) if payment.pays(sum) => {
-                self.close_invoice(id, Phase::Paid, What::Paid);
+                self.close_invoice(invoice, Phase::Paid, What::Paid);
             }
             // An operator must still decide about the remaining payments.
-            (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => self.reindex(id),
+            (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => {}
         }
     }
 
     /// Refused while a request may still succeed: a wrong API key could hide an existing object.
-    pub(super) fn forget_object(&mut self, forget: &ForgetObject) -> Result<Reply, Rejection> {
+    pub(super) fn forget_object(
+        &mut self,
+        invoice: &mut Taken,
+        forget: &ForgetObject,
+    ) -> Result<Reply, Rejection> {
         let (id, now) = (&forget.invoice, self.scalars.now);
-        let invoice = self.submitted_invoice(id)?;
         let recorded = invoice.object.as_ref();
         let Some(object) = recorded.filter(|recorded| recorded.id == forget.object) else {
             return Err(Rejection::OtherObject {
@@ -253,7 +256,7 @@ impl Ledger {
             });
         };
         if object.cancelled {
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));
@@ -274,20 +277,17 @@ impl Ledger {
         }
         let number = live.map(|attempt| attempt.number);
         let withdrawn = live.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
-        if let Some(invoice) = self.invoice_mut(id) {
-            if let Some(object) = &mut invoice.object {
-                object.cancelled = true;
-            }
-            if let Some(attempt) = invoice.unresolved_attempt_mut() {
-                attempt.state = AttemptState::Cancelled;
-                attempt.proof = Some(Proof::Person {
-                    at: now,
-                    evidence: forget.evidence.clone(),
-                });
-                invoice.waiting_until = None;
-                invoice.doubts = 0;
-                invoice.next_try = now;
-            }
+        let changed = invoice.change();
+        changed.cancel_object();
+        if let Some(attempt) = changed.unresolved_attempt_mut() {
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::Person {
+                at: now,
+                evidence: forget.evidence.clone(),
+            });
+            changed.waiting_until = None;
+            changed.doubts = 0;
+            changed.next_try = now;
         }
         let what = What::ObjectForgotten {
             object: forget.object.clone(),
@@ -297,11 +297,9 @@ impl Ledger {
         if withdrawn {
             // The payment that was to be cancelled does not exist any more.
             let what = What::InvoiceCancelled { reason: None };
-            self.close_invoice(id, Phase::Cancelled, what);
-        } else {
-            self.reindex(id);
+            self.close_invoice(invoice, Phase::Cancelled, what);
         }
-        self.status_reply(id)
+        invoice.status_reply()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The invariants I1 to I8 of docs/internals/ledger.md. A broken one is a bug in this crate, and
+//! The invariants I1 to I9 of docs/internals/ledger.md. A broken one is a bug in this crate, and
 //! the caller must stop.
 
 use super::state::{Attempt, Phase, Proof};
@@ -223,6 +223,12 @@ impl Ledger {
             "the record of {id} is not needed any more"
         );
         self.check_lease(invoice)?;
+        must!(
+            invoice.extensions_release() <= Some(self.release),
+            "I9",
+            "{id} has a field that release {} cannot read",
+            self.release
+        );
         must!(
             invoice.token_last <= self.scalars.token_last,
             "I3",

@@ -33,25 +33,27 @@ fn check_same_bill(
 }
 
 impl Ledger {
-    pub(super) fn submit(&mut self, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
-        let known = self
-            .invoice(&submit.invoice)
-            .and_then(|invoice| invoice.submission.as_ref());
-        if let Some(known) = known {
+    pub(super) fn submit(
+        &mut self,
+        invoice: &mut Taken,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        if let Some(known) = &invoice.submission {
             check_same_bill(known, submit, None)?;
             return Ok(Reply::Submitted { unchanged: true });
         }
-        self.submit_new(submit)
+        self.submit_new(invoice, submit)
     }
 
     /// Accepts corrections until the first charge attempt. A cancelled invoice stays cancelled.
-    pub(super) fn submit_or_correct(&mut self, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
+    pub(super) fn submit_or_correct(
+        &mut self,
+        invoice: &mut Taken,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
         let id = &submit.invoice;
-        let Some((invoice, known)) = self
-            .invoice(id)
-            .and_then(|invoice| Some((invoice, invoice.submission.as_ref()?)))
-        else {
-            return self.submit_new(submit);
+        let Some(known) = &invoice.submission else {
+            return self.submit_new(invoice, submit);
         };
         // A submission without a due date keeps the recorded one.
         let same = check_same_bill(known, submit, submit.due_at.as_ref());
@@ -76,10 +78,7 @@ impl Ledger {
             priority: submit.priority,
             order: known.order,
         };
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.submission = Some(sum);
-        }
-        self.reindex(id);
+        invoice.change().submission = Some(sum);
         let what = What::Corrected {
             customer: submit.customer.clone(),
             amount: submit.amount,
@@ -89,7 +88,11 @@ impl Ledger {
         Ok(Reply::Corrected)
     }
 
-    fn submit_new(&mut self, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
+    fn submit_new(
+        &mut self,
+        invoice: &mut Taken,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
         self.scalars.order_last += 1;
         let sum = Submission {
             customer: submit.customer.clone(),
@@ -99,18 +102,12 @@ impl Ledger {
             priority: submit.priority,
             order: self.scalars.order_last,
         };
-        if let Some(known) = self.invoice_mut(&submit.invoice) {
-            // The id was only leased, or a charge was reported for it. In the second case the
-            // invoice stays in REVIEW while that charge counts.
-            known.submission = Some(sum);
-            if known.phase == Phase::Failed && known.charges.is_empty() {
-                known.phase = Phase::Ready;
-            }
-            self.reindex(&submit.invoice);
-        } else {
-            let mut invoice = Invoice::new(submit.invoice.clone());
-            invoice.submission = Some(sum);
-            self.insert_invoice(invoice);
+        let changed = invoice.change();
+        changed.submission = Some(sum);
+        // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
+        // counts.
+        if changed.phase == Phase::Failed && changed.charges.is_empty() {
+            changed.phase = Phase::Ready;
         }
         let what = What::Submitted {
             customer: submit.customer.clone(),
@@ -121,31 +118,34 @@ impl Ledger {
         Ok(Reply::Submitted { unchanged: false })
     }
 
-    pub(super) fn cancel(&mut self, cancel: &CancelInvoice) -> Result<Reply, Rejection> {
-        let invoice = self.submitted_invoice(&cancel.invoice)?;
+    pub(super) fn cancel(
+        &mut self,
+        invoice: &mut Taken,
+        cancel: &CancelInvoice,
+    ) -> Result<Reply, Rejection> {
         if invoice.phase == Phase::Cancelled {
             return Ok(Reply::Status {
                 status: InvoiceStatus::Cancelled,
             });
         }
         Self::check_not_charged(invoice)?;
-        if let Some(invoice) = self.invoice_mut(&cancel.invoice) {
-            invoice.phase = Phase::Cancelled;
-        }
+        invoice.change().phase = Phase::Cancelled;
         let what = What::InvoiceCancelled {
             reason: cancel.reason.clone(),
         };
         self.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
-        self.end_lease_by_command(&cancel.invoice);
-        self.reindex(&cancel.invoice);
+        self.end_lease_by_command(invoice);
         Ok(Reply::Status {
             status: InvoiceStatus::Cancelled,
         })
     }
 
-    pub(super) fn requeue(&mut self, requeue: &RequeueInvoice) -> Result<Reply, Rejection> {
+    pub(super) fn requeue(
+        &mut self,
+        invoice: &mut Taken,
+        requeue: &RequeueInvoice,
+    ) -> Result<Reply, Rejection> {
         let now = self.scalars.now;
-        let invoice = self.submitted_invoice(&requeue.invoice)?;
         if rule!(RequeueWaitsForAttempt) || invoice.unresolved_attempt().is_none() {
             Self::check_not_charged(invoice)?;
         }
@@ -164,31 +164,20 @@ impl Ledger {
                 });
             }
         }
-        if let Some(invoice) = self.invoice_mut(&requeue.invoice) {
-            invoice.phase = Phase::Ready;
-            if !rule!(RequeueWaitsForAttempt) {
-                invoice.attempts.retain(|attempt| !attempt.is_unresolved());
-            }
-            invoice.retries = 0;
-            invoice.next_try = now;
+        let changed = invoice.change();
+        changed.phase = Phase::Ready;
+        if !rule!(RequeueWaitsForAttempt) {
+            changed.attempts.retain(|attempt| !attempt.is_unresolved());
         }
+        changed.retries = 0;
+        changed.next_try = now;
         let what = What::Requeued {
             reason: requeue.reason.clone(),
         };
         self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
-        self.reindex(&requeue.invoice);
         Ok(Reply::Status {
             status: InvoiceStatus::Pending,
         })
-    }
-
-    /// NotFound for an id that is only leased. An id with a reported charge counts as an invoice.
-    pub(super) fn submitted_invoice(&self, id: &InvoiceId) -> Result<&Invoice, Rejection> {
-        self.invoice(id)
-            .filter(|invoice| invoice.submission.is_some() || invoice.phase != Phase::Ready)
-            .ok_or_else(|| Rejection::NotFound {
-                invoice: id.clone(),
-            })
     }
 
     /// Refuses if a charge is recorded or an attempt is unresolved.
@@ -213,30 +202,26 @@ impl Ledger {
         }
     }
 
-    pub(super) fn put_in_review(&mut self, id: &InvoiceId, reason: ReviewReason) {
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.phase = Phase::Review(reason);
-            invoice.waiting_until = None;
-        }
+    pub(super) fn put_in_review(&mut self, invoice: &mut Taken, reason: ReviewReason) {
+        let changed = invoice.change();
+        changed.phase = Phase::Review(reason);
+        changed.waiting_until = None;
         let what = What::PutInReview { reason };
-        self.append_audit(what, Some(id), FencingToken::NONE, None);
-        self.end_lease_by_command(id);
-        self.reindex(id);
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.end_lease_by_command(invoice);
     }
 
     /// Sets a final status and ends the lease.
-    pub(super) fn close_invoice(&mut self, id: &InvoiceId, phase: Phase, what: What) {
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.phase = phase;
-            invoice.waiting_until = None;
-            if phase == Phase::Paid
-                && let Some(notes) = &mut invoice.notes
-            {
-                notes.reason = None; // It said why the invoice was not paid.
-            }
+    pub(super) fn close_invoice(&mut self, invoice: &mut Taken, phase: Phase, what: What) {
+        let changed = invoice.change();
+        changed.phase = phase;
+        changed.waiting_until = None;
+        if phase == Phase::Paid
+            && let Some(notes) = &mut changed.notes
+        {
+            notes.reason = None; // It said why the invoice was not paid.
         }
-        self.append_audit(what, Some(id), FencingToken::NONE, None);
-        self.end_lease_by_command(id);
-        self.reindex(id);
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.end_lease_by_command(invoice);
     }
 }

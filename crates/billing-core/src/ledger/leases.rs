@@ -286,23 +286,16 @@ impl Ledger {
             granted_wall: wall,
             own,
         };
-        match self.invoice_mut(id) {
-            Some(invoice) => {
-                assert!(
-                    invoice.lease.is_none() && invoice.phase == Phase::Ready,
-                    "only a free invoice is granted, not {id}"
-                );
-                assert!(token > invoice.token_last, "tokens only grow");
-                invoice.token_last = token;
-                invoice.lease = Some(lease);
-                self.reindex(id);
-            }
-            None => self.insert_invoice(Invoice {
-                token_last: token,
-                lease: Some(lease),
-                ..Invoice::new(id.clone())
-            }),
-        }
+        self.with_invoice_or_new(id, |_, invoice| {
+            assert!(
+                invoice.lease.is_none() && invoice.phase == Phase::Ready,
+                "only a free invoice is granted, not {id}"
+            );
+            assert!(token > invoice.token_last, "tokens only grow");
+            let changed = invoice.change();
+            changed.token_last = token;
+            changed.lease = Some(lease);
+        });
         self.scalars.token_last = token;
         let what = What::Acquired {
             session: session_id,
@@ -361,14 +354,17 @@ impl Ledger {
 
     pub(super) fn renew(&mut self, renew: &RenewLease) -> Result<Reply, Rejection> {
         self.check_ttl(renew.ttl)?;
+        self.with_invoice(&renew.invoice, |ledger, invoice| {
+            ledger.renew_lease(invoice, renew)
+        })
+        .unwrap_or_else(|| Err(lease_ended(renew)))
+    }
+
+    fn renew_lease(&mut self, invoice: &mut Taken, renew: &RenewLease) -> Result<Reply, Rejection> {
         let now = self.scalars.now;
-        let ended = || Rejection::LeaseEnded {
-            invoice: renew.invoice.clone(),
-            token: renew.token,
-        };
-        let invoice = self.invoice(&renew.invoice).ok_or_else(ended)?;
+        let ended = || lease_ended(renew);
         self.check_token(invoice, renew.token)?;
-        let lease = invoice.lease.as_ref().ok_or_else(ended)?;
+        let mut lease = invoice.lease.clone().ok_or_else(ended)?;
         let (id, own) = (lease.session, lease.own);
         let session = self.session(id).ok_or_else(ended)?;
         if session.implicit {
@@ -384,18 +380,10 @@ impl Ledger {
                 self.index.discount_ttl(own.ttl);
             }
             self.index.count_ttl(ttl);
-            if let Some(lease) = self
-                .invoice_mut(&renew.invoice)
-                .and_then(|invoice| invoice.lease.as_mut())
-            {
-                lease.own = Some(OwnTtl {
-                    ttl,
-                    deadline: now.plus(ttl.get()),
-                });
-            }
-            self.reindex(&renew.invoice);
+            let deadline = now.plus(ttl.get());
+            lease.own = Some(OwnTtl { ttl, deadline });
+            invoice.change().lease = Some(lease);
         }
-        let invoice = self.invoice(&renew.invoice).ok_or_else(ended)?;
         self.lease_view(invoice)
             .map(Reply::Renewed)
             .ok_or_else(ended)
@@ -404,11 +392,7 @@ impl Ledger {
     pub(super) fn release(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
         match release {
             ReleaseLease::ByToken { invoice, token } => {
-                let was_current =
-                    self.is_current_token(invoice, *token) || !rule!(TokenCheckedAtRelease);
-                if was_current {
-                    self.end_lease(invoice, &LeaseEnd::Released);
-                }
+                let was_current = self.release_if_current(invoice, *token);
                 Ok(Reply::Released { was_current })
             }
             ReleaseLease::BySeq { session, seq } => self.release_by_seq(*session, *seq),
@@ -445,10 +429,7 @@ impl Ledger {
             (Answer::Claimed { leases }, _) => {
                 let mut any = false;
                 for (invoice, token) in leases {
-                    if self.is_current_token(&invoice, token) {
-                        self.end_lease(&invoice, &LeaseEnd::Released);
-                        any = true;
-                    }
+                    any |= self.release_if_current(&invoice, token);
                 }
                 Ok(Reply::Released { was_current: any })
             }
@@ -459,15 +440,22 @@ impl Ledger {
         }
     }
 
-    fn is_current_token(&self, id: &InvoiceId, token: FencingToken) -> bool {
-        self.invoice(id)
-            .and_then(|held| held.lease.as_ref())
-            .is_some_and(|lease| lease.token == token)
+    /// False: the token does not hold the lease, and nothing changed.
+    fn release_if_current(&mut self, id: &InvoiceId, token: FencingToken) -> bool {
+        let released = self.with_invoice(id, |ledger, invoice| {
+            let holds = |lease: &Lease| lease.token == token || !rule!(TokenCheckedAtRelease);
+            let is_current = invoice.lease.as_ref().is_some_and(holds);
+            if is_current {
+                ledger.end_lease(invoice, &LeaseEnd::Released);
+            }
+            is_current
+        });
+        released == Some(true)
     }
 
     /// Ends the lease, and its implicit session if it has one.
-    pub(super) fn end_lease(&mut self, id: &InvoiceId, how: &LeaseEnd) {
-        let Some((session, token)) = self.end_lease_of_session(id, how) else {
+    pub(super) fn end_lease(&mut self, invoice: &mut Taken, how: &LeaseEnd) {
+        let Some((session, token)) = self.end_lease_of_session(invoice, how) else {
             return;
         };
         if self
@@ -483,7 +471,7 @@ impl Ledger {
     /// back-off.
     pub(super) fn end_lease_of_session(
         &mut self,
-        id: &InvoiceId,
+        invoice: &mut Taken,
         how: &LeaseEnd,
     ) -> Option<(SessionId, FencingToken)> {
         let now = self.scalars.now;
@@ -491,7 +479,7 @@ impl Ledger {
             self.config.doubt_backoff_ms_min,
             self.config.doubt_backoff_ms_max,
         );
-        let invoice = self.invoice_mut(id)?;
+        let invoice = invoice.change();
         let lease = invoice.lease.take()?;
         invoice.last_expired = matches!(how, LeaseEnd::SessionExpired | LeaseEnd::OwnTtlExpired);
         // The provider's time was over while the lease stood, so the attempt is in doubt.
@@ -505,7 +493,7 @@ impl Ledger {
             invoice.next_try = now.plus(wait);
             invoice.doubts = invoice.doubts.saturating_add(1);
         }
-        let spent = invoice.is_unneeded();
+
         if let Some(own) = lease.own {
             self.index.discount_ttl(own.ttl);
         }
@@ -513,13 +501,9 @@ impl Ledger {
             session.leases.remove(&lease.token);
             let holder = session.holder.clone();
             let what = how.audit_event(lease.session, holder);
-            self.append_audit(what, Some(id), lease.token, number);
+            self.append_audit(what, Some(&invoice.id), lease.token, number);
         }
-        self.context.freed.push(id.clone());
-        // `serve_freed` removes unneeded records, and needs the old index entries for that.
-        if !spent {
-            self.reindex(id);
-        }
+        self.context.freed.push(invoice.id.clone());
         Some((lease.session, lease.token))
     }
 
@@ -534,6 +518,13 @@ impl Ledger {
             session: lease.session,
             expires_in_ms: self.scalars.now.ms_until(deadline),
         })
+    }
+}
+
+fn lease_ended(renew: &RenewLease) -> Rejection {
+    Rejection::LeaseEnded {
+        invoice: renew.invoice.clone(),
+        token: renew.token,
     }
 }
 

@@ -19,6 +19,7 @@ mod sessions;
 mod settle;
 mod snapshot;
 mod state;
+mod taken;
 #[cfg(test)]
 pub(crate) mod tests;
 mod time;
@@ -35,6 +36,7 @@ use crate::ids::*;
 use crate::limits::*;
 use crate::recent::RecentSet;
 use crate::rejection::Rejection;
+use crate::release::Formats;
 use crate::reply::{
     Alarm, Applied, ArchivedAudit, ArchivedInvoice, InvoiceStatus, InvoiceView, Reply, WaiterAnswer,
 };
@@ -44,6 +46,7 @@ use audit::{AuditRecord, RecordFields, What};
 use audit_log::AuditLog;
 use hashes::Stale;
 use state::{DueKey, EndedKind, EndedSession, IndexEntries, Invoice, Request, Session};
+use taken::Taken;
 
 pub use invariants::Broken;
 pub use reads::InvoiceFilter;
@@ -292,9 +295,7 @@ impl Ledger {
 
     fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.check_accepts(command)?;
-        if command.needs_second_release() {
-            self.format = snapshot::FORMAT;
-        }
+        self.format = self.format.max(Formats::of(command.min_release()).ledger);
         if self.needs_record(command) {
             return Ok(Reply::RecordNeeded);
         }
@@ -310,24 +311,28 @@ impl Ledger {
             Command::RenewLease(renew) => self.renew(renew),
             Command::ReleaseLease(release) => self.release(release),
             Command::ClaimInvoices(claim) => self.claim(claim),
-            Command::SubmitInvoice(submit) => self.submit(submit),
-            Command::SubmitOrCorrect(submit) => self.submit_or_correct(submit),
-            Command::PostponeInvoice(postpone) => self.postpone(postpone),
-            Command::RetryInvoice(retry) => self.retry(retry),
+            Command::SubmitInvoice(it) => self.on_invoice_or_new(&it.invoice, it, Self::submit),
+            Command::SubmitOrCorrect(it) => {
+                self.on_invoice_or_new(&it.invoice, it, Self::submit_or_correct)
+            }
+            Command::PostponeInvoice(it) => self.on_invoice(&it.invoice, it, Self::postpone),
+            Command::RetryInvoice(it) => self.on_invoice(&it.invoice, it, Self::retry),
             Command::PauseCharges(pause) => Ok(self.pause_charges(pause)),
             Command::FinishUpgrade(finish) => Ok(self.finish_upgrade(finish)),
             Command::WithRecords(with) => self.with_records(with),
-            Command::MarkInvoicePaid(mark) => self.mark_paid(mark),
-            Command::WithdrawInvoice(withdraw) => self.withdraw_invoice(withdraw),
-            Command::StrikePayment(strike) => self.strike(strike),
-            Command::ForgetObject(forget) => self.forget_object(forget),
-            Command::CancelInvoice(cancel) => self.cancel(cancel),
-            Command::RequeueInvoice(requeue) => self.requeue(requeue),
-            Command::BeginCharge(begin) => self.begin(begin),
-            Command::AttachProviderObject(attach) => self.attach(attach),
+            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_paid),
+            Command::WithdrawInvoice(it) => {
+                self.on_invoice(&it.invoice, it, Self::withdraw_invoice)
+            }
+            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike),
+            Command::ForgetObject(it) => self.on_invoice(&it.invoice, it, Self::forget_object),
+            Command::CancelInvoice(it) => self.on_invoice(&it.invoice, it, Self::cancel),
+            Command::RequeueInvoice(it) => self.on_invoice(&it.invoice, it, Self::requeue),
+            Command::BeginCharge(it) => self.on_record(&it.invoice, it, Self::begin),
+            Command::AttachProviderObject(it) => self.on_record(&it.invoice, it, Self::attach),
             Command::SettleCharge(settle) => self.settle(settle),
             Command::ResolveCharge(resolve) => self.resolve(resolve),
-            Command::ForceRelease(force) => self.force_release(force),
+            Command::ForceRelease(it) => self.on_record(&it.invoice, it, Self::force_release),
             Command::PauseProvider(pause) => self.pause_provider(pause),
             Command::AllowCharges(allow) => Ok(self.allow_charges(allow)),
             Command::Tick => Ok(Reply::Done),
@@ -414,20 +419,6 @@ impl Ledger {
         }
     }
 
-    /// For changing a record, which is hashed again later. Call `reindex` afterwards.
-    fn invoice_mut(&mut self, id: &InvoiceId) -> Option<&mut Invoice> {
-        let invoice = Arc::make_mut(self.invoices.get_mut(id)?);
-        if !invoice.stale {
-            invoice.stale = true;
-            self.stale.invoices.push(id.clone());
-        }
-        if cfg!(debug_assertions) && invoice.touched != self.scalars.applies {
-            invoice.touched = self.scalars.applies;
-            self.context.invoices.push(id.clone());
-        }
-        Some(invoice)
-    }
-
     /// For changing a record, which is hashed again later. Change the deadline only with
     /// `set_deadline`.
     fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
@@ -447,46 +438,12 @@ impl Ledger {
         self.invoices.get(id).map(Arc::as_ref)
     }
 
-    fn known_invoice(&self, id: &InvoiceId) -> Result<&Invoice, Rejection> {
-        self.invoice(id).ok_or_else(|| Rejection::NotFound {
-            invoice: id.clone(),
-        })
-    }
-
     fn session(&self, id: SessionId) -> Option<&Session> {
         self.sessions.get(&id).map(Arc::as_ref)
     }
 
     fn request(&self, session: SessionId, seq: Seq) -> Option<&Request> {
         self.session(session)?.request(seq)
-    }
-
-    /// Updates the indexes after a record has changed.
-    fn reindex(&mut self, id: &InvoiceId) {
-        let now = self.scalars.now;
-        let Some(shared) = self.invoices.get_mut(id) else {
-            return;
-        };
-        let wanted = shared.index_entries(now);
-        if wanted == shared.indexed {
-            return;
-        }
-        let listed = std::mem::replace(&mut Arc::make_mut(shared).indexed, wanted);
-        self.index.update(id, listed, wanted);
-    }
-
-    /// Adds a new record to the table and the indexes.
-    fn insert_invoice(&mut self, mut invoice: Invoice) {
-        invoice.stale = true;
-        self.stale.invoices.push(invoice.id.clone());
-        if cfg!(debug_assertions) {
-            invoice.touched = self.scalars.applies;
-            self.context.invoices.push(invoice.id.clone());
-        }
-        invoice.indexed = invoice.index_entries(self.scalars.now);
-        let nothing = IndexEntries::default();
-        self.index.update(&invoice.id, nothing, invoice.indexed);
-        self.invoices.insert(Arc::new(invoice));
     }
 
     /// Removes the record if nothing needs it any more. True: it was removed.
@@ -515,38 +472,7 @@ fn session_order(command: &Command) -> SessionOrder {
         Command::KeepAlive(keep) => SessionOrder::KeepAlive(keep.session),
         Command::OpenSession(open) => SessionOrder::OpenOrClose(open.session),
         Command::CloseSession(close) => SessionOrder::OpenOrClose(close.session),
-        Command::Bootstrap(_)
-        | Command::BootstrapWithin(_)
-        | Command::Restore(_)
-        | Command::AcquireLease(_)
-        | Command::WithdrawWaiter(_)
-        | Command::RenewLease(_)
-        | Command::ReleaseLease(_)
-        | Command::ClaimInvoices(_)
-        | Command::SubmitInvoice(_)
-        | Command::CancelInvoice(_)
-        | Command::RequeueInvoice(_)
-        | Command::BeginCharge(_)
-        | Command::AttachProviderObject(_)
-        | Command::SettleCharge(_)
-        | Command::ResolveCharge(_)
-        | Command::ForceRelease(_)
-        | Command::PauseProvider(_)
-        | Command::AllowCharges(_)
-        | Command::Tick
-        | Command::AcquireLeases(_)
-        | Command::RenewLeases(_)
-        | Command::ReleaseLeases(_)
-        | Command::SubmitOrCorrect(_)
-        | Command::PostponeInvoice(_)
-        | Command::RetryInvoice(_)
-        | Command::MarkInvoicePaid(_)
-        | Command::WithdrawInvoice(_)
-        | Command::StrikePayment(_)
-        | Command::ForgetObject(_)
-        | Command::PauseCharges(_)
-        | Command::FinishUpgrade(_)
-        | Command::WithRecords(_) => SessionOrder::Other,
+        _ => SessionOrder::Other,
     }
 }
 

@@ -188,13 +188,17 @@ impl Ledger {
         Reply::Done
     }
 
-    pub(super) fn force_release(&mut self, force: &ForceRelease) -> Result<Reply, Rejection> {
-        let was_leased = self.known_invoice(&force.invoice)?.lease.is_some();
+    pub(super) fn force_release(
+        &mut self,
+        invoice: &mut Taken,
+        force: &ForceRelease,
+    ) -> Result<Reply, Rejection> {
+        let was_leased = invoice.lease.is_some();
         if was_leased {
-            self.end_lease(&force.invoice, &LeaseEnd::Forced(force.reason.clone()));
+            self.end_lease(invoice, &LeaseEnd::Forced(force.reason.clone()));
         }
-        self.review_if_unanswered(&force.invoice);
-        let status = self.known_invoice(&force.invoice)?.status();
+        self.review_if_unanswered(invoice);
+        let status = invoice.status();
         Ok(Reply::ForceReleased { was_leased, status })
     }
 }

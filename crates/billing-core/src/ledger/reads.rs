@@ -345,6 +345,11 @@ impl Ledger {
             review,
             declined: declined.map(|decline| decline.code.clone()),
             reason: notes.and_then(|notes| notes.reason.clone()),
+            extension: invoice.extension.clone(),
+            attempt_extension: invoice
+                .unresolved_attempt()
+                .map(|attempt| attempt.extension.clone())
+                .unwrap_or_default(),
         }
     }
 }

@@ -149,7 +149,9 @@ impl Ledger {
         let mut token = FencingToken::NONE;
         for (held, invoice) in leases.iter() {
             token = *held;
-            self.end_lease_of_session(invoice, how);
+            self.with_listed_invoice(invoice, |ledger, invoice| {
+                ledger.end_lease_of_session(invoice, how)
+            });
         }
         self.remove_session(id);
         let how = if implicit {

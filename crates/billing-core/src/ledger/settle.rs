@@ -21,18 +21,24 @@ pub(super) struct NextAttempt {
 
 impl Ledger {
     pub(super) fn settle(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
-        self.check_key(&settle.invoice, &settle.key)?;
+        let id = &settle.invoice;
+        self.check_key(id, &settle.key)?;
         match &settle.outcome {
-            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => {
-                self.record_charge(&settle.invoice, settle.key.number, settle.token, charged)
+            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => self
+                .with_invoice_or_new(id, |ledger, invoice| {
+                    ledger.record_charge(invoice, settle.key.number, settle.token, charged)
+                }),
+            Outcome::Cancelled { object } => {
+                self.on_record(id, settle, |ledger, invoice, settle| {
+                    ledger.object_cancelled(invoice, settle, object)
+                })
             }
-            Outcome::Cancelled { object } => self.object_cancelled(settle, object),
             Outcome::Declined { .. }
             | Outcome::NotCharged(_)
             | Outcome::LookedUp(None)
             | Outcome::Undecided { .. }
             | Outcome::Pending { .. }
-            | Outcome::Unknown { .. } => self.settle_as_holder(settle),
+            | Outcome::Unknown { .. } => self.on_record(id, settle, Self::settle_as_holder),
         }
     }
 
@@ -53,16 +59,14 @@ impl Ledger {
         }
     }
 
-    pub(super) fn status_reply(&self, id: &InvoiceId) -> Result<Reply, Rejection> {
-        let status = self.known_invoice(id)?.status();
-        Ok(Reply::Status { status })
-    }
-
     /// For outcomes that only the holder of the lease may report, and only for the unresolved
     /// attempt.
-    fn settle_as_holder(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
+    fn settle_as_holder(
+        &mut self,
+        invoice: &mut Taken,
+        settle: &SettleCharge,
+    ) -> Result<Reply, Rejection> {
         let (id, now) = (&settle.invoice, self.scalars.now);
-        let invoice = self.known_invoice(id)?;
         let outcome = digest(Tag::Outcome, &settle.outcome, &mut Vec::new());
         let this = LastSettlement {
             token: settle.token,
@@ -74,7 +78,7 @@ impl Ledger {
             && invoice.lease_token() != settle.token
         {
             // A repeat: the first report was recorded, but its answer was lost.
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
         if invoice.phase == Phase::Paid
             && let Some(refused) = self.lease_refusal(invoice)
@@ -93,7 +97,7 @@ impl Ledger {
         let attempt = invoice.attempt_with_key(&settle.key)?;
         let number = attempt.number;
         match &settle.outcome {
-            Outcome::NotCharged(ended) => self.not_charged(settle, ended),
+            Outcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
             Outcome::Declined {
                 code,
                 retryable,
@@ -103,7 +107,7 @@ impl Ledger {
                     code: code.clone(),
                     retryable: *retryable,
                 };
-                let proof = self.record_decline(id, settle.token, *finality, Some(decline));
+                let proof = record_decline(invoice, settle.token, *finality, Some(decline));
                 let what = What::Declined {
                     code: code.clone(),
                     retryable: *retryable,
@@ -112,7 +116,7 @@ impl Ledger {
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
                 if let Some(proof) = proof {
-                    self.end_without_charge(id, AttemptState::Declined, proof, None);
+                    self.end_without_charge(invoice, AttemptState::Declined, proof, None);
                 }
             }
             Outcome::LookedUp(_) => {
@@ -136,7 +140,7 @@ impl Ledger {
                         granted_at,
                         granted_wall,
                     };
-                    self.end_without_charge(id, AttemptState::Cancelled, proof, None);
+                    self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
                 }
             }
             Outcome::Pending { expected_by } => {
@@ -153,10 +157,8 @@ impl Ledger {
                     expected_by: *expected_by,
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
-                if let Some(invoice) = self.invoice_mut(id) {
-                    // A date in the past says nothing, so the attempt is in doubt.
-                    invoice.waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
-                }
+                // A date in the past says nothing, so the attempt is in doubt.
+                invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
             }
             Outcome::Undecided { detail } => {
                 let lease = invoice.lease.as_ref();
@@ -168,7 +170,7 @@ impl Ledger {
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
                 if counts {
-                    self.put_in_review(id, ReviewReason::Unanswered);
+                    self.put_in_review(invoice, ReviewReason::Unanswered);
                 }
             }
             Outcome::Unknown { detail } => {
@@ -180,22 +182,16 @@ impl Ledger {
             // `settle` has handled these.
             Outcome::Charged(_) | Outcome::Cancelled { .. } => {}
         }
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.last_settlement = Some(Box::new(this));
-        }
-        self.end_lease_by_command(id);
-        self.reindex(id);
-        self.review_if_unanswered(id);
-        self.status_reply(id)
+        invoice.change().last_settlement = Some(Box::new(this));
+        self.end_lease_by_command(invoice);
+        self.review_if_unanswered(invoice);
+        invoice.status_reply()
     }
 
     /// A decline with the provider's message and the gate's schedule.
-    fn not_charged(&mut self, settle: &SettleCharge, ended: &NotCharged) {
+    fn not_charged(&mut self, invoice: &mut Taken, settle: &SettleCharge, ended: &NotCharged) {
         let id = &settle.invoice;
-        let Some(invoice) = self.invoice_mut(id) else {
-            return;
-        };
-        invoice.notes_mut().reason = ended.reason.clone();
+        invoice.change().notes_mut().reason = ended.reason.clone();
         let (retry_in, counted) = match &ended.retry {
             Retry::Never => (None, true),
             Retry::After(waits) => (waits.after(invoice.retries), true),
@@ -205,7 +201,7 @@ impl Ledger {
             code: ended.code.clone(),
             retryable: retry_in.is_some(),
         });
-        let proof = self.record_decline(id, settle.token, ended.finality, decline);
+        let proof = record_decline(invoice, settle.token, ended.finality, decline);
         let what = What::NotCharged {
             code: ended.code.clone(),
             reason: ended.reason.clone(),
@@ -217,33 +213,8 @@ impl Ledger {
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
         if let Some(proof) = proof {
             let next = NextAttempt { retry_in, counted };
-            self.end_without_charge(id, AttemptState::Declined, proof, Some(next));
+            self.end_without_charge(invoice, AttemptState::Declined, proof, Some(next));
         }
-    }
-
-    /// Returns the proof if the decline is final. Otherwise no gate sends the key again. `decline`:
-    /// None if the provider did not process the request. Then the next holder may send the same key.
-    fn record_decline(
-        &mut self,
-        id: &InvoiceId,
-        token: FencingToken,
-        finality: Finality,
-        decline: Option<Decline>,
-    ) -> Option<Proof> {
-        let invoice = self.invoice_mut(id)?;
-        let object = invoice.standing_object().map(|object| object.id.clone());
-        let attempt = invoice.unresolved_attempt_mut()?;
-        let proven = decline_is_final(attempt, finality, token, object.is_some());
-        if decline.is_some() {
-            attempt.decline = decline;
-            if !proven && attempt.state == AttemptState::Open {
-                attempt.state = AttemptState::Closing;
-            }
-        }
-        proven.then(|| Proof::Declined {
-            finality,
-            object: object.filter(|_| finality == Finality::Object),
-        })
     }
 
     /// Ends the unresolved attempt with evidence that the customer was not charged. The invoice is
@@ -251,18 +222,13 @@ impl Ledger {
     /// back-off.
     pub(super) fn end_without_charge(
         &mut self,
-        id: &InvoiceId,
+        invoice: &mut Taken,
         state: AttemptState,
         proof: Proof,
         next: Option<NextAttempt>,
     ) {
-        let (now, config) = (self.scalars.now, self.config.clone());
-        let Some(invoice) = self.invoice_mut(id) else {
-            return;
-        };
-        let Some(attempt) = invoice.unresolved_attempt_mut() else {
-            return;
-        };
+        let (now, config) = (self.scalars.now, &self.config);
+        let attempt = invoice.change_attempt();
         let withdrawn = attempt.state == AttemptState::Withdrawn;
         attempt.state = state;
         attempt.proof = Some(proof);
@@ -270,8 +236,6 @@ impl Ledger {
             .decline
             .as_ref()
             .is_none_or(|decline| decline.retryable);
-        invoice.waiting_until = None;
-        invoice.doubts = 0;
         let backoff = backoff_ms(
             config.retry_backoff_ms_min,
             config.retry_backoff_ms_max,
@@ -281,19 +245,20 @@ impl Ledger {
             None => (backoff, true),
             Some(next) => (next.retry_in.map_or(0, RetryInMs::get), next.counted),
         };
-        invoice.retries += u32::from(counted);
-        invoice.next_try = now.plus(wait);
+        let changed = invoice.change();
+        changed.waiting_until = None;
+        changed.doubts = 0;
+        changed.retries += u32::from(counted);
+        changed.next_try = now.plus(wait);
         let give_up = match next {
             None => !retryable || invoice.retries >= config.retries_max,
             Some(next) => next.retry_in.is_none(),
         };
         if invoice.phase == Phase::Ready && withdrawn {
             let what = What::InvoiceCancelled { reason: None };
-            self.close_invoice(id, Phase::Cancelled, what);
+            self.close_invoice(invoice, Phase::Cancelled, what);
         } else if invoice.phase == Phase::Ready && give_up {
-            self.close_invoice(id, Phase::Failed, What::Failed);
-        } else {
-            self.reindex(id);
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
         }
     }
 
@@ -301,11 +266,11 @@ impl Ledger {
     /// that uses it.
     fn object_cancelled(
         &mut self,
+        invoice: &mut Taken,
         settle: &SettleCharge,
         object: &ObjectId,
     ) -> Result<Reply, Rejection> {
         let id = &settle.invoice;
-        let invoice = self.known_invoice(id)?;
         let recorded = invoice.object.as_ref();
         let Some(known) = recorded.filter(|recorded| recorded.id == *object) else {
             let recorded = recorded.map(|recorded| recorded.id.clone());
@@ -316,7 +281,7 @@ impl Ledger {
             });
         };
         if known.cancelled {
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
         // A provider cannot cancel a successful payment, so one of the two reports is wrong. The
         // charge stays recorded.
@@ -333,63 +298,43 @@ impl Ledger {
             object: object.clone(),
         };
         self.append_audit(what, Some(id), settle.token, number);
-        if let Some(recorded) = self
-            .invoice_mut(id)
-            .and_then(|invoice| invoice.object.as_mut())
-        {
-            recorded.cancelled = true;
-        }
+        invoice.change().cancel_object();
         if number.is_some() {
             let proof = Proof::ObjectCancelled {
                 object: object.clone(),
             };
-            self.end_without_charge(id, AttemptState::Cancelled, proof, None);
+            self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
         }
         if by_holder {
-            self.end_lease_by_command(id);
+            self.end_lease_by_command(invoice);
         }
-        self.reindex(id);
-        self.status_reply(id)
+        invoice.status_reply()
     }
 
     /// Records a charge for any token and in any status. An unexpected one puts the invoice in
     /// REVIEW.
     fn record_charge(
         &mut self,
-        id: &InvoiceId,
+        invoice: &mut Taken,
         number: AttemptNumber,
         token: FencingToken,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
-        if self
-            .invoice(id)
-            .is_some_and(|invoice| invoice.has_charge(&charged.reference))
-        {
-            let held = |invoice: &Invoice| {
-                token != FencingToken::NONE
-                    && invoice.lease_token() == token
-                    && invoice.struck(&charged.reference)
-            };
+        if invoice.has_charge(&charged.reference) {
+            let by_holder = token != FencingToken::NONE && invoice.lease_token() == token;
             // The provider still shows a payment that an operator has struck. An operator must
             // compare them before the next charge.
-            if self.invoice(id).is_some_and(held) {
-                self.put_in_review(id, ReviewReason::AttemptNotOpen);
+            if by_holder && invoice.struck(&charged.reference) {
+                self.put_in_review(invoice, ReviewReason::AttemptNotOpen);
             }
-            return self.status_reply(id);
+            return invoice.status_reply();
         }
-        if !self.invoices.contains(id) {
-            self.insert_invoice(Invoice::new(id.clone()));
-        }
-        let Some(invoice) = self.invoice_mut(id) else {
-            return Err(Rejection::NotFound {
-                invoice: id.clone(),
-            });
-        };
-        Bound::ChargesPerInvoice.check(invoice.charges.len(), CHARGES_PER_INVOICE_MAX)?;
-        let live = invoice.unresolved_attempt().map(|attempt| attempt.number);
+        let changed = invoice.change();
+        Bound::ChargesPerInvoice.check(changed.charges.len(), CHARGES_PER_INVOICE_MAX)?;
+        let live = changed.unresolved_attempt().map(|attempt| attempt.number);
         // The object belongs to the invoice: a report may still carry the key of the attempt that
         // created it.
-        let object = invoice
+        let object = changed
             .standing_object()
             .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
         let settled = live
@@ -397,8 +342,8 @@ impl Ledger {
             .unwrap_or(number);
         let foreseen = live == Some(settled);
         let charge = Charge::new(charged, settled);
-        let verdict = match (&invoice.submission, invoice.phase) {
-            _ if !invoice.charges.is_empty() => Err(ReviewReason::SecondCharge),
+        let verdict = match (&changed.submission, changed.phase) {
+            _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
             (None, _) => Err(ReviewReason::NotSubmitted),
             (Some(sum), _) if !charge.pays(sum) => Err(ReviewReason::OtherSum),
             (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
@@ -408,34 +353,37 @@ impl Ledger {
                 Err(ReviewReason::AttemptNotOpen)
             }
         };
-        invoice.charges.push(charge);
-        invoice.settle_attempt(settled, &charged.reference);
+        changed.charges.push(charge);
+        changed.settle_attempt(settled, &charged.reference);
         let what = What::Charged {
             reference: charged.reference.clone(),
         };
-        self.append_audit(what, Some(id), token, Some(settled));
+        self.append_audit(what, Some(&invoice.id), token, Some(settled));
         match verdict {
             Ok(()) => {
-                self.close_invoice(id, Phase::Paid, What::Paid);
+                self.close_invoice(invoice, Phase::Paid, What::Paid);
             }
             Err(reason) => {
                 self.scalars.charge_alarms += 1;
                 self.context.alarms.push(Alarm {
-                    invoice: id.clone(),
+                    invoice: invoice.id.clone(),
                     reference: charged.reference.clone(),
                     reason,
                 });
-                self.put_in_review(id, reason);
+                self.put_in_review(invoice, reason);
             }
         }
-        self.status_reply(id)
+        invoice.status_reply()
     }
 
     pub(super) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
-        self.check_key(&resolve.invoice, &resolve.key)?;
+        let id = &resolve.invoice;
+        self.check_key(id, &resolve.key)?;
         match &resolve.verdict {
-            Verdict::Charged(charged) => self.resolve_charged(resolve, charged),
-            Verdict::NotCharged => self.resolve_not_charged(resolve),
+            Verdict::Charged(charged) => self.with_invoice_or_new(id, |ledger, invoice| {
+                ledger.resolve_charged(invoice, resolve, charged)
+            }),
+            Verdict::NotCharged => self.on_record(id, resolve, Self::resolve_not_charged),
         }
     }
 
@@ -443,43 +391,42 @@ impl Ledger {
     /// the invoice.
     fn resolve_charged(
         &mut self,
+        invoice: &mut Taken,
         resolve: &ResolveCharge,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
         let id = &resolve.invoice;
-        if let Some(invoice) = self.invoice_mut(id) {
-            invoice.unstrike(&charged.reference);
-        }
-        let confirmed = self
-            .invoice(id)
-            .is_some_and(|invoice| invoice.has_charge(&charged.reference));
+        invoice.change().unstrike(&charged.reference);
+        let confirmed = invoice.has_charge(&charged.reference);
         let what = What::Resolved {
             verdict: resolve.verdict.clone(),
             evidence: resolve.evidence.clone(),
         };
         if !confirmed {
-            let reply = self.record_charge(id, resolve.key.number, FencingToken::NONE, charged)?;
+            let reply =
+                self.record_charge(invoice, resolve.key.number, FencingToken::NONE, charged)?;
             self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
             return Ok(reply);
         }
         self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
-        let payable = self.invoice(id).is_some_and(|invoice| {
-            matches!(invoice.phase, Phase::Review(_))
-                && invoice.charges.len() == 1
-                && invoice.unresolved_attempt().is_none()
-                && invoice.submission.is_some()
-        });
+        let payable = matches!(invoice.phase, Phase::Review(_))
+            && invoice.charges.len() == 1
+            && invoice.unresolved_attempt().is_none()
+            && invoice.submission.is_some();
         if payable {
-            self.close_invoice(id, Phase::Paid, What::Paid);
+            self.close_invoice(invoice, Phase::Paid, What::Paid);
         }
-        self.status_reply(id)
+        invoice.status_reply()
     }
 
     /// An operator found no payment. Refused while a request may be in flight or the provider needs
     /// time, because the payment could still appear.
-    fn resolve_not_charged(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
+    fn resolve_not_charged(
+        &mut self,
+        invoice: &mut Taken,
+        resolve: &ResolveCharge,
+    ) -> Result<Reply, Rejection> {
         let (id, now) = (&resolve.invoice, self.scalars.now);
-        let invoice = self.known_invoice(id)?;
         let attempt = invoice.attempt_with_key(&resolve.key)?;
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));
@@ -499,28 +446,46 @@ impl Ledger {
             evidence: resolve.evidence.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        if let Some(attempt) = self
-            .invoice_mut(id)
-            .and_then(Invoice::unresolved_attempt_mut)
-        {
-            attempt.state = AttemptState::Cancelled;
-            attempt.proof = Some(Proof::Person {
-                at: now,
-                evidence: resolve.evidence.clone(),
-            });
-        }
+        let attempt = invoice.change_attempt();
+        attempt.state = AttemptState::Cancelled;
+        attempt.proof = Some(Proof::Person {
+            at: now,
+            evidence: resolve.evidence.clone(),
+        });
         if charged {
             // Another attempt has a recorded charge. The invoice stays in REVIEW until an operator
             // decides about it.
-            self.reindex(id);
         } else if withdrawn {
             let what = What::InvoiceCancelled { reason: None };
-            self.close_invoice(id, Phase::Cancelled, what);
+            self.close_invoice(invoice, Phase::Cancelled, what);
         } else {
-            self.close_invoice(id, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
         }
-        self.status_reply(id)
+        invoice.status_reply()
     }
+}
+
+/// Returns the proof if the decline is final. Otherwise no gate sends the key again. `decline`:
+/// None if the provider did not process the request. Then the next holder may send the same key.
+fn record_decline(
+    invoice: &mut Taken,
+    token: FencingToken,
+    finality: Finality,
+    decline: Option<Decline>,
+) -> Option<Proof> {
+    let object = invoice.standing_object().map(|object| object.id.clone());
+    let attempt = invoice.change_attempt();
+    let proven = decline_is_final(attempt, finality, token, object.is_some());
+    if decline.is_some() {
+        attempt.decline = decline;
+        if !proven && attempt.state == AttemptState::Open {
+            attempt.state = AttemptState::Closing;
+        }
+    }
+    proven.then(|| Proof::Declined {
+        finality,
+        object: object.filter(|_| finality == Finality::Object),
+    })
 }
 
 /// Whether the ledger can confirm the gate's claim that the decline is final.
@@ -552,6 +517,15 @@ impl Invoice {
         self.lease
             .as_ref()
             .map_or(FencingToken::NONE, |lease| lease.token)
+    }
+
+    /// The recorded object can never succeed.
+    ///
+    /// # Panics
+    /// If no object is recorded. The rule must have checked that.
+    pub fn cancel_object(&mut self) {
+        let object = self.object.as_mut();
+        object.expect("the rule has found the object").cancelled = true;
     }
 
     /// Whether this payment was reported before. Includes payments that were struck since.
@@ -610,6 +584,7 @@ impl Invoice {
                 not_after_wall: WallTime::default(),
                 decline: None,
                 proof,
+                extension: Default::default(),
             });
         }
     }

@@ -13,17 +13,13 @@ use std::io::{self, Read, Write};
 
 use super::archive::{Archive, Totals};
 use super::audit::ChainHash;
-use super::state::{Answer, Notes, RequestBody, Waiter};
+use super::state::{Answer, RequestBody, Waiter};
 use super::*;
 
-/// The format version. An older binary refuses a newer one.
-/// - 1 to 4: never released, no longer read.
-/// - 5: the first release.
-/// - 6: adds notes on invoices, the switch that pauses all charges and archived invoices, each in a
-///   part of its own, and more kinds of audit records. Written once a command of the second release was applied, so
-///   that nodes of both releases can exchange snapshots until the upgrade is finished.
-pub(super) const FORMAT: u16 = 6;
-pub(super) const FORMAT_OLDEST: u16 = 5;
+/// A ledger is written in the oldest format that holds its state, so that nodes of two releases can
+/// exchange snapshots until the upgrade is finished. An older binary refuses a newer format.
+pub(super) const FORMAT: u16 = Formats::NEWEST.ledger;
+pub(super) const FORMAT_OLDEST: u16 = Formats::OLDEST.ledger;
 
 const PAGE_BYTES: usize = 64 * 1_024; // A part ends after the record that reaches this size.
 // No part comes near this size, so a larger length means damage.
@@ -67,17 +63,19 @@ enum PartKind {
     ArchiveKeys,
     ArchivedInvoices,
     ArchivedAudit,
+    Extensions,
 }
 
 impl PartKind {
     /// All kinds, in the order in which their parts follow each other.
-    const ORDER: [Self; 13] = [
+    const ORDER: [Self; 14] = [
         Self::Head,
         Self::Release,
         Self::ChargesPaused,
         Self::Ended,
         Self::Invoices,
         Self::Notes,
+        Self::Extensions,
         Self::Sessions,
         Self::Archive,
         Self::ArchiveKeys,
@@ -242,6 +240,8 @@ impl Ledger {
         parts.add(PartKind::Invoices, invoices())?;
         let noted = invoices().filter_map(|invoice| Some((&invoice.id, invoice.notes.as_ref()?)));
         parts.add(PartKind::Notes, noted)?;
+        let extended = invoices().filter_map(|invoice| Some((&invoice.id, invoice.extensions()?)));
+        parts.add(PartKind::Extensions, extended)?;
         parts.add(PartKind::Sessions, self.sessions.values().map(Arc::as_ref))?;
         if self.release > 1 {
             parts.add(PartKind::Archive, [&self.archive.totals])?;
@@ -352,7 +352,13 @@ fn read_parts(
             PartKind::Notes => {
                 while !body.is_empty() {
                     let (id, notes) = read_record(&mut body)?;
-                    loader.notes(&id, notes)?;
+                    loader.amend(&id, |invoice| invoice.notes.replace(notes).is_none())?;
+                }
+            }
+            PartKind::Extensions => {
+                while !body.is_empty() {
+                    let (id, extensions) = read_record(&mut body)?;
+                    loader.amend(&id, |invoice| invoice.extend(&extensions))?;
                 }
             }
             PartKind::Sessions => {
@@ -538,13 +544,18 @@ impl Loader {
         Ok(())
     }
 
-    fn notes(&mut self, id: &InvoiceId, notes: Box<Notes>) -> Result<(), BadSnapshot> {
+    /// Adds what is stored beside an invoice. `add` returns whether that fits the invoice.
+    fn amend(
+        &mut self,
+        id: &InvoiceId,
+        add: impl FnOnce(&mut Invoice) -> bool,
+    ) -> Result<(), BadSnapshot> {
         let ledger = &mut self.ledger;
-        let shared = ledger.invoices.get_mut(id);
-        let shared = shared
-            .ok_or_else(|| torn(format!("it has notes on {id}, which it does not contain")))?;
-        let invoice = Arc::make_mut(shared);
-        invoice.notes = Some(notes);
+        let stray = || torn(format!("its notes or extensions of {id} fit no invoice"));
+        let invoice = Arc::make_mut(ledger.invoices.get_mut(id).ok_or_else(stray)?);
+        if !add(invoice) {
+            return Err(stray());
+        }
         let before = invoice.digest;
         invoice.digest = invoice.digest_of(&mut self.scratch);
         ledger.digests = ledger

@@ -1,5 +1,7 @@
 //! The records of the ledger, and everything that follows from one record alone, such as its status
 //! or its next deadline. Fields marked "derived" are not stored; they are computed from the others.
+//!
+//! The stored fields are frozen. New ones go into `extension.rs`.
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use crate::command::{Charged, Finality, Terms};
 use crate::cow::CowMap;
 use crate::currency::Currency;
 use crate::digest::{Tag, digest};
+use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
 use crate::limits::ARCHIVED_ATTEMPTS_MAX;
 use crate::rejection::Rejection;
@@ -234,6 +237,9 @@ pub(crate) struct Invoice {
     /// stay readable.
     #[serde(skip)]
     pub notes: Option<Box<Notes>>,
+    /// Stored in [`Extensions`].
+    #[serde(skip)]
+    pub extension: InvoiceExtension,
     /// Derived from the requests of the sessions, ordered by ticket.
     #[serde(skip)]
     pub queue: CowMap<u64, Waiter>,
@@ -249,6 +255,14 @@ pub(crate) struct Invoice {
     /// The number of the last apply that changed this record.
     #[serde(skip)]
     pub touched: u64,
+}
+
+/// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash have
+/// them beside the invoice, and only if a field is set.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct Extensions {
+    invoice: InvoiceExtension,
+    attempts: Vec<(AttemptNumber, AttemptExtension)>,
 }
 
 /// Remarks of the operator, the worker or the provider.
@@ -343,6 +357,9 @@ pub(crate) struct Attempt {
     pub decline: Option<Decline>,
     /// Why the attempt has ended. None while it is unresolved.
     pub proof: Option<Proof>,
+    /// Stored in [`Extensions`].
+    #[serde(skip)]
+    pub extension: AttemptExtension,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -495,6 +512,7 @@ impl Invoice {
             charges: Vec::new(),
             last_settlement: None,
             notes: None,
+            extension: InvoiceExtension::default(),
             queue: CowMap::default(),
             indexed: IndexEntries::default(),
             digest: 0,
@@ -503,12 +521,43 @@ impl Invoice {
         }
     }
 
-    /// The digest for the state hash. A record without notes has the same digest as in format 5.
+    /// The digest for the state hash. A record has the same digest in every release that can read it.
     pub fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
-        match &self.notes {
-            None => digest(Tag::Invoice, self, scratch),
-            Some(notes) => digest(Tag::Invoice, &(self, notes), scratch),
+        match (&self.notes, self.extensions()) {
+            (None, None) => digest(Tag::Invoice, self, scratch),
+            (Some(notes), None) => digest(Tag::Invoice, &(self, notes), scratch),
+            (notes, Some(more)) => digest(Tag::ExtendedInvoice, &(self, notes, more), scratch),
         }
+    }
+
+    /// The first release that can read the extensions. None: no field is set.
+    pub fn extensions_release(&self) -> Option<u32> {
+        let attempts = self.attempts.iter().map(|it| it.extension.min_release());
+        attempts.fold(self.extension.min_release(), Ord::max)
+    }
+
+    /// None: no field is set.
+    pub fn extensions(&self) -> Option<Extensions> {
+        self.extensions_release()?;
+        let attempts = self.attempts.iter();
+        let extended = attempts.filter(|it| it.extension.min_release().is_some());
+        Some(Extensions {
+            invoice: self.extension.clone(),
+            attempts: extended
+                .map(|it| (it.number, it.extension.clone()))
+                .collect(),
+        })
+    }
+
+    /// Adds what [`Invoice::extensions`] returned. False: `stored` is not of this invoice.
+    #[must_use]
+    pub fn extend(&mut self, stored: &Extensions) -> bool {
+        self.extension = stored.invoice.clone();
+        for attempt in &mut self.attempts {
+            let found = stored.attempts.iter().find(|it| it.0 == attempt.number);
+            attempt.extension = found.map(|it| it.1.clone()).unwrap_or_default();
+        }
+        self.extensions().as_ref() == Some(stored)
     }
 
     pub fn notes_mut(&mut self) -> &mut Notes {

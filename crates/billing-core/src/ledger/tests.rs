@@ -298,11 +298,75 @@ fn i6_detects_a_second_attempt_beside_an_open_one() {
     // `begin` checks it too. This calls the second check directly.
     let token = ledger.invoice(&id("charging")).unwrap().lease_token();
     let terms = Arc::new(Terms::manual());
-    let _ = ledger.open_attempt(&BeginCharge {
+    let begin = BeginCharge {
         invoice: id("charging"),
         token,
         terms,
+    };
+    let _ = ledger.on_record(&begin.invoice, &begin, Ledger::open_attempt);
+}
+
+#[test]
+fn i9_detects_a_field_that_another_node_may_not_know() {
+    detects_in("paid", "I9", |invoice| {
+        invoice.extension.test_text = Some("hi".into())
     });
+    detects_in("paid", "I9", |invoice| {
+        invoice.attempts[0].extension.test_number = Some(7)
+    });
+}
+
+#[test]
+fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
+    let (paid, mut ledger) = (id("paid"), busy());
+    let finish = FinishUpgrade {
+        release: 2,
+        settled_kept: 1,
+        audit_kept: u32::MAX,
+    };
+    apply_one(&mut ledger, 5, Command::FinishUpgrade(finish)).unwrap();
+    let mut hashes = BTreeSet::from([ledger.state_hash()]);
+    let changes: [fn(&mut Invoice); 3] = [
+        |invoice| invoice.extension.test_text = Some("hi".into()),
+        |invoice| invoice.extension.test_number = Some(0),
+        |invoice| invoice.attempts[0].extension.test_number = Some(7),
+    ];
+    for change in changes {
+        ledger.with_listed_invoice(&paid, |_, invoice| change(invoice.change()));
+        assert!(hashes.insert(ledger.state_hash()));
+    }
+    let check = |ledger: &Ledger| {
+        let invoice = ledger.invoice(&paid).unwrap();
+        assert_eq!(invoice.extension.test_text.as_deref(), Some("hi"));
+        assert_eq!(invoice.extension.test_number, Some(0));
+        assert_eq!(invoice.attempts[0].extension.test_number, Some(7));
+    };
+
+    let mut snapshot = Vec::new();
+    ledger.write_to(&mut snapshot).unwrap();
+    let mut ledger = Ledger::read_from(&mut snapshot.as_slice()).unwrap();
+    check(&ledger);
+
+    ledger.archive.totals.kept = 0;
+    let archived = ledger.apply(stamp(5), &[]).archived.remove(0);
+    assert_eq!(archived.invoice, paid);
+    let view = ledger.archived_view(&archived.record).unwrap();
+    assert_eq!(view.extension.test_number, Some(0));
+    let longer = [archived.record.as_slice(), &[0]].concat();
+    assert_eq!(ledger.archived_view(&longer), None);
+
+    ledger.archive.totals.kept = 1;
+    let records = vec![ArchivedRecord {
+        number: archived.number,
+        record: archived.record,
+    }];
+    let with = WithRecords {
+        records,
+        command: submit("paid"),
+    };
+    apply_one(&mut ledger, 5, Command::WithRecords(Box::new(with))).unwrap();
+    check(&ledger);
+    assert_eq!(ledger.check_invariants(), Ok(()));
 }
 
 #[test]

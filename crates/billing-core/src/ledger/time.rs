@@ -40,39 +40,40 @@ impl Ledger {
             if *at > now {
                 break;
             }
-            self.end_invoice_deadline(&invoice);
+            self.with_listed_invoice(&invoice, Self::end_invoice_deadline);
         }
         self.serve_freed();
         self.forget_ended();
     }
 
     /// Handles `IndexEntries::deadline`.
-    fn end_invoice_deadline(&mut self, id: &InvoiceId) {
+    fn end_invoice_deadline(&mut self, invoice: &mut Taken) {
         let now = self.scalars.now;
-        let Some(invoice) = self.invoice(id) else {
-            return;
-        };
+
         match invoice.status() {
             InvoiceStatus::Processing | InvoiceStatus::Charging => {
-                self.end_lease(id, &LeaseEnd::OwnTtlExpired)
+                self.end_lease(invoice, &LeaseEnd::OwnTtlExpired)
             }
             InvoiceStatus::Waiting => {
-                if let Some(invoice) = self.invoice_mut(id) {
-                    invoice.waiting_until = None;
-                    // No back-off, because the provider has named this time.
-                    invoice.next_try = now;
-                }
-                self.append_audit(What::WaitingEnded, Some(id), FencingToken::NONE, None);
-                self.reindex(id);
-                self.review_if_unanswered(id);
+                let changed = invoice.change();
+                changed.waiting_until = None;
+                // No back-off, because the provider has named this time.
+                changed.next_try = now;
+                self.append_audit(
+                    What::WaitingEnded,
+                    Some(&invoice.id),
+                    FencingToken::NONE,
+                    None,
+                );
+                self.review_if_unanswered(invoice);
             }
-            InvoiceStatus::InDoubt => self.review_if_unanswered(id),
+            InvoiceStatus::InDoubt => self.review_if_unanswered(invoice),
             // Only the index entries change.
             InvoiceStatus::Pending
             | InvoiceStatus::Review
             | InvoiceStatus::Paid
             | InvoiceStatus::Failed
-            | InvoiceStatus::Cancelled => self.reindex(id),
+            | InvoiceStatus::Cancelled => {}
         }
     }
 

@@ -26,15 +26,16 @@ impl Ledger {
             self.scalars.ticket_last += 1;
             let ticket = self.scalars.ticket_last;
             let deadline = self.scalars.now.plus(wait.get());
-            if let Some(held) = self.invoice_mut(invoice) {
-                let waiter = Waiter {
-                    session,
-                    seq,
-                    ttl: *ttl,
-                    deadline,
-                };
-                held.queue.insert(ticket, waiter);
-            }
+
+            let waiter = Waiter {
+                session,
+                seq,
+                ttl: *ttl,
+                deadline,
+            };
+            self.with_listed_invoice(invoice, |_, held| {
+                held.change().queue.insert(ticket, waiter)
+            });
             self.index
                 .waiter_deadlines
                 .insert((deadline, ticket), (session, seq));
@@ -56,9 +57,7 @@ impl Ledger {
         };
         let (deadline, ticket, invoice) = (*deadline, *ticket, invoice.clone());
         self.index.waiter_deadlines.remove(&(deadline, ticket));
-        if let Some(held) = self.invoice_mut(&invoice) {
-            held.queue.remove(&ticket);
-        }
+        self.with_listed_invoice(&invoice, |_, held| held.change().queue.remove(&ticket));
     }
 
     pub(super) fn answer_waiter(
@@ -161,10 +160,12 @@ impl Ledger {
         }
         let actor = std::mem::replace(&mut self.context.actor, self.context.ledger_actor.clone());
         for id in std::mem::take(&mut self.context.freed) {
-            if self.remove_if_unneeded(&id) {
+            // An id that was freed twice may be removed already.
+            if self.remove_if_unneeded(&id)
+                || self.with_invoice(&id, Self::review_if_unanswered).is_none()
+            {
                 continue;
             }
-            self.review_if_unanswered(&id);
             while let Some(waiter) = self.next_waiter(&id) {
                 self.leave_queue(waiter.session, waiter.seq);
                 let invoice = self.invoice(&id);
@@ -204,19 +205,16 @@ impl Ledger {
 
     /// Moves an invoice to REVIEW if its attempt has no answer, cannot charge any more, and cannot
     /// be looked up.
-    pub(super) fn review_if_unanswered(&mut self, id: &InvoiceId) {
+    pub(super) fn review_if_unanswered(&mut self, invoice: &mut Taken) {
         let now = self.scalars.now;
-        let Some(invoice) = self.invoice(id) else {
-            return;
-        };
         let free = invoice.phase == Phase::Ready && invoice.lease.is_none();
         if free && invoice.review_at().is_some_and(|at| at <= now) {
-            self.put_in_review(id, ReviewReason::Unanswered);
+            self.put_in_review(invoice, ReviewReason::Unanswered);
         }
     }
 
     /// Ends the lease because of the current command. `serve_freed` answers the waiters.
-    pub(super) fn end_lease_by_command(&mut self, id: &InvoiceId) {
-        self.end_lease(id, &LeaseEnd::ByCommand);
+    pub(super) fn end_lease_by_command(&mut self, invoice: &mut Taken) {
+        self.end_lease(invoice, &LeaseEnd::ByCommand);
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use billing_core::Command;
+use billing_core::{Command, Work};
 use billing_store::LogDisk;
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -78,45 +78,10 @@ fn no_room(rooms: &BTreeMap<u64, Option<DiskRoom>>) -> CallError {
     }
 }
 
-/// The leader refuses new work first. It accepts outcomes and renewals for longer: the ledger must
-/// record a charge that a worker has made, and no lease may end because of a full disk.
 fn room_needed(command: &Command) -> DiskRoom {
-    match command {
-        Command::OpenSession(_)
-        | Command::AcquireLease(_)
-        | Command::AcquireLeases(_)
-        | Command::ClaimInvoices(_)
-        | Command::SubmitInvoice(_)
-        | Command::SubmitOrCorrect(_)
-        | Command::BeginCharge(_) => DiskRoom::Enough,
-        Command::WithRecords(with) => room_needed(&with.command),
-        Command::Bootstrap(_)
-        | Command::BootstrapWithin(_)
-        | Command::Restore(_)
-        | Command::FinishUpgrade(_)
-        | Command::Tick
-        | Command::KeepAlive(_)
-        | Command::CloseSession(_)
-        | Command::WithdrawWaiter(_)
-        | Command::RenewLease(_)
-        | Command::RenewLeases(_)
-        | Command::ReleaseLease(_)
-        | Command::ReleaseLeases(_)
-        | Command::ForceRelease(_)
-        | Command::AttachProviderObject(_)
-        | Command::ForgetObject(_)
-        | Command::SettleCharge(_)
-        | Command::ResolveCharge(_)
-        | Command::StrikePayment(_)
-        | Command::MarkInvoicePaid(_)
-        | Command::CancelInvoice(_)
-        | Command::WithdrawInvoice(_)
-        | Command::RequeueInvoice(_)
-        | Command::RetryInvoice(_)
-        | Command::PostponeInvoice(_)
-        | Command::PauseProvider(_)
-        | Command::PauseCharges(_)
-        | Command::AllowCharges(_) => DiskRoom::Low,
+    match command.work() {
+        Work::New => DiskRoom::Enough,
+        Work::Ongoing => DiskRoom::Low,
     }
 }
 

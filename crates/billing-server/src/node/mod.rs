@@ -14,6 +14,7 @@ mod founding;
 mod full_disk;
 mod greetings;
 mod log_growth;
+mod member_releases;
 pub(crate) mod membership;
 mod memory_room;
 pub(crate) mod peers;

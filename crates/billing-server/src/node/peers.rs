@@ -97,7 +97,7 @@ impl Peers {
             }
         })?;
         let release = release(response.metadata());
-        self.node.releases.record(to, release, &self.node);
+        self.node.record_release(to, release);
         Ok((greeted, offset))
     }
 

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::config::NodeConfig;
 use super::counters::NodeCounters;
-use super::releases::Releases;
+use super::member_releases::Releases;
 use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;

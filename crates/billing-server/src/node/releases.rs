@@ -1,8 +1,5 @@
-//! Knows which release each member runs, and proposes no command that one of them cannot read.
-//! Until the upgrade is finished, a newer command is replaced by its nearest older form or refused.
-
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+//! Proposes no command that a member cannot read. Until the upgrade is finished, a command of a
+//! release that is not in use yet is replaced by its nearest older form, or refused.
 
 use billing_core::Command;
 use billing_core::limits::RELEASE;
@@ -11,27 +8,12 @@ use super::proposals::QueuedCommand;
 use super::raft_node::RaftNode;
 use crate::raft::error::CallError;
 
-/// The release that each other member named in its last call or answer to this node.
-#[derive(Debug, Default)]
-pub(crate) struct Releases(Mutex<BTreeMap<u64, u32>>);
-
-impl Releases {
-    /// Forgets nodes that are members no more, so the map stays as small as the membership.
-    pub fn record(&self, from: u64, release: u32, node: &RaftNode) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.insert(from, release).is_none() {
-            let members = node.members();
-            known.retain(|id, _| *id == from || members.contains_key(id));
-        }
-    }
-
-    fn of(&self, node: u64) -> Option<u32> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(&node).copied()
-    }
-}
-
 impl RaftNode {
+    /// Records the release that a member has named.
+    pub fn record_release(&self, member: u64, release: u32) {
+        self.releases.record(member, release, || self.members());
+    }
+
     /// Why the upgrade is not finished: names a member that is not known to understand this
     /// program's commands. None: every member does.
     pub fn outdated_member(&self) -> Option<String> {
@@ -60,15 +42,9 @@ pub(crate) fn as_every_node_understands(
     node: &RaftNode,
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
-    let newer = |queued: &QueuedCommand| {
-        // Only nodes that know every member's release propose it.
-        !matches!(queued.command, Command::FinishUpgrade(_))
-            && queued.command.needs_second_release()
-    };
-    if !batch.iter().any(newer) || node.release_in_use() >= RELEASE {
-        return batch;
-    }
-    in_first_release(node, batch, newer)
+    // Only nodes that know every member's release propose `FinishUpgrade`.
+    let is_checked = |command: &Command| !matches!(command, Command::FinishUpgrade(_));
+    in_release(node, batch, || node.release_in_use(), is_checked)
 }
 
 /// On a follower: the batch as it may be sent to this leader. A leader that understands the commands
@@ -79,28 +55,29 @@ pub(crate) fn as_leader_understands(
     leader: u64,
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
-    let newer = |queued: &QueuedCommand| queued.command.needs_second_release();
-    let understands = || {
-        node.releases
-            .of(leader)
-            .is_some_and(|known| known >= RELEASE)
+    let understood = || {
+        let named = node.releases.of(leader).unwrap_or(1);
+        named.max(node.release_in_use())
     };
-    if !batch.iter().any(newer) || understands() || node.release_in_use() >= RELEASE {
-        return batch;
-    }
-    in_first_release(node, batch, newer)
+    in_release(node, batch, understood, |_| true)
 }
 
-/// Replaces each newer command by its nearest older form. Refuses a command without an older form.
-fn in_first_release(
+/// Replaces each checked command that `release` cannot read by its nearest older form. Refuses a
+/// command without one.
+fn in_release(
     node: &RaftNode,
-    batch: Vec<QueuedCommand>,
-    newer: impl Fn(&QueuedCommand) -> bool,
+    mut batch: Vec<QueuedCommand>,
+    release: impl FnOnce() -> u32,
+    is_checked: impl Fn(&Command) -> bool,
 ) -> Vec<QueuedCommand> {
-    let mut understood = Vec::with_capacity(batch.len());
-    for mut queued in batch {
-        if newer(&queued) {
-            let replaced = match queued.command.clone().in_first_release() {
+    // Batches of leases take no lock here.
+    if batch.iter().all(|queued| queued.command.min_release() == 1) {
+        return batch;
+    }
+    let release = release();
+    for mut queued in std::mem::take(&mut batch) {
+        if queued.command.min_release() > release && is_checked(&queued.command) {
+            let replaced = match queued.command.clone().in_release(release) {
                 Some(older) => queued.replace(older),
                 None => Err(CallError::not_applied(why_to_wait(node))),
             };
@@ -109,9 +86,9 @@ fn in_first_release(
                 continue;
             }
         }
-        understood.push(queued);
+        batch.push(queued);
     }
-    understood
+    batch
 }
 
 fn why_to_wait(node: &RaftNode) -> String {
@@ -157,13 +134,14 @@ mod tests {
         let commands =
             |batch: Vec<QueuedCommand>| batch.into_iter().map(|queued| queued.command).collect();
 
-        raft_node.releases.record(2, RELEASE, raft_node);
+        // A leader of release 2 reads both, whatever the release of this node.
+        raft_node.record_release(2, 2);
         let (_pending, queued) = batch().await;
         let left: Vec<Command> = commands(as_leader_understands(raft_node, 2, queued));
         assert_eq!(left, sent);
 
         // The operator has put the leader back to the first release.
-        raft_node.releases.record(2, 1, raft_node);
+        raft_node.record_release(2, 1);
         let ([_submitted, paused], queued) = batch().await;
         let left: Vec<Command> = commands(as_leader_understands(raft_node, 2, queued));
         assert_eq!(left, [Command::SubmitInvoice(submit)]);

@@ -57,7 +57,7 @@ impl PeerService {
         let who = introduction(request.metadata())?;
         self.peers.check_caller(&who).await?;
         let (node, release) = (&self.peers.node, release(request.metadata()));
-        node.releases.record(who.from, release, node);
+        node.record_release(who.from, release);
         Ok(who)
     }
 

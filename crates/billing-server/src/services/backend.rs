@@ -110,7 +110,7 @@ impl Backend {
         command: Command,
         drawn: Option<SessionId>,
     ) -> Result<Reply, Failure> {
-        let needed = tokens::needed_by(&command);
+        let needed = command.token_needed();
         tokens::check(needed, self.tokens_granted(needed).await?)
             .and_then(|()| caller.check_holder(&self.node, &command))
             .map_err(|out| Failure::Rejected(out.into()))?;

@@ -33,7 +33,7 @@ pub async fn acquire(
     let drawn = DrawnIds::new(backend.node.clone(), actor.clone(), drawn);
     let read = |item: &_| {
         let mut acquire = request::acquire_lease(item, || backend.draw_id())?;
-        caller.scope_acquire(&mut acquire);
+        caller.scope(&mut acquire);
         Ok(acquire)
     };
     let propose = |actor, acquires: Vec<AcquireLease>| backend.acquire_batch(actor, acquires);
@@ -101,7 +101,7 @@ pub async fn release(
     let granted = tokens_granted(backend, request.items.iter().map(|item| item.token)).await?;
     let read = |item: &v1::ReleaseLeaseRequest| {
         let mut release = ReleaseLease::try_from(item)?;
-        caller.scope_release(&mut release);
+        caller.scope(&mut release);
         if let ReleaseLease::ByToken { invoice, token } = &release {
             tokens::check(*token, granted)?;
             caller.check_lease(&backend.node, invoice, *token)?;

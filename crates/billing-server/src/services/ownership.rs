@@ -5,8 +5,7 @@
 
 use billing_access::Role;
 use billing_core::{
-    AcquireLease, Command, FencingToken, InvoiceId, OutOfBounds, ReleaseLease, RenewLease,
-    RequestId, Requester, SessionId,
+    Command, FencingToken, InvoiceId, NamesSessions, OutOfBounds, ReleaseLease, RenewLease,
 };
 
 use super::caller::Caller;
@@ -20,64 +19,8 @@ impl Caller {
     }
 
     /// Replaces each session id in `command` by the ledger's id for this caller.
-    pub fn scope(&self, command: &mut Command) {
-        match command {
-            Command::OpenSession(open) => self.scope_session(&mut open.session),
-            Command::KeepAlive(keep) => self.scope_session(&mut keep.session),
-            Command::CloseSession(close) => self.scope_session(&mut close.session),
-            Command::WithdrawWaiter(withdraw) => self.scope_session(&mut withdraw.session),
-            Command::ClaimInvoices(claim) => self.scope_session(&mut claim.session),
-            Command::AcquireLease(acquire) => self.scope_acquire(acquire),
-            Command::AcquireLeases(all) => all.iter_mut().for_each(|one| self.scope_acquire(one)),
-            Command::ReleaseLease(release) => self.scope_release(release),
-            Command::ReleaseLeases(all) => all.iter_mut().for_each(|one| self.scope_release(one)),
-            Command::WithRecords(with) => self.scope(&mut with.command),
-            Command::Bootstrap(_)
-            | Command::BootstrapWithin(_)
-            | Command::Restore(_)
-            | Command::RenewLease(_)
-            | Command::RenewLeases(_)
-            | Command::SubmitInvoice(_)
-            | Command::SubmitOrCorrect(_)
-            | Command::CancelInvoice(_)
-            | Command::WithdrawInvoice(_)
-            | Command::RequeueInvoice(_)
-            | Command::RetryInvoice(_)
-            | Command::PostponeInvoice(_)
-            | Command::MarkInvoicePaid(_)
-            | Command::BeginCharge(_)
-            | Command::AttachProviderObject(_)
-            | Command::SettleCharge(_)
-            | Command::ResolveCharge(_)
-            | Command::StrikePayment(_)
-            | Command::ForgetObject(_)
-            | Command::ForceRelease(_)
-            | Command::PauseProvider(_)
-            | Command::PauseCharges(_)
-            | Command::AllowCharges(_)
-            | Command::FinishUpgrade(_)
-            | Command::Tick => {}
-        }
-    }
-
-    pub fn scope_acquire(&self, acquire: &mut AcquireLease) {
-        match &mut acquire.requester {
-            Requester::Session { session, .. } => self.scope_session(session),
-            Requester::Implicit { request, .. } => {
-                *request = RequestId::new(self.session(*request.as_bytes()));
-            }
-        }
-    }
-
-    pub fn scope_release(&self, release: &mut ReleaseLease) {
-        match release {
-            ReleaseLease::BySeq { session, .. } => self.scope_session(session),
-            ReleaseLease::ByToken { .. } => {}
-        }
-    }
-
-    fn scope_session(&self, session: &mut SessionId) {
-        *session = SessionId::new(self.session(*session.as_bytes()));
+    pub fn scope(&self, command: &mut impl NamesSessions) {
+        command.rename_sessions(&|id| self.session(id));
     }
 
     /// Refuses a command that renews or releases the lease of another caller, as

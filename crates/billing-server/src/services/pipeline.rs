@@ -26,7 +26,7 @@ use super::backend::Backend;
 use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, call_status, item_error, reply_to};
-use super::{batch, reads, tokens};
+use super::{batch, reads};
 use crate::node::proposals::PendingAnswer;
 
 /// Requests of one stream that may be in progress, without the acquires that wait; a batch counts
@@ -384,7 +384,7 @@ impl Pipeline {
             Err(out) => return self.refuse(tag, Failure::Rejected(out.into())),
         };
         let waits = matches!(&command, Command::AcquireLease(acquire) if acquire.wait.get() > 0);
-        let needs_read = backend.is_new_here(tokens::needed_by(&command));
+        let needs_read = backend.is_new_here(command.token_needed());
         if waits || drawn.is_some() || needs_read {
             let (backend, caller) = (backend.clone(), self.caller.clone());
             return self.other(tag, 1, waits, async move {

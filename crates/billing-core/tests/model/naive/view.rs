@@ -141,6 +141,8 @@ impl Model {
             },
             declined: invoice.declined.clone(),
             reason: invoice.reason.clone(),
+            extension: Default::default(),
+            attempt_extension: Default::default(),
         });
         if expected.as_ref() == told {
             return Ok(());

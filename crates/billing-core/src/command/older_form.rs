@@ -1,54 +1,32 @@
-//! Translates commands of the second release for a cluster in which a node of the first release
-//! still runs. A translated outcome never proves more than the original one.
+//! Translates newer commands for a cluster in which a node of an older release still runs. A
+//! translated outcome never proves more than the original one.
 
-use crate::command::{Command, Finality, NotCharged, Outcome, Retry};
+use super::{Command, Finality, NotCharged, Outcome, Retry};
 use crate::ids::Detail;
 
 impl Command {
-    /// The nearest command that the first release understands. None: it has none, and the command
-    /// must wait until the upgrade is finished.
+    /// This command if `release` can read it, or else its nearest older form. None: there is no
+    /// such form, and the command must wait until the upgrade is finished.
     #[must_use]
-    pub fn in_first_release(self) -> Option<Command> {
-        match self {
-            Self::SubmitOrCorrect(submit) => Some(Self::SubmitInvoice(submit)),
-            Self::WithdrawInvoice(cancel) => Some(Self::CancelInvoice(cancel)),
+    pub fn in_release(self, release: u32) -> Option<Command> {
+        if self.min_release() <= release {
+            return Some(self);
+        }
+        let older = match self {
+            Self::SubmitOrCorrect(submit) => Self::SubmitInvoice(submit),
+            Self::WithdrawInvoice(cancel) => Self::CancelInvoice(cancel),
             Self::SettleCharge(mut settle) => {
                 settle.outcome = settle.outcome.in_first_release();
-                Some(Self::SettleCharge(settle))
+                Self::SettleCharge(settle)
             }
-            Self::PostponeInvoice(_)
-            | Self::RetryInvoice(_)
-            | Self::MarkInvoicePaid(_)
-            | Self::StrikePayment(_)
-            | Self::ForgetObject(_)
-            | Self::PauseCharges(_)
-            | Self::FinishUpgrade(_)
-            | Self::WithRecords(_) => None,
-            known @ (Self::Bootstrap(_)
-            | Self::BootstrapWithin(_)
-            | Self::Restore(_)
-            | Self::OpenSession(_)
-            | Self::KeepAlive(_)
-            | Self::CloseSession(_)
-            | Self::AcquireLease(_)
-            | Self::WithdrawWaiter(_)
-            | Self::RenewLease(_)
-            | Self::ReleaseLease(_)
-            | Self::ClaimInvoices(_)
-            | Self::SubmitInvoice(_)
-            | Self::CancelInvoice(_)
-            | Self::RequeueInvoice(_)
-            | Self::BeginCharge(_)
-            | Self::AttachProviderObject(_)
-            | Self::ResolveCharge(_)
-            | Self::ForceRelease(_)
-            | Self::PauseProvider(_)
-            | Self::AllowCharges(_)
-            | Self::Tick
-            | Self::AcquireLeases(_)
-            | Self::RenewLeases(_)
-            | Self::ReleaseLeases(_)) => Some(known),
-        }
+            Self::WithRecords(mut with) => {
+                with.command = with.command.in_release(release)?;
+                Self::WithRecords(with)
+            }
+            // Waiting is safe for every command.
+            _ => return None,
+        };
+        (older.min_release() <= release).then_some(older)
     }
 }
 
@@ -244,8 +222,8 @@ mod tests {
         for situation in situations() {
             for outcome in outcomes() {
                 let (ledger, newer) = charging(situation, outcome);
-                let older = newer.clone().in_first_release().expect("it has one");
-                assert!(!older.needs_second_release(), "{older:?}");
+                let older = newer.clone().in_release(1).expect("it has one");
+                assert_eq!(older.min_release(), 1, "{older:?}");
                 if ends_attempt(ledger.clone(), older.clone()) {
                     ended += 1;
                     assert!(
@@ -284,10 +262,37 @@ mod tests {
             only_waiting: false,
         };
         assert_eq!(
-            Command::WithdrawInvoice(cancel.clone()).in_first_release(),
+            Command::WithdrawInvoice(cancel.clone()).in_release(1),
             Some(Command::CancelInvoice(cancel))
         );
-        assert_eq!(Command::RetryInvoice(retry).in_first_release(), None);
-        assert_eq!(Command::Tick.in_first_release(), Some(Command::Tick));
+        assert_eq!(Command::RetryInvoice(retry).in_release(1), None);
+        assert_eq!(Command::Tick.in_release(1), Some(Command::Tick));
+    }
+
+    #[test]
+    fn an_upgrade_from_release_2_holds_back_only_newer_commands() {
+        let with_records = |command| {
+            Command::WithRecords(Box::new(WithRecords {
+                records: Vec::new(),
+                command,
+            }))
+        };
+        let paid = Command::MarkInvoicePaid(MarkInvoicePaid {
+            invoice: text("inv-7"),
+            reference: text("transfer-1"),
+        });
+        for command in [paid.clone(), with_records(paid)] {
+            assert_eq!(command.clone().in_release(2).as_ref(), Some(&command));
+            assert_eq!(command.in_release(1), None);
+        }
+        let third = Command::FinishUpgrade(FinishUpgrade {
+            release: 3,
+            settled_kept: 1,
+            audit_kept: 1,
+        });
+        for command in [third.clone(), with_records(third)] {
+            assert_eq!(command.clone().in_release(3).as_ref(), Some(&command));
+            assert_eq!(command.in_release(2), None);
+        }
     }
 }

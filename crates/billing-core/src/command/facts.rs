@@ -1,0 +1,165 @@
+//! Turns the table of commands into methods of [`Command`]. The compiler refuses a command without
+//! a row, and a row without one of the columns.
+
+#[cfg(doc)]
+use super::Command;
+use super::{AcquireLease, ReleaseLease, RenewLease, Requester};
+use crate::ids::{InvoiceId, RequestId, SessionId};
+
+/// Who may send a command to a node that checks roles. An operator may send every command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sender {
+    Worker,
+    Gate,
+    /// A gate with a token or a certificate. Its command changes an invoice or a payment outside a
+    /// charge, as `billing-worker` does for `--source`, webhooks and `reconcile --fix`.
+    NamedGate,
+    Operator,
+}
+
+/// What a command needs of the disks. While they fill up, the leader refuses new work first: the
+/// ledger must record a charge that a worker has made, and no lease may end for lack of space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    New,
+    Ongoing,
+}
+
+/// The columns of a row, which can use the command's payload:
+/// - `release`: the first release that can read the command.
+/// - `work`: see [`Work`].
+/// - `calls`: the gRPC methods that send it, each with its [`Sender`].
+/// - `token`: the fencing token that its client must have been granted.
+/// - `reads`: the invoices whose archived records it needs. `()`: none.
+/// - `sessions`: the part that names sessions. `()`: none.
+macro_rules! command_table {
+    ($($variant:ident $(($payload:pat))? {
+        release: $release:expr, work: $work:expr, calls: [$($method:literal => $sender:ident),*],
+        token: $token:expr, reads: $reads:expr, sessions: $sessions:expr $(,)?
+    })*) => {
+        #[allow(unused_variables, reason = "few columns use the payload")]
+        impl Command {
+            /// The first release that can read this command.
+            #[must_use]
+            pub fn min_release(&self) -> u32 {
+                match self { $(Self::$variant $(($payload))? => $release,)* }
+            }
+
+            #[must_use]
+            pub fn work(&self) -> Work {
+                match self { $(Self::$variant $(($payload))? => $work,)* }
+            }
+
+            /// Who may call this gRPC method. None: the method sends no command.
+            #[must_use]
+            pub fn sender_of(method: &str) -> Option<Sender> {
+                match method {
+                    $($($method => Some(Sender::$sender),)*)*
+                    _ => None,
+                }
+            }
+
+            /// The token that the client must have been granted. [`FencingToken::NONE`]: the
+            /// command needs no lease, or has items that the caller must check one by one.
+            #[must_use]
+            pub fn token_needed(&self) -> FencingToken {
+                match self { $(Self::$variant $(($payload))? => $token,)* }
+            }
+
+            /// The invoices whose records this command reads.
+            pub(crate) fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
+                let reads: facts::Reads =
+                    match self { $(Self::$variant $(($payload))? => (&$reads).into(),)* };
+                reads.ids()
+            }
+        }
+
+        #[allow(unused_variables, reason = "few columns use the payload")]
+        impl NamesSessions for Command {
+            fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+                match self { $(Self::$variant $(($payload))? => $sessions.rename_sessions(rename),)* }
+            }
+        }
+    };
+}
+pub(super) use command_table;
+
+/// The column `reads`, in one type and without an allocation.
+#[derive(Default)]
+pub(super) struct Reads<'a>(Option<&'a InvoiceId>, &'a [AcquireLease], &'a [RenewLease]);
+
+impl<'a> Reads<'a> {
+    pub fn ids(self) -> impl Iterator<Item = &'a InvoiceId> {
+        let acquired = self.1.iter().map(|acquire| &acquire.invoice);
+        let renewed = self.2.iter().map(|renew| &renew.invoice);
+        self.0.into_iter().chain(acquired).chain(renewed)
+    }
+}
+
+impl From<&()> for Reads<'_> {
+    fn from((): &()) -> Self {
+        Self::default()
+    }
+}
+
+impl<'a> From<&'a InvoiceId> for Reads<'a> {
+    fn from(id: &'a InvoiceId) -> Self {
+        Self(Some(id), &[], &[])
+    }
+}
+
+impl<'a> From<&'a Vec<AcquireLease>> for Reads<'a> {
+    fn from(acquires: &'a Vec<AcquireLease>) -> Self {
+        Self(None, acquires, &[])
+    }
+}
+
+impl<'a> From<&'a Vec<RenewLease>> for Reads<'a> {
+    fn from(renews: &'a Vec<RenewLease>) -> Self {
+        Self(None, &[], renews)
+    }
+}
+
+/// A [`Command`], or a part of one, that may name sessions.
+pub trait NamesSessions {
+    /// Replaces each session id, and each request id that becomes one.
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]);
+}
+
+impl NamesSessions for () {
+    fn rename_sessions(&mut self, _: &impl Fn([u8; 16]) -> [u8; 16]) {}
+}
+
+impl NamesSessions for SessionId {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        *self = Self::new(rename(*self.as_bytes()));
+    }
+}
+
+impl NamesSessions for AcquireLease {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        match &mut self.requester {
+            Requester::Session { session, .. } => session.rename_sessions(rename),
+            Requester::Implicit { request, .. } => {
+                *request = RequestId::new(rename(*request.as_bytes()));
+            }
+        }
+    }
+}
+
+impl NamesSessions for ReleaseLease {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        match self {
+            Self::BySeq { session, .. } => session.rename_sessions(rename),
+            Self::ByToken { .. } => {}
+        }
+    }
+}
+
+impl<T: NamesSessions> NamesSessions for Vec<T> {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        for item in self {
+            item.rename_sessions(rename);
+        }
+    }
+}

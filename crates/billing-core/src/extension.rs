@@ -1,0 +1,155 @@
+//! The fields that invoices and attempts have gained since release 2. The stored structs are
+//! frozen, because postcard stores fields by position. An extension stores them by tag.
+//!
+//! To add a field, add a line here with an unused tag and the number of the next release. Snapshots,
+//! backups, the archive and the state hash then include it. A rule may set it only once that release
+//! is in use. The type of a released field is frozen too, unless it is an `extension!` itself.
+//!
+//! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No other
+//! form is read, so equal values have equal bytes and equal hashes in every release.
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
+macro_rules! extension {
+    ($(#[$doc:meta])* $name:ident {$(
+        $(#[doc = $field_doc:literal])* $(#[cfg($only:meta)])?
+        $field:ident: $type:ty = $tag:literal, since $release:literal;
+    )*}) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct $name {$(
+            $(#[doc = $field_doc])* $(#[cfg($only)])?
+            pub $field: Option<$type>,
+        )*}
+
+        #[allow(unused_mut, clippy::match_single_binding, reason = "an extension may have no field")]
+        impl $name {
+            /// The first release that can read the fields that are set. None: no field is set.
+            #[must_use]
+            pub fn min_release(&self) -> Option<u32> {
+                let mut release = None;
+                $($(#[cfg($only)])? if self.$field.is_some() {
+                    release = release.max(Some($release));
+                })*
+                release
+            }
+
+            fn fields(&self) -> postcard::Result<Fields> {
+                // Two fields with one tag do not compile.
+                #[deny(unreachable_patterns)]
+                let _ = |tag: u32| match tag { $($tag => (),)* _ => () };
+                let mut fields = Fields::default();
+                $($(#[cfg($only)])? fields.put($tag, self.$field.as_ref())?;)*
+                Ok(fields)
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                self.fields().map_err(S::Error::custom)?.0.serialize(to)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                let stored = Fields(Vec::deserialize(from)?);
+                let read = Self {$(
+                    $(#[cfg($only)])? $field: stored.get($tag).map_err(D::Error::custom)?,
+                )*};
+                // Dropping an unknown field would change the record.
+                match read.fields().map_err(D::Error::custom)? == stored {
+                    true => Ok(read),
+                    false => Err(D::Error::custom("an unknown tag, or another encoding")),
+                }
+            }
+        }
+    };
+}
+
+extension! {
+    /// The newer fields of an invoice.
+    InvoiceExtension {
+        #[cfg(test)]
+        test_text: String = 1_000_001, since 2;
+        #[cfg(test)]
+        test_number: u64 = 1_000_000, since 1;
+    }
+}
+
+extension! {
+    /// The newer fields of a charge attempt.
+    AttemptExtension {
+        #[cfg(test)]
+        test_number: u64 = 1_000_000, since 2;
+    }
+}
+
+/// The encoded fields of an extension, by ascending tag.
+#[derive(Default, PartialEq)]
+struct Fields(Vec<(u32, Vec<u8>)>);
+
+#[allow(dead_code, reason = "an extension may have no field")]
+impl Fields {
+    fn put(&mut self, tag: u32, value: Option<&impl Serialize>) -> postcard::Result<()> {
+        if let Some(value) = value {
+            let at = self.0.partition_point(|(other, _)| *other < tag);
+            self.0.insert(at, (tag, postcard::to_allocvec(value)?));
+        }
+        Ok(())
+    }
+
+    fn get<T: DeserializeOwned>(&self, tag: u32) -> postcard::Result<Option<T>> {
+        let found = self.0.iter().find(|(other, _)| *other == tag);
+        found
+            .map(|(_, bytes)| postcard::from_bytes(bytes))
+            .transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    extension! {
+        Older { paid_at: u64 = 2, since 3; }
+    }
+
+    extension! {
+        Newer {
+            paid_at: u64 = 2, since 3;
+            memo: String = 1, since 4;
+        }
+    }
+
+    #[test]
+    fn a_new_field_leaves_the_bytes_of_older_records_as_they_are() -> postcard::Result<()> {
+        let older = postcard::to_allocvec(&Older { paid_at: Some(300) })?;
+        assert_eq!(older, [1, 2, 2, 0xac, 2]);
+        let mut newer: Newer = postcard::from_bytes(&older)?;
+        assert_eq!(postcard::to_allocvec(&newer)?, older);
+        assert_eq!(newer.min_release(), Some(3));
+        assert_eq!(Older::default().min_release(), None);
+
+        newer.memo = Some("hi".to_owned());
+        assert_eq!(newer.min_release(), Some(4));
+        let bytes = postcard::to_allocvec(&newer)?;
+        assert_eq!(bytes, [2, 1, 3, 2, b'h', b'i', 2, 2, 0xac, 2]);
+        assert_eq!(postcard::from_bytes::<Newer>(&bytes)?, newer);
+        assert!(postcard::from_bytes::<Older>(&bytes).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn only_one_encoding_is_read() {
+        let read = |bytes: &[u8]| postcard::from_bytes::<Newer>(bytes).is_ok();
+        assert!(read(&[2, 1, 1, 0, 2, 1, 7]));
+        assert!(!read(&[2, 2, 1, 7, 1, 1, 0]), "descending tags");
+        assert!(!read(&[2, 2, 1, 7, 2, 1, 7]), "one tag twice");
+        assert!(!read(&[1, 2, 2, 0x87, 0]), "a longer form of 7");
+        assert!(!read(&[1, 2, 2, 7, 0]), "a byte after the value");
+    }
+}

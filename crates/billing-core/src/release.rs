@@ -1,0 +1,44 @@
+//! The releases of billingd, and the formats that each one has added.
+//!
+//! A release gets a number if it adds something that older nodes cannot read: a command, a variant
+//! or a field of an extension. Nodes use the addition once all of them run that release.
+//!
+//! A node stops at a `FinishUpgrade` to a release that it does not know. A node of 27cb240 does not
+//! check that. So release 3 must also add a command variant, and send it with its `FinishUpgrade`.
+
+/// The newest formats of one release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Formats {
+    /// Of a log entry with a command of this release.
+    pub log_entry: u8,
+    /// Of a snapshot or backup, once a command of this release was applied.
+    pub ledger: u16,
+}
+
+/// Release 1 first. Lower format numbers were never released.
+const RELEASES: &[Formats] = &[
+    // 1: ff7b829.
+    Formats {
+        log_entry: 4,
+        ledger: 5,
+    },
+    // 2: 27cb240. Corrections, notes on invoices, the pause of all charges, the archive.
+    Formats {
+        log_entry: 5,
+        ledger: 6,
+    },
+];
+
+/// The newest release that this program understands.
+pub const RELEASE: u32 = RELEASES.len() as u32;
+
+impl Formats {
+    pub const OLDEST: Self = RELEASES[0];
+    pub const NEWEST: Self = RELEASES[RELEASES.len() - 1];
+
+    /// The formats of `release`, or of the nearest release that this program knows.
+    #[must_use]
+    pub fn of(release: u32) -> Self {
+        RELEASES[release.clamp(1, RELEASE) as usize - 1]
+    }
+}
