@@ -1,6 +1,9 @@
-//! Checks the repository's own rules by reading its text: dependencies between crates, words that a
-//! crate must not use, and links. If a rule is wrong, change it here and in crates/README.md in one
-//! commit.
+//! Checks the repository's own rules by reading its text: dependencies between crates and
+//! between files, words that a crate must not use, and links. If a rule is wrong, change it here and
+//! in crates/README.md in one commit.
+
+mod imports;
+mod stored_types;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,6 +50,7 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
         "billing-rpc",
         &[
             "billing-access",
+            "billing-core",
             "billing-env",
             "billing-proto",
             "billing-tls",
@@ -279,7 +283,7 @@ fn crates_depend_only_on_allowed_crates() -> anyhow::Result<()> {
     for name in crates()? {
         let Some(allowed_dependencies) = allowed.get(name.as_str()) else {
             wrong.push(format!(
-                "{name} is missing in DEPENDENCIES in tests/tidy.rs"
+                "{name} is missing in DEPENDENCIES in tests/tidy/main.rs"
             ));
             continue;
         };
@@ -289,6 +293,27 @@ fn crates_depend_only_on_allowed_crates() -> anyhow::Result<()> {
             {
                 wrong.push(format!("{name} must not depend on {dependency}"));
             }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
+    let folders = crates()?
+        .into_iter()
+        .map(|name| format!("crates/{name}/src"));
+    let mut wrong = Vec::new();
+    for folder in folders.chain(["proto".to_owned()]) {
+        let root = Path::new(ROOT).join(&folder);
+        let mut files = Vec::new();
+        for path in sources(&root)? {
+            let name = path.strip_prefix(&root)?.display().to_string();
+            files.push((name, fs::read_to_string(&path)?));
+        }
+        for circle in imports::Modules::new(files).circles() {
+            wrong.push(format!("a circle in {folder}:\n  {}", circle.join("\n  ")));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
