@@ -39,6 +39,16 @@ fn the_billingctl_page_is_current() -> Result<()> {
     check("billingctl.md", &billingctl()?)
 }
 
+#[test]
+fn the_worker_page_is_current() -> Result<()> {
+    check("worker.md", &worker()?)
+}
+
+#[test]
+fn the_sandbox_page_is_current() -> Result<()> {
+    check("sandbox.md", &sandbox()?)
+}
+
 fn check(name: &str, text: &str) -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference");
     let page = format!(
@@ -384,10 +394,15 @@ impl Help {
     }
 }
 
-/// Runs the program without environment variables, since clap prints their values.
 fn help_text(program: &str, words: &str, flag: &str) -> Result<String> {
+    help_in_columns(program, words, flag, 100)
+}
+
+/// Runs the program without our environment variables, since clap prints their values.
+fn help_in_columns(program: &str, words: &str, flag: &str, columns: u32) -> Result<String> {
     let mut command = Command::new(binary(program)?);
     command.env_clear().args(words.split_whitespace()).arg(flag);
+    command.env("COLUMNS", columns.to_string());
     let output = command.output().with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", output.status);
     Ok(String::from_utf8(output.stdout)?)
@@ -424,33 +439,48 @@ fn arguments<'a>(rows: impl IntoIterator<Item = &'a (String, String)>) -> String
     table(&["argument", "meaning"], rows)
 }
 
+/// A table of flags. A flag with a variable also has a key in the file of `--config`.
+fn settings(rows: &[(String, String)]) -> String {
+    let rows = rows.iter().map(|(name, description)| {
+        let (meaning, variable) = take_note(description, "env");
+        let (meaning, default) = match variable {
+            // Before the variable, a default is part of the sentence.
+            Some(_) if description.rfind("[default: ") < description.rfind("[env: ") => {
+                (meaning, None)
+            }
+            _ => take_note(&meaning, "default"),
+        };
+        let variable = variable.map(|variable| variable.trim_end_matches('=').to_owned());
+        let flag = name.split(' ').next().unwrap_or_default();
+        let has_key = variable.is_some() && flag != "--config";
+        let key = has_key.then(|| flag.trim_start_matches('-').replace('-', "_"));
+        let default = default.or_else(|| (name == flag).then(|| "false".to_owned()));
+        let cells = [Some(name.clone()), variable, key, default];
+        let cells = cells.map(|cell| cell.as_deref().map(code).unwrap_or_default());
+        cells.into_iter().chain([meaning]).collect()
+    });
+    table(&["flag", "variable", "key", "default", "meaning"], rows)
+}
+
+/// Splits the last note such as `[env: NAME=]` off a description.
+fn take_note(description: &str, kind: &str) -> (String, Option<String>) {
+    let parts = description.rsplit_once(&format!(" [{kind}: "));
+    match parts.and_then(|(before, rest)| Some((before, rest.split_once(']')?))) {
+        Some((before, (note, after))) => (format!("{before}{after}"), Some(note.to_owned())),
+        None => (description.to_owned(), None),
+    }
+}
+
 fn configuration() -> Result<String> {
     let help = Help::read("billingd", "")?;
-    let mut settings = Vec::new();
-    for (name, description) in help.list("Options") {
-        let (meaning, values) = description
-            .split_once(" [env: ")
-            .with_context(|| format!("{name} has no environment variable"))?;
-        let (variable, default) = values.split_once("=]").context("no end of the variable")?;
-        let default = default.trim().strip_prefix("[default: ");
-        let flag = name.split(' ').next().unwrap_or_default();
-        let key = flag.trim_start_matches('-').replace('-', "_");
-        settings.push(vec![
-            code(name),
-            code(variable),
-            match flag {
-                "--config" => String::new(),
-                _ => code(&key),
-            },
-            match default {
-                Some(default) => code(default.trim_end_matches(']')),
-                None if name == flag => code("false"),
-                None => String::new(),
-            },
-            meaning.to_owned(),
-        ]);
+    let options = help.list("Options");
+    ensure!(!options.is_empty(), "billingd -h lists no options");
+    for (name, description) in options {
+        ensure!(
+            description.contains(" [env: "),
+            "{name} has no environment variable"
+        );
     }
-    ensure!(!settings.is_empty(), "billingd -h lists no options");
     let mut page = "\
 # Configuration of billingd
 
@@ -463,12 +493,11 @@ starts nothing. [Install](../operate/install.md) has an example of a file.
 
 "
     .to_owned();
-    let head = ["flag", "variable", "key", "default", "meaning"];
-    page += &table(&head, settings);
+    page += &settings(options);
     page += "\
-In the file, numbers, `true` and `false` stand without quotes, `peers` is a list of texts, and all
-other values are texts, such as `heartbeat = \"250ms\"`. As a flag or a variable, `peers` separates
-the nodes by commas.
+In the file, numbers, `true` and `false` stand without quotes, `peers` is a list of strings, and all
+other values are strings, such as `heartbeat = \"250ms\"`. Relative paths start at the working
+directory. As a flag or a variable, `peers` separates the nodes by commas.
 
 ## A new cluster
 
@@ -497,36 +526,94 @@ fn billingctl() -> Result<String> {
         "# billingctl\n\n{}\n\nEvery command takes these options:\n\n",
         help.about
     );
-    page += &arguments(help.list("Global options"));
+    let global = ["Global options", "TLS and identity"].map(|heading| help.list(heading));
+    let global = global.concat();
+    page += &arguments(&global);
     let long = help_text("billingctl", "", "--help")?;
     let (_, after) = long
         .split_once("\nExit codes:\n")
         .context("no exit codes")?;
     page += &format!("```text\nExit codes:\n{}\n```\n\n", after.trim_end());
     for (command, _) in help.list("Commands") {
-        page += &command_section(command)?;
+        page += &command_section("billingctl", command, &global)?;
     }
     Ok(page)
 }
 
-/// Describes a command of `billingctl` and its subcommands.
-fn command_section(words: &str) -> Result<String> {
-    let help = Help::read("billingctl", words)?;
+fn worker() -> Result<String> {
+    let introduction = "\
+[Charge with Stripe](../operate/charge.md) shows how to use it.
+
+A setting with a key can also stand in the TOML file that `--config` names. Flags win over the
+environment, and the environment wins over the file. In the file, numbers stand without quotes,
+`endpoints` is a list of strings, and all other values are strings. Relative paths start at the
+file's folder. [Settings in a file](../operate/charge.md#settings-in-a-file) has an example.
+
+The provider's key and the webhooks' secret are never a flag or a key. They come from a file of
+their own, or from `BILLING_PROVIDER_KEY` and `BILLING_WEBHOOK_SECRET`.
+
+`reconcile` uses the settings for the cluster, the provider's account and the log. Their flags may
+stand before or after it.";
+    program("billing-worker", introduction, settings)
+}
+
+fn sandbox() -> Result<String> {
+    let introduction = "\
+[Rehearse with your real files](../operate/charge.md#rehearse-with-your-real-files) and
+[the verdict](../verdict.md) show how to use it.";
+    program("billing-sandbox", introduction, |rows| arguments(rows))
+}
+
+/// The page of a program that has options of its own beside its subcommands.
+fn program(
+    name: &str,
+    introduction: &str,
+    table: fn(&[(String, String)]) -> String,
+) -> Result<String> {
+    let mut help = Help::read(name, "")?;
+    let commands = help.lists.remove("Commands").context("no commands")?;
+    let mut page = format!("# {name}\n\n{}\n\n{introduction}\n\n", help.about);
+    // At the usual width, clap would break the commands of the examples.
+    let unwrapped = help_in_columns(name, "", "-h", 1_000)?;
+    let (_, examples) = unwrapped
+        .split_once("\nExamples:\n")
+        .context("no examples")?;
+    for block in examples.trim_end().split("\n\n") {
+        page += &if block.starts_with(' ') {
+            format!("```text\n{block}\n```\n\n")
+        } else {
+            format!("{block}\n\n")
+        };
+    }
+    let mut lists = Vec::from_iter(&help.lists);
+    lists.sort_by_key(|(heading, _)| *heading != "Options");
+    for (heading, rows) in lists {
+        page += &format!("## {heading}\n\n{}", table(rows));
+    }
+    let shared: Vec<_> = help.lists.into_values().flatten().collect();
+    for (command, _) in commands {
+        page += &command_section(name, &command, &shared)?;
+    }
+    Ok(page)
+}
+
+/// Describes a command and its subcommands, without the options in `shared`.
+fn command_section(program: &str, words: &str, shared: &[(String, String)]) -> Result<String> {
+    let help = Help::read(program, words)?;
     let level = "#".repeat(1 + words.split(' ').count());
     let mut text = format!("{level} {words}\n\n{}\n\n", help.about);
     let commands = help.list("Commands");
     if commands.is_empty() {
         let usage = format!("{}\n\n{}", help.usage, help.after);
         text += &format!("```text\n{}\n```\n\n", usage.trim_end());
-        let own = help.lists.iter();
-        let own = own.filter(|(heading, _)| *heading != "Global options");
-        let own: Vec<&(String, String)> = own.flat_map(|(_, rows)| rows).collect();
+        let own = help.lists.values().flatten();
+        let own: Vec<_> = own.filter(|row| !shared.contains(row)).collect();
         if !own.is_empty() {
             text += &arguments(own);
         }
     }
     for (command, _) in commands {
-        text += &command_section(&format!("{words} {command}"))?;
+        text += &command_section(program, &format!("{words} {command}"), shared)?;
     }
     Ok(text)
 }
