@@ -109,7 +109,7 @@ impl Worker {
             "--concurrency must be 1 or more"
         );
         ensure!(
-            config.webhooks.is_none() || gate.is_stripe(),
+            config.webhooks.is_none() || gate.webhook_sender().is_some(),
             "--webhook-listen reads Stripe's events, and --provider names another API"
         );
         Ok(Worker {

@@ -82,7 +82,10 @@ impl ReconcileArgs {
         let gate = Gate::new(env.clone(), worker.reading_gate()?)?;
         gate.check_lists_charges()?;
         let client = worker.cluster()?.env(env).build()?;
-        eprintln!("dates are in time zone {}", billing_sheets::zone_name(&now));
+        eprintln!(
+            "reading dates in time zone {}",
+            billing_sheets::zone_name(&now)
+        );
         let output = self.output;
         let report = runtime()?.block_on(self.compare(&client, &gate, period));
         progress::clear();
