@@ -10,6 +10,17 @@ use billing_proto::{
 
 use crate::{calls::Repeat, client::Client, unary::missing};
 
+crate::unary::unary! {
+    ChargeService {
+        BeginCharge(BeginChargeRequest) -> BeginChargeResponse,
+        AttachProviderObject(AttachProviderObjectRequest) -> AttachProviderObjectResponse,
+        SettleCharge(SettleChargeRequest) -> SettleChargeResponse,
+        ResolveCharge(ResolveChargeRequest) -> ResolveChargeResponse,
+        StrikePayment(StrikePaymentRequest) -> StrikePaymentResponse,
+        ForgetProviderObject(ForgetProviderObjectRequest) -> ForgetProviderObjectResponse,
+    }
+}
+
 /// A charge attempt, and when its send window began.
 #[derive(Clone, Debug)]
 pub struct Begun {

@@ -299,7 +299,7 @@ pub enum BuildError {
     /// An endpoint needs [`ClientBuilder::tls`]: it begins with `https://`, or it would receive the
     /// token on another machine.
     #[error(
-        "endpoint {endpoint:?} needs TLS, as https:// and a token for another machine do: name the cluster's authority (--cacert, or ClientBuilder::tls)"
+        "endpoint {endpoint:?} needs TLS, as https:// and a token for another machine do: name the cluster's CA (--cacert, or ClientBuilder::tls)"
     )]
     Tls {
         /// As it was given.

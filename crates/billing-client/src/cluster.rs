@@ -11,6 +11,21 @@ use crate::{
     wait::received_within,
 };
 
+crate::unary::unary! {
+    ClusterService {
+        GetStatus(GetStatusRequest) -> GetStatusResponse,
+        GetIdentity(GetIdentityRequest) -> GetIdentityResponse,
+        TakeSnapshot(TakeSnapshotRequest) -> TakeSnapshotResponse,
+        ForceRelease(ForceReleaseRequest) -> ForceReleaseResponse,
+        PauseProvider(PauseProviderRequest) -> PauseProviderResponse,
+        AllowCharges(AllowChargesRequest) -> AllowChargesResponse,
+        AddLearner(AddLearnerRequest) -> AddLearnerResponse,
+        PromoteMember(PromoteMemberRequest) -> PromoteMemberResponse,
+        RemoveMember(RemoveMemberRequest) -> RemoveMemberResponse,
+        TransferLeader(TransferLeaderRequest) -> TransferLeaderResponse,
+    }
+}
+
 impl Client {
     /// A client for the nodes at `endpoints` (`host:port`), with the default settings, that has
     /// reached one of them. One endpoint is enough; with more, the client also works while a node

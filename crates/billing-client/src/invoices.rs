@@ -15,6 +15,22 @@ use crate::{
     leases::millis,
 };
 
+crate::unary::unary! {
+    InvoiceService {
+        ClaimInvoices(ClaimInvoicesRequest) -> ClaimInvoicesResponse,
+        GetInvoice(GetInvoiceRequest) -> GetInvoiceResponse,
+        ListInvoices(ListInvoicesRequest) -> ListInvoicesResponse,
+        FindInvoices(FindInvoicesRequest) -> ListInvoicesResponse,
+        GetInvoiceHistory(GetInvoiceHistoryRequest) -> GetInvoiceHistoryResponse,
+        CancelInvoice(CancelInvoiceRequest) -> CancelInvoiceResponse,
+        RequeueInvoice(RequeueInvoiceRequest) -> RequeueInvoiceResponse,
+        RetryInvoice(RetryInvoiceRequest) -> RetryInvoiceResponse,
+        MarkInvoicePaid(MarkInvoicePaidRequest) -> MarkInvoicePaidResponse,
+        WithdrawInvoice(WithdrawInvoiceRequest) -> WithdrawInvoiceResponse,
+        PostponeInvoice(PostponeInvoiceRequest) -> PostponeInvoiceResponse,
+    }
+}
+
 /// Invoices of one SubmitInvoices call. If its response is lost, so many are sent again.
 const SUBMIT_CHUNK: usize = 1_000;
 

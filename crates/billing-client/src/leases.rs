@@ -13,6 +13,21 @@ use crate::{
     unary::missing,
 };
 
+crate::unary::unary! {
+    LeaseService {
+        OpenSession(OpenSessionRequest) -> OpenSessionResponse,
+        CloseSession(CloseSessionRequest) -> CloseSessionResponse,
+        AcquireLease(AcquireLeaseRequest) -> AcquireLeaseResponse,
+        ReleaseLease(ReleaseLeaseRequest) -> ReleaseLeaseResponse,
+        RenewLease(RenewLeaseRequest) -> RenewLeaseResponse,
+        AcquireLeases(AcquireLeasesRequest) -> AcquireLeasesResponse,
+        ReleaseLeases(ReleaseLeasesRequest) -> ReleaseLeasesResponse,
+        RenewLeases(RenewLeasesRequest) -> RenewLeasesResponse,
+        GetLease(GetLeaseRequest) -> GetLeaseResponse,
+        ListLeases(ListLeasesRequest) -> ListLeasesResponse,
+    }
+}
+
 /// Milliseconds for a message. What is too long for 64 bits is refused by the cluster anyway.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)

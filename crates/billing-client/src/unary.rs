@@ -1,5 +1,4 @@
-//! The methods with one request and one response: their names, and how one call is sent. Never
-//! repeats a call.
+//! The methods with one request and one response: how one call is sent. Never repeats a call.
 //!
 //! This replaces tonic's generated client, which compiles its transport code once for each method.
 //! Here a call carries bytes, so that code is compiled once; encoding and decoding happen outside.
@@ -7,10 +6,9 @@
 use std::any::type_name;
 
 use billing_env::BoxFuture;
-use billing_proto::{Failure, v1};
+use billing_proto::Failure;
 use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
-use prost::Message;
 use tonic::{
     Request, Response, Status,
     client::Grpc,
@@ -40,74 +38,29 @@ pub(crate) fn missing(part: &str) -> Failure {
     Failure::Unknown(Status::data_loss(format!("the response has no {part}")))
 }
 
+/// Implements [`Unary`] for the methods of one service, in the file that has their functions.
 macro_rules! unary {
-    ($($service:ident { $($method:ident($request:ident) -> $response:ident,)* })*) => {$($(
-        impl Unary for v1::$request {
-            type Response = v1::$response;
+    ($service:ident { $($method:ident($request:ident) -> $response:ident,)* }) => {$(
+        impl $crate::unary::Unary for billing_proto::v1::$request {
+            type Response = billing_proto::v1::$response;
             const METHOD: &'static str = stringify!($method);
             const PATH: &'static str =
                 concat!("/billing.v1.", stringify!($service), "/", stringify!($method));
 
-            fn encoded(&self) -> Bytes {
-                self.encode_to_vec().into()
+            fn encoded(&self) -> bytes::Bytes {
+                prost::Message::encode_to_vec(self).into()
             }
 
-            fn decoded(response: Bytes) -> Result<v1::$response, Status> {
-                v1::$response::decode(response).map_err(unreadable::<v1::$response>)
+            fn decoded(response: bytes::Bytes) -> Result<Self::Response, tonic::Status> {
+                let decoded = prost::Message::decode(response);
+                decoded.map_err($crate::unary::unreadable::<billing_proto::v1::$response>)
             }
         }
-    )*)*};
+    )*};
 }
+pub(crate) use unary;
 
-unary! {
-    LeaseService {
-        OpenSession(OpenSessionRequest) -> OpenSessionResponse,
-        CloseSession(CloseSessionRequest) -> CloseSessionResponse,
-        AcquireLease(AcquireLeaseRequest) -> AcquireLeaseResponse,
-        ReleaseLease(ReleaseLeaseRequest) -> ReleaseLeaseResponse,
-        RenewLease(RenewLeaseRequest) -> RenewLeaseResponse,
-        AcquireLeases(AcquireLeasesRequest) -> AcquireLeasesResponse,
-        ReleaseLeases(ReleaseLeasesRequest) -> ReleaseLeasesResponse,
-        RenewLeases(RenewLeasesRequest) -> RenewLeasesResponse,
-        GetLease(GetLeaseRequest) -> GetLeaseResponse,
-        ListLeases(ListLeasesRequest) -> ListLeasesResponse,
-    }
-    InvoiceService {
-        ClaimInvoices(ClaimInvoicesRequest) -> ClaimInvoicesResponse,
-        GetInvoice(GetInvoiceRequest) -> GetInvoiceResponse,
-        ListInvoices(ListInvoicesRequest) -> ListInvoicesResponse,
-        FindInvoices(FindInvoicesRequest) -> ListInvoicesResponse,
-        GetInvoiceHistory(GetInvoiceHistoryRequest) -> GetInvoiceHistoryResponse,
-        CancelInvoice(CancelInvoiceRequest) -> CancelInvoiceResponse,
-        RequeueInvoice(RequeueInvoiceRequest) -> RequeueInvoiceResponse,
-        RetryInvoice(RetryInvoiceRequest) -> RetryInvoiceResponse,
-        MarkInvoicePaid(MarkInvoicePaidRequest) -> MarkInvoicePaidResponse,
-        WithdrawInvoice(WithdrawInvoiceRequest) -> WithdrawInvoiceResponse,
-        PostponeInvoice(PostponeInvoiceRequest) -> PostponeInvoiceResponse,
-    }
-    ChargeService {
-        BeginCharge(BeginChargeRequest) -> BeginChargeResponse,
-        AttachProviderObject(AttachProviderObjectRequest) -> AttachProviderObjectResponse,
-        SettleCharge(SettleChargeRequest) -> SettleChargeResponse,
-        ResolveCharge(ResolveChargeRequest) -> ResolveChargeResponse,
-        StrikePayment(StrikePaymentRequest) -> StrikePaymentResponse,
-        ForgetProviderObject(ForgetProviderObjectRequest) -> ForgetProviderObjectResponse,
-    }
-    ClusterService {
-        GetStatus(GetStatusRequest) -> GetStatusResponse,
-        GetIdentity(GetIdentityRequest) -> GetIdentityResponse,
-        TakeSnapshot(TakeSnapshotRequest) -> TakeSnapshotResponse,
-        ForceRelease(ForceReleaseRequest) -> ForceReleaseResponse,
-        PauseProvider(PauseProviderRequest) -> PauseProviderResponse,
-        AllowCharges(AllowChargesRequest) -> AllowChargesResponse,
-        AddLearner(AddLearnerRequest) -> AddLearnerResponse,
-        PromoteMember(PromoteMemberRequest) -> PromoteMemberResponse,
-        RemoveMember(RemoveMemberRequest) -> RemoveMemberResponse,
-        TransferLeader(TransferLeaderRequest) -> TransferLeaderResponse,
-    }
-}
-
-fn unreadable<T>(error: prost::DecodeError) -> Status {
+pub(crate) fn unreadable<T>(error: prost::DecodeError) -> Status {
     let kind = type_name::<T>().rsplit("::").next().unwrap_or_default();
     Status::internal(format!("{kind}: {error}"))
 }
