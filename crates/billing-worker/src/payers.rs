@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use billing_client::Client;
 use billing_core::CustomerId;
@@ -51,12 +51,27 @@ const COLUMNS: [Column; 4] = [
 pub struct PayersFile {
     path: PathBuf,
     options: Options,
+    /// From before the first read, so that `follow` notices a change while the worker starts.
+    first_version: Option<Version>,
+}
+
+/// When a file was changed last, and its length.
+type Version = (SystemTime, u64);
+
+fn version(path: &Path) -> Option<Version> {
+    let metadata = std::fs::metadata(path).ok()?;
+    Some((metadata.modified().ok()?, metadata.len()))
 }
 
 impl PayersFile {
     pub fn new(path: impl Into<PathBuf>, options: Options) -> PayersFile {
         let path = path.into();
-        PayersFile { path, options }
+        let first_version = version(&path);
+        PayersFile {
+            path,
+            options,
+            first_version,
+        }
     }
 
     pub fn read(&self) -> Result<Payers, PayersError> {
@@ -77,15 +92,11 @@ impl PayersFile {
         gate: Arc<Gate>,
         without_payer: Arc<InvoicesWithoutPayer>,
     ) {
-        let version = || {
-            let metadata = std::fs::metadata(&self.path).ok()?;
-            Some((metadata.modified().ok()?, metadata.len()))
-        };
-        let mut in_use = version();
+        let mut in_use = self.first_version;
         let mut previous = in_use;
         loop {
             client.env().clock.sleep(CHECK_EVERY).await;
-            let current = version();
+            let current = version(&self.path);
             // While an editor saves the file, it may be missing or incomplete.
             let complete = current.is_some() && current == previous;
             previous = current;
