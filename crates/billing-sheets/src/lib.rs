@@ -29,8 +29,3 @@ pub use text::{
 pub use time_arg::{BadTime, TimeArg, time_zone, zone_name};
 pub use totals::{Total, Totals};
 pub use workbook_cells::is_workbook_number;
-
-/// The same as [`billing_core::Currency::decimals`].
-pub fn decimals(currency: billing_core::Currency) -> u32 {
-    currency.decimals()
-}

@@ -55,6 +55,8 @@ impl FromStr for TimeArg {
         };
         Ok(TimeArg(match text {
             "now" => Form::Ago(Duration::ZERO),
+            // humantime reads it as no time ago, but a user means the beginning of time.
+            "0" => return Err(BadTime::Unreadable),
             "today" => Form::Today,
             "yesterday" => Form::Yesterday,
             "last-month" => Form::LastMonth,
@@ -168,6 +170,7 @@ mod tests {
     fn unclear_times_are_refused() {
         for (text, error) in [
             ("", BadTime::Unreadable),
+            ("0", BadTime::Unreadable),
             ("30", BadTime::Unreadable),
             ("01/02/2026", BadTime::Unreadable),
             ("2026-02-30", BadTime::Unreadable),

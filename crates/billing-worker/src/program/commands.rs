@@ -51,8 +51,8 @@ const SHARED_FLAGS: &[&str] = &[
 pub struct Cli {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// Settings as TOML. Each flag with a variable has a key: the flag with underscores. Flags and
-    /// variables win over the file. Paths in it are relative to its folder.
+    /// Settings as TOML. Each of the worker's own flags with a variable has a key: the flag with
+    /// underscores. Flags and variables win over the file. Paths in it are relative to its folder.
     #[arg(
         long,
         global = true,

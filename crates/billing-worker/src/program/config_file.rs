@@ -94,7 +94,7 @@ fn read(command: &Command, path: &Path) -> Result<Values, ConfigError> {
         {
             return Err(wrong(
                 "is a secret: put it in a file of its own, and name that file with \
-                 provider_key_file or webhook_secret_file",
+                 provider_key_file, webhook_secret_file, token_file or key",
             ));
         }
         let is_path = flag.get_value_parser().type_id() == TypeId::of::<PathBuf>();
@@ -105,9 +105,13 @@ fn read(command: &Command, path: &Path) -> Result<Values, ConfigError> {
     Ok(values)
 }
 
-/// Whether `text` looks like one of Stripe's secrets, and not like a file that is named after one.
+/// Whether `text` looks like a private key, a token or one of Stripe's secrets, and not like a file
+/// that is named after one.
 fn is_secret(text: &str) -> bool {
-    (SecretKey::new(text).is_ok() || text.starts_with("whsec_")) && !text.contains('.')
+    let is_hex = |rest: &str| rest.len() >= 16 && rest.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_token = text.strip_prefix("billingd_").is_some_and(is_hex);
+    let is_stripes = SecretKey::new(text).is_ok() || text.starts_with("whsec_");
+    is_token || text.contains("-----BEGIN") || is_stripes && !text.contains('.')
 }
 
 #[cfg(test)]
@@ -242,10 +246,14 @@ mod tests {
             "key = 'rk_test_hunter2'",
             "webhook_secret_file = 'whsec_hunter2'",
             "rate = 'sk_live_hunter2'",
+            "key = '-----BEGIN PRIVATE KEY----- hunter2'",
         ] {
             let error = refused(toml, "", &["line 1"]);
             assert!(!error.contains("hunter2"), "{error}");
         }
+        let error = refused("token_file = 'billingd_0123456789abcdef'", "", &["line 1"]);
+        assert!(!error.contains("abcdef"), "{error}");
         accepted("provider_key_file = 'sk_test_shop.key'", "", &[]);
+        accepted("token_file = 'billingd_token'", "", &[]);
     }
 }

@@ -22,7 +22,7 @@ impl Period {
         let since = start.context("--since")?;
         let mut end = now.timestamp().as_second() + 1;
         ensure!(since.as_second() < end, "--since {since} is in the future");
-        if let Some(until) = until {
+        if let Some(until) = until.filter(|until| *until != "now") {
             let until = TimeArg::from_str(until).and_then(|until| until.end(now));
             end = end.min(until.context("--until")?.as_second());
         }
@@ -65,6 +65,7 @@ mod tests {
         ] {
             assert_eq!(period(text, Some(text))?, expected, "{text}");
         }
+        assert_eq!(period("today", Some("now"))?, period("today", None)?);
         let times = period("2026-10-01 08:00", Some("2026-10-01T08:00-04:00"))?;
         assert_eq!(times, "10-01T06:00:00Z 10-01T12:00:00Z");
         Ok(())
