@@ -279,7 +279,7 @@ class Test:
             sudo chown billingd /tmp/backup && sudo systemctl stop billingd
         """)
         expect_words(machine.run(f"{first_start} --typo", code=2), "unexpected argument")
-        expect_words(machine.run(first_start, code=3), "founds a new cluster, once")
+        expect_words(machine.run(first_start, code=3), "creates a new cluster, once")
 
         machine.run("""
             sudo mount -t tmpfs -o uid=billingd tmpfs /var/lib/billingd

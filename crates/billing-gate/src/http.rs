@@ -316,7 +316,7 @@ impl ReadyConnection<'_> {
 fn explain_tls_error(error: &std::io::Error) -> String {
     let advice = match error.to_string() {
         known if known.contains("UnknownIssuer") => {
-            "; for a certificate of a private authority, name its file with --provider-ca"
+            "; for a certificate of a private CA, name its file with --provider-ca"
         }
         known if known.contains("expired") || known.contains("not valid yet") => {
             "; if the provider's certificate is good, this machine's clock is wrong"

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 /// Why the TLS configuration was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("cannot read the provider's certificate authority from {path}: {why}")]
+    #[error("cannot read the provider's CA from {path}: {why}")]
     Authority { path: PathBuf, why: String },
     #[error("{host} is not a valid name for a certificate")]
     Name { host: String },

@@ -63,7 +63,7 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: The cluster refuses all charges since its restore or founding.
+          summary: The cluster refuses all charges since its restore or bootstrap.
           description: >-
             Compare the ledger with the provider's books, then run `billingctl cluster allow-charges
             --evidence TEXT`.

@@ -36,14 +36,14 @@ pub enum Fatal {
     Store(#[from] StoreError),
     /// `--bootstrap` with a folder that holds a node.
     #[error(
-        "{0}. --bootstrap founds a new cluster, once; from the second start on leave --bootstrap and --no-prior-charges out"
+        "{0}. --bootstrap creates a new cluster, once; from the second start on leave --bootstrap and --no-prior-charges out"
     )]
     FoundedAlready(StoreError),
     /// `billingd restore` into a folder that is not empty.
     #[error("{0}. A restore makes a new folder and never overwrites one; nothing was changed")]
     RestoreOver(StoreError),
     /// An empty folder without `--bootstrap`.
-    #[error("{0}. For a new cluster: start every founding node once with --bootstrap")]
+    #[error("{0}. For a new cluster: start every initial node once with --bootstrap")]
     NothingThere(StoreError),
     /// The data in the folder cannot be decoded.
     #[error("{0}")]

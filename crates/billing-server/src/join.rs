@@ -75,7 +75,7 @@ impl JoinArgs {
     pub fn check(&self, config: &Config) -> Result<(), Fatal> {
         if config.bootstrap.is_some() {
             return Err(Fatal::Settings(
-                "--bootstrap founds a new cluster: leave it out to join another one".to_owned(),
+                "--bootstrap creates a new cluster: leave it out to join another one".to_owned(),
             ));
         }
         if let Some(old) = self.replaces

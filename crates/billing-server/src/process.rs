@@ -116,7 +116,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let ledger = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
     if join.is_none() && founding.is_none() && disk.log.state()?.last.is_none() {
         tracing::warn!(
-            "this folder holds no log entry yet: if its cluster was never founded, start every founding node with --bootstrap again"
+            "this folder holds no log entry yet: if its cluster was never bootstrapped, start every initial node with --bootstrap again"
         );
     }
     let roles = access.finish(settings, &env)?;

@@ -217,7 +217,7 @@ async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Se
             .await;
         let able = match able {
             Ok((true, _)) => Ok(()),
-            Ok((false, _)) => Err("the cluster is not founded yet"),
+            Ok((false, _)) => Err("the cluster is not bootstrapped yet"),
             Err(_) if status.receiving.is_some() => Err("the node is receiving a snapshot"),
             Err(_) if leader.is_none() => Err("the node knows no leader"),
             Err(_) => Err("no quorum confirms the leader, or the node has not caught up"),

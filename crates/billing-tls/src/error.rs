@@ -58,7 +58,7 @@ pub(crate) fn explain_handshake(error: io::Error, peer: &str) -> io::Error {
         rustls::Error::AlertReceived(
             AlertDescription::UnknownCA | AlertDescription::DecryptError,
         ) => format!(
-            "the {peer} does not trust the authority of our certificate: use a --cert from an authority in the {peer}'s --cacert"
+            "the {peer} does not trust the CA of our certificate: use a --cert from a CA in the {peer}'s --cacert"
         ),
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => format!(
             "the {peer} says that our certificate has expired or is not valid yet: check both clocks, or {RENEW}"
@@ -87,7 +87,7 @@ pub(crate) fn explain_certificate(error: &rustls::Error) -> String {
     };
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not signed by an authority in --cacert: use the cluster's ca.crt, and append any intermediate certificate to the file of --cert".to_owned()
+            "is not signed by a CA in --cacert: use the cluster's ca.crt, and append any intermediate certificate to the file of --cert".to_owned()
         }
         CertificateError::ExpiredContext { .. } => format!("has expired: {RENEW}"),
         CertificateError::NotValidYetContext { .. } => {

@@ -31,12 +31,12 @@ pub(super) fn add(scrape: &mut Scrape, ledger: &Ledger) {
     );
     scrape.gauge(
         "billingd_grants_in_seconds",
-        "Time until leases are granted after a restore or the founding",
+        "Time until leases are granted after a restore or the bootstrap",
         ledger.grants_in_ms() as f64 / 1e3,
     );
     scrape.gauge(
         "billingd_charges_allowed",
-        "0 until an operator allows charges after a restore or the founding",
+        "0 until an operator allows charges after a restore or the bootstrap",
         ledger.charges_allowed(),
     );
     let paused = ledger

@@ -50,14 +50,14 @@ pub(crate) async fn found(peers: Arc<Peers>, commands: Arc<Commands>, founding: 
                         tracing::error!(
                             node = to,
                             reason = status.message(),
-                            "a founding member refuses"
+                            "an initial member refuses"
                         );
                     }
                     Err(status) => {
                         tracing::info!(
                             node = to,
                             reason = status.message(),
-                            "waiting for a founding member"
+                            "waiting for an initial member"
                         );
                     }
                 }
@@ -68,12 +68,12 @@ pub(crate) async fn found(peers: Arc<Peers>, commands: Arc<Commands>, founding: 
         }
         upgraded = node.outdated_member().is_none();
         match node.raft.initialize(node.config.members.clone()).await {
-            Ok(()) => tracing::info!(members = node.config.members.len(), "founded"),
+            Ok(()) => tracing::info!(members = node.config.members.len(), "bootstrapped"),
             // Another member was quicker and has replicated the membership to this node.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => {
                 node.fail_stop.trip(EndReason::Contradicted(format!(
-                    "the cluster cannot be founded: {error}: check that this node is among its peers"
+                    "the cluster cannot be bootstrapped: {error}: check that this node is among its peers"
                 )));
                 return;
             }
@@ -92,7 +92,7 @@ async fn finish_upgrade(commands: &Commands) {
         match upgrade::propose(commands).await {
             Ok(_) => return,
             Err(error) => {
-                tracing::debug!(%error, "not founded yet");
+                tracing::debug!(%error, "not bootstrapped yet");
                 node.env.clock.sleep(RETRY_EVERY).await;
             }
         }

@@ -174,7 +174,7 @@ fn refuse_early(node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand
     let why = {
         let ledger = &node.replica.state().ledger;
         match ledger.ledger_id() {
-            None => "the cluster is being founded",
+            None => "the cluster is being bootstrapped",
             Some(_) if ledger.awaits_restore() => "the cluster is being restored",
             Some(_) => return refuse_second_restore(batch),
         }
