@@ -55,6 +55,8 @@ impl FromStr for TimeArg {
         };
         Ok(TimeArg(match text {
             "now" => Form::Ago(Duration::ZERO),
+            // jiff would drop a zone such as `[Asia/Tokyo]` from a time without an offset.
+            _ if text.contains('[') => Form::Exact(text.parse().map_err(|_| BadTime::Unreadable)?),
             // humantime reads it as no time ago, but a user means the beginning of time.
             "0" => return Err(BadTime::Unreadable),
             "today" => Form::Today,
@@ -172,6 +174,7 @@ mod tests {
             ("", BadTime::Unreadable),
             ("0", BadTime::Unreadable),
             ("30", BadTime::Unreadable),
+            ("2026-12-01T00:00[Asia/Tokyo]", BadTime::Unreadable),
             ("01/02/2026", BadTime::Unreadable),
             ("2026-02-30", BadTime::Unreadable),
             ("2026-10-25T02:30", BadTime::ClocksChange),
