@@ -105,7 +105,10 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     let mut running = Running::start(folder.path(), peers).await?;
     let mut billingd = BenchCluster::start(common).await?;
     let (invoices, which) = if args.shared {
-        (Invoices::Shared { wait: WAIT }, "one invoice")
+        (
+            Invoices::Shared { wait: WAIT },
+            "one invoice (etcd: its lock service)",
+        )
     } else {
         (Invoices::Own, "separate invoices")
     };
