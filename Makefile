@@ -52,10 +52,11 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.1.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
-check: ## format, clippy with warnings denied, licences and sources where cargo-deny is installed
+check: ## format, clippy with warnings denied, the shipped features, licences and sources where cargo-deny is installed
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --test faults -- -D warnings
+	$(CARGO) check --locked $(SHIPPED)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
 

@@ -1,5 +1,6 @@
 //! Tests of faults that need more than processes: cut networks, wrong clocks, and separate disks.
-//! Runs those whose name contains a word of the command line, and fails if none ran.
+//! Runs those whose name contains a word of the command line, and fails if none ran, or if the
+//! machine lacks the tools for all of them that need any.
 //!
 //! Each test runs on its own thread, because namespaces belong to threads. The kernel removes a
 //! namespace with its last process, so nothing is left behind. Clocks and elections are measured,
@@ -60,6 +61,7 @@ fn main() -> ExitCode {
         snapshots::FAULTS,
     ];
     let (mut passed, mut skipped, mut failed) = (0, 0, 0);
+    let mut used_a_tool = false;
     for fault in all.into_iter().flatten() {
         if !wanted.is_empty() && !wanted.iter().any(|word| fault.name.contains(word.as_str())) {
             continue;
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
             Ok(false) => skipped += 1,
             Ok(true) => {
                 passed += 1;
+                used_a_tool |= !fault.needs.is_empty();
                 println!("{}: ok, {seconds:.1} s", fault.name);
             }
             Err(error) => {
@@ -81,10 +84,11 @@ fn main() -> ExitCode {
         }
     }
     println!("passed {passed}, skipped {skipped}, failed {failed}");
-    if passed + failed == 0 {
-        eprintln!("no fault test ran");
+    let enough_ran = used_a_tool || (passed > 0 && skipped == 0);
+    if !enough_ran && failed == 0 {
+        eprintln!("no real fault was tested: check the filter, and the missing tools above");
     }
-    if passed > 0 && failed == 0 {
+    if enough_ran && failed == 0 {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
