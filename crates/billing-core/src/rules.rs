@@ -179,6 +179,20 @@ mod switch {
         /// A look-up that found nothing proves nothing where the provider may complete a charge
         /// later.
         NothingFoundMayCompleteLater,
+
+        // Bugs that the simulation has found.
+        /// No due date or deadline is counted from a wall clock that has jumped ahead since the
+        /// nodes last compared their clocks.
+        WallJumpNotTrusted,
+        /// If half of the wall clocks say one time and half another, either may be right. Their
+        /// mean is not taken for an agreed time.
+        SplitWallClocksBothCount,
+        /// A saved committed index counts only if the log has that entry.
+        CommittedComparedWithLog,
+        /// A leader stops when it cannot read the snapshot that another node needs.
+        UnreadableSnapshotStopsNode,
+        /// The gate calls a decline STICKY only if the attempt's terms in the ledger say so too.
+        StickyNeedsLedgerTerms,
     }
 
     #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -577,7 +577,8 @@ impl Gate {
     /// must both say so. They differ after a restore, or when an operator has corrected the
     /// profile.
     fn keeps_declines(&self, attempt: &Attempt) -> bool {
-        self.config.profile.sticky_declines && attempt.keeps_declines
+        self.config.profile.sticky_declines
+            && (attempt.keeps_declines || !rule!(StickyNeedsLedgerTerms))
     }
 
     /// Handles an attempt for which this gate must not send a charge. Looks up the payment, or

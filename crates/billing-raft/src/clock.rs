@@ -224,7 +224,7 @@ pub fn compare(offsets: &[i64], off_max_ms: u64) -> Compared {
         all[middle]
     } else {
         let (low_ms, high_ms) = (all[middle - 1], all[middle]);
-        if high_ms.abs_diff(low_ms) > off_max_ms {
+        if high_ms.abs_diff(low_ms) > off_max_ms && rule!(SplitWallClocksBothCount) {
             return Compared::Split { low_ms, high_ms };
         }
         low_ms.midpoint(high_ms)

@@ -306,7 +306,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // index may therefore be beyond the end of the log, or name an entry that was replaced. It
         // counts only if the log has exactly that entry.
         let purged = self.get_log_state().await?.last_purged_log_id;
-        if purged.is_some_and(|purged| committed.index <= purged.index) {
+        if purged.is_some_and(|purged| committed.index <= purged.index)
+            || !rule!(CommittedComparedWithLog)
+        {
             return Ok(Some(committed));
         }
         let there = self

@@ -455,7 +455,7 @@ impl PeerClient {
         // try for ever.
         let unreadable = |error: billing_store::StoreError| {
             let told = NetworkError::new(&error);
-            if error.is_fatal() {
+            if error.is_fatal() && billing_core::rule!(UnreadableSnapshotStopsNode) {
                 self.network.fail_stop.trip(error);
             }
             RPCError::Network(told)

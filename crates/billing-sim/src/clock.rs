@@ -3,20 +3,27 @@
 //! it is suspended, its monotonic clock stands still and its boot clock does not.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use billing_core::WallTime;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime};
-
-use crate::locked::locked;
+use parking_lot::{Mutex, MutexGuard};
 
 /// 1 January 2026: the begin of every simulation.
 pub const EPOCH_S: u64 = 1_767_225_600;
+pub const HOUR_MS: i64 = 3_600_000;
+pub const YEAR_MS: i64 = 24 * 365 * HOUR_MS;
 
 /// Returns the correct wall-clock time after `elapsed`, in unix ms.
 pub fn true_wall_ms(elapsed: Duration) -> u64 {
     EPOCH_S * 1_000 + u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whether a stamp that was seen after `elapsed` is more than an hour ahead of the correct time.
+pub fn runs_ahead(stamp: WallTime, elapsed: Duration) -> bool {
+    stamp.0 > true_wall_ms(elapsed).saturating_add_signed(HOUR_MS)
 }
 
 /// The true time on a running host. turmoil drops the tasks of a crashed host outside of its
@@ -87,7 +94,7 @@ impl SimClock {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        locked(&self.0)
+        self.0.lock()
     }
 
     /// Sets the true time. The driver must call this before it uses the clock.

@@ -7,6 +7,7 @@ use billing_client::Client;
 use billing_sandbox::{Faults as Misbehaviour, RefuseAll};
 use billing_store::sim::{Crash, Fault as DiskFault};
 
+use crate::clock::{HOUR_MS, YEAR_MS};
 use crate::machines::{node_name, worker_name};
 use crate::pauses::CHARGE_PAUSE_POINTS;
 use crate::profile::{self, PROVIDER};
@@ -336,8 +337,6 @@ impl Faults {
                 self.later(world, lasts, Cure::SyncTakes(node));
             }
             Kind::WallJumps => {
-                const HOUR_MS: i64 = 3_600_000;
-                const YEAR_MS: i64 = 24 * 365 * HOUR_MS;
                 let name = world.random.one_of(&everybody);
                 let by = [HOUR_MS, -HOUR_MS, YEAR_MS, 40_000];
                 let by = world.random.one_of(&by);

@@ -12,7 +12,6 @@ compile_error!(
 mod clock;
 pub mod commands;
 mod faults;
-mod locked;
 mod machines;
 mod net;
 mod pauses;

@@ -2,12 +2,12 @@
 //! hypervisor would. The other tasks of the process continue.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::{BoxFuture, PausePoints};
+use parking_lot::Mutex;
 
-use crate::locked::locked;
 use crate::record::RunRecord;
 
 /// The pause points of a charge, in order.
@@ -39,23 +39,23 @@ impl Pauses {
 
     /// Stalls the next task that reaches `at`, once.
     pub fn stall_at(&self, at: &'static str, lasts: Duration) {
-        locked(&self.stalls).insert(at, lasts);
+        self.stalls.lock().insert(at, lasts);
     }
 
     /// Whether no task has reached the stall at `at` yet.
     pub fn is_set(&self, at: &str) -> bool {
-        locked(&self.stalls).contains_key(at)
+        self.stalls.lock().contains_key(at)
     }
 
     /// Removes the stalls that no task has reached yet.
     pub fn forget(&self) {
-        locked(&self.stalls).clear();
+        self.stalls.lock().clear();
     }
 }
 
 impl PausePoints for Pauses {
     fn reach(&self, at: &'static str) -> BoxFuture<'static, ()> {
-        let stall = locked(&self.stalls).remove(at);
+        let stall = self.stalls.lock().remove(at);
         let (machine, record) = (self.machine.clone(), self.record.clone());
         Box::pin(async move {
             if let Some(lasts) = stall {

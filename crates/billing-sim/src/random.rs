@@ -1,13 +1,11 @@
 //! Random numbers that depend only on the seed.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use billing_env::RandomSource;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-
-use crate::locked::locked;
 
 /// A generator. Each part of the simulation has its own, so that one more draw in one part changes
 /// nothing in the others.
@@ -48,6 +46,6 @@ impl SeededRandom {
 
 impl RandomSource for SeededRandom {
     fn fill(&self, bytes: &mut [u8]) {
-        locked(&self.0).fill_bytes(bytes);
+        self.0.lock().fill_bytes(bytes);
     }
 }

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{IdempotencyKey, SessionId};
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::locked::locked;
 use crate::trace::Trace;
 
 /// A lease holder did something that only one client may do at a time, while its guard said that
@@ -156,7 +156,7 @@ pub struct RunRecord(Arc<Mutex<Inner>>);
 
 impl RunRecord {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        locked(&self.0)
+        self.0.lock()
     }
 
     pub fn set_loud(&self) {

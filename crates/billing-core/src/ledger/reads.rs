@@ -46,6 +46,9 @@ impl Ledger {
     /// is the start of every new deadline.
     pub(super) fn wall_reached(&self) -> WallTime {
         let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
+        if !rule!(WallJumpNotTrusted) {
+            return self.scalars.wall;
+        }
         WallTime(self.scalars.wall.0.saturating_sub(ahead_ms))
     }
 

@@ -1,39 +1,31 @@
-//! Switches off each safety rule in turn and checks that the recorded property fails under the
-//! recorded seed. Searches for a seed where none is recorded.
+//! Switches off each safety rule in turn and checks that the recorded property fails in the
+//! recorded scenario. Searches for a seed where none is recorded.
 
-#[cfg(feature = "sabotage")]
-use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
-
-#[cfg(feature = "sabotage")]
-use crate::scenarios;
-#[cfg(feature = "sabotage")]
-use anyhow::Context;
-#[cfg(feature = "sabotage")]
+use anyhow::{Context, Result, bail};
 use billing_core::rules::Rule;
 
-#[cfg(feature = "sabotage")]
-use super::sweep::{Job, cores, run_all};
+use super::sweep::{Ended, Job, cores, run_all};
+use crate::scenarios;
+
+/// A change of the code can give a seed another meaning. If the recorded seed no longer breaks its
+/// property, this many seeds after it are tried.
+const FURTHER_SEEDS: u64 = 20;
 
 #[derive(clap::Args)]
-#[cfg_attr(not(feature = "sabotage"), allow(dead_code))]
 pub struct Canary {
     /// Where the recorded seeds are, line by line: RULE SCENARIO SEED PROPERTY, and `alone` where
     /// no other property is asked.
     #[arg(long, default_value = "tests/canaries.txt", value_name = "FILE")]
     file: PathBuf,
-    /// Search this many seeds of each scenario, and print lines for the file. 0: run the recorded
-    /// seeds only.
+    /// For a rule without a line, search this many seeds of each scenario and print its line.
     #[arg(long, default_value_t = 0)]
     search: u64,
-    /// Only rules for which a seed is recorded; the others are listed, and do not count.
-    #[arg(long)]
-    recorded: bool,
     /// Only this rule.
     #[arg(long, value_name = "RULE")]
-    rule: Option<String>,
+    rule: Option<Rule>,
     /// Search in this scenario only.
     #[arg(long, value_name = "SCENARIO")]
     scenario: Option<String>,
@@ -42,51 +34,22 @@ pub struct Canary {
     only: Option<String>,
 }
 
-#[cfg(not(feature = "sabotage"))]
-const NOT_BUILT: &str = "this binary cannot switch rules off: `make sim-canary` builds and runs the one that can, billing-sim-sabotaged";
-
-/// Switches the rule off in this process.
-#[cfg(not(feature = "sabotage"))]
-pub fn switch_off(_rule: &str) -> Result<()> {
-    bail!(NOT_BUILT)
-}
-
-#[cfg(feature = "sabotage")]
-pub fn switch_off(rule: &str) -> Result<()> {
-    billing_core::rules::switch_off(rule.parse()?);
-    Ok(())
-}
-
 impl Canary {
-    #[cfg(not(feature = "sabotage"))]
-    pub fn run(&self) -> Result<bool> {
-        bail!(NOT_BUILT)
-    }
-
     /// True if the recorded property failed for every rule.
-    #[cfg(feature = "sabotage")]
     pub fn run(&self) -> Result<bool> {
-        let recorded = self.recorded()?;
+        let lines = self.read()?;
         let mut missed = 0;
-        for rule in Rule::ALL.iter().map(|rule| rule.name()) {
-            if self.rule.as_deref().is_some_and(|only| only != rule) {
+        for &rule in Rule::ALL {
+            if self.rule.is_some_and(|only| only != rule) {
                 continue;
             }
-            let caught = match recorded.get(rule) {
-                Some(all) => all.iter().try_fold(true, |caught, known| {
-                    anyhow::Ok(Self::again(rule, known)? && caught)
-                })?,
-                None if self.search > 0 => self.search(rule)?,
-                None => {
-                    let word = if self.recorded { "-     " } else { "MISSED" };
-                    println!(
-                        "{rule:<34} {word}  no seed is recorded in {}",
-                        self.file.display()
-                    );
-                    self.recorded
-                }
-            };
-            missed += usize::from(!caught);
+            let own: Vec<&Line> = lines.iter().filter(|line| line.rule == rule).collect();
+            if own.is_empty() {
+                missed += usize::from(!self.search(rule)?);
+            }
+            for line in own {
+                missed += usize::from(!line.check()?);
+            }
         }
         if missed > 0 {
             println!("{missed} MISSED");
@@ -94,80 +57,19 @@ impl Canary {
         Ok(missed == 0)
     }
 
-    #[cfg(feature = "sabotage")]
-    fn recorded(&self) -> Result<BTreeMap<String, Vec<Recorded>>> {
-        let text = std::fs::read_to_string(&self.file)
-            .with_context(|| format!("cannot read {}", self.file.display()))?;
-        let mut recorded: BTreeMap<String, Vec<Recorded>> = BTreeMap::new();
-        for (number, line) in text.lines().enumerate() {
-            let words = line.split('#').next().unwrap_or_default();
-            let words: Vec<&str> = words.split_whitespace().collect();
-            let wrong = || {
-                format!(
-                    "{} line {}: not RULE SCENARIO SEED PROPERTY [alone]",
-                    self.file.display(),
-                    number + 1
-                )
-            };
-            match words[..] {
-                [] => {}
-                [rule, scenario, seed, property] | [rule, scenario, seed, property, "alone"] => {
-                    let seed = seed.parse().with_context(wrong)?;
-                    let known = Recorded {
-                        scenario: scenario.to_owned(),
-                        seed,
-                        property: property.to_owned(),
-                        alone: words.len() == 5,
-                    };
-                    recorded.entry(rule.to_owned()).or_default().push(known);
-                }
-                _ => bail!(wrong()),
-            }
+    fn read(&self) -> Result<Vec<Line>> {
+        let file = self.file.display();
+        let text =
+            std::fs::read_to_string(&self.file).with_context(|| format!("cannot read {file}"))?;
+        let mut lines = Vec::new();
+        for (number, line) in (1..).zip(text.lines()) {
+            lines.extend(Line::parse(line).with_context(|| format!("{file} line {number}"))?);
         }
-        Ok(recorded)
-    }
-
-    /// Runs the recorded seed with the rule in force and with the rule switched off.
-    #[cfg(feature = "sabotage")]
-    fn again(rule: &'static str, known: &Recorded) -> Result<bool> {
-        let job = |without| Job {
-            scenario: known.scenario.clone(),
-            seed: known.seed,
-            without,
-            only: known.alone.then(|| known.property.clone()),
-            trace: None,
-        };
-        let (mut whole, mut noticed) = (false, None);
-        run_all([job(None), job(Some(rule))], cores(), |end| {
-            if end.job.without.is_none() {
-                whole = end.held;
-            } else {
-                noticed = end.broken().map(str::to_owned);
-            }
-            Ok(true)
-        })?;
-        let caught = whole && noticed.as_deref() == Some(&known.property);
-        let verdict = if caught { "caught" } else { "MISSED" };
-        let noticed = noticed.unwrap_or_else(|| "nothing".to_owned());
-        let unbroken = if whole {
-            ""
-        } else {
-            " and it fails with the rule in force, too"
-        };
-        println!(
-            "{rule:<34} {verdict}  property={noticed} scenario={} seed={} seeds=1{}{unbroken}",
-            known.scenario,
-            known.seed,
-            if known.alone { " alone" } else { "" },
-        );
-        Ok(caught)
+        Ok(lines)
     }
 
     /// Tries seeds from 1 on in every scenario until a property reports the broken rule.
-    #[cfg(feature = "sabotage")]
-    fn search(&self, rule: &'static str) -> Result<bool> {
-        let mut tried = 0;
-        let mut found: Option<(String, u64, String)> = None;
+    fn search(&self, rule: Rule) -> Result<bool> {
         let scenarios: Vec<&str> = scenarios::ALL
             .iter()
             .map(|scenario| scenario.name)
@@ -175,36 +77,147 @@ impl Canary {
             .collect();
         let jobs = (1..=self.search).flat_map(|seed| {
             scenarios.iter().map(move |scenario| Job {
-                scenario: (*scenario).to_owned(),
-                seed,
-                without: Some(rule),
+                without: Some(rule.name()),
                 only: self.only.clone(),
-                trace: None,
+                ..Job::new(scenario, seed)
             })
         });
-        run_all(jobs, cores(), |end| {
-            tried += 1;
-            if let (None, Some(property)) = (&found, end.broken()) {
-                let job = &end.job;
-                found = Some((job.scenario.clone(), job.seed, property.to_owned()));
-            }
-            Ok(found.is_none())
-        })?;
-        match &found {
-            Some((scenario, seed, property)) => {
-                let alone = if self.only.is_some() { " alone" } else { "" };
-                println!("{rule} {scenario} {seed} {property}{alone} # runs until then: {tried}");
-            }
-            None => println!("# {rule} MISSED in {tried} runs"),
-        }
-        Ok(found.is_some())
+        let Some(end) = first_of(jobs, |end| end.broken().is_some())? else {
+            let (file, seeds) = (self.file.display(), self.search);
+            println!("MISSED {rule}: no line in {file}, and none found in {seeds} seeds");
+            return Ok(false);
+        };
+        let found = Line {
+            rule,
+            property: end.broken().unwrap_or_default().to_owned(),
+            scenario: end.job.scenario,
+            seed: end.job.seed,
+            alone: self.only.is_some(),
+        };
+        println!("{found}");
+        Ok(true)
     }
 }
 
-#[cfg(feature = "sabotage")]
-struct Recorded {
+/// One line of the file: without the rule, this run breaks the property.
+#[derive(Clone)]
+struct Line {
+    rule: Rule,
     scenario: String,
     seed: u64,
     property: String,
+    /// No other property is checked.
     alone: bool,
+}
+
+impl Line {
+    /// `None` for a line that is empty or a comment.
+    fn parse(line: &str) -> Result<Option<Line>> {
+        let words = line.split('#').next().unwrap_or_default();
+        let words: Vec<&str> = words.split_whitespace().collect();
+        match words[..] {
+            [] => Ok(None),
+            [rule, scenario, seed, property] | [rule, scenario, seed, property, "alone"] => {
+                Ok(Some(Line {
+                    rule: rule.parse()?,
+                    scenario: scenario.to_owned(),
+                    seed: seed.parse()?,
+                    property: property.to_owned(),
+                    alone: words.len() == 5,
+                }))
+            }
+            _ => bail!("not RULE SCENARIO SEED PROPERTY [alone]"),
+        }
+    }
+
+    fn job(&self, seed: u64, without: Option<Rule>) -> Job {
+        Job {
+            without: without.map(Rule::name),
+            only: self.alone.then(|| self.property.clone()),
+            ..Job::new(&self.scenario, seed)
+        }
+    }
+
+    fn is_caught_by(&self, end: &Ended) -> bool {
+        end.job.without.is_some() && end.broken() == Some(&self.property)
+    }
+
+    /// Prints the verdict. True if the recorded seed or one of the next breaks the property without
+    /// the rule, and both pass with the rule in force.
+    fn check(&self) -> Result<bool> {
+        let mut ends = Vec::new();
+        let both = [None, Some(self.rule)].map(|without| self.job(self.seed, without));
+        run_all(both, cores(), |end| {
+            ends.push(end);
+            Ok(true)
+        })?;
+        let in_force_fails = |end: &Ended| end.job.without.is_none() && !end.held;
+        if let Some(end) = ends.iter().find(|end| in_force_fails(end)) {
+            return Ok(self.fails_anyway(end));
+        }
+        if ends.iter().any(|end| self.is_caught_by(end)) {
+            println!("caught {self}");
+            return Ok(true);
+        }
+        let further = (1..=FURTHER_SEEDS).map(|n| self.seed.wrapping_add(n));
+        let jobs = further.map(|seed| self.job(seed, Some(self.rule)));
+        let Some(caught) = first_of(jobs, |end| self.is_caught_by(end))? else {
+            let broken = ends.iter().find_map(Ended::broken).unwrap_or("nothing");
+            println!(
+                "MISSED {self}: this seed breaks {broken}, and none of the next {FURTHER_SEEDS} breaks {}",
+                self.property
+            );
+            return Ok(false);
+        };
+        let seed = caught.job.seed;
+        if let Some(end) = first_of([self.job(seed, None)], in_force_fails)? {
+            return Ok(self.fails_anyway(&end));
+        }
+        let new = Line {
+            seed,
+            ..self.clone()
+        };
+        println!(
+            "caught {new} # record this line: seed {} is outdated",
+            self.seed
+        );
+        Ok(true)
+    }
+
+    /// Reports a run that failed with every rule in force. Returns false.
+    fn fails_anyway(&self, end: &Ended) -> bool {
+        eprintln!("{}", end.said.trim_end());
+        let seed = end.job.seed;
+        println!("MISSED {self}: seed {seed} fails with the rule in force");
+        false
+    }
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Line {
+            rule,
+            scenario,
+            seed,
+            property,
+            alone,
+        } = self;
+        let alone = if *alone { " alone" } else { "" };
+        write!(f, "{rule} {scenario} {seed} {property}{alone}")
+    }
+}
+
+/// Runs jobs until one ends as wanted, and returns that run.
+fn first_of(
+    jobs: impl IntoIterator<Item = Job>,
+    wanted: impl Fn(&Ended) -> bool,
+) -> Result<Option<Ended>> {
+    let mut found = None;
+    run_all(jobs, cores(), |end| {
+        if found.is_none() && wanted(&end) {
+            found = Some(end);
+        }
+        Ok(found.is_none())
+    })?;
+    Ok(found)
 }

@@ -1,6 +1,7 @@
-//! The commands of both binaries: run one seed, many seeds, each seed twice, the recorded seeds,
-//! and the canaries. Every seed runs in a process of its own.
+//! The commands of both binaries: run one seed, many seeds, each seed twice, and the canaries.
+//! Every seed runs in a process of its own.
 
+#[cfg(feature = "sabotage")]
 mod canary;
 mod sweep;
 mod timeline;
@@ -22,8 +23,7 @@ Examples:
   billing-sim run swarm --seed 3053 -v         the same, every event as it happens
   billing-sim sweep --seeds 200 --first-seed 1 many runs, two at a time, with progress
   billing-sim twice --seeds 8                  each seed in two processes: the same trace, byte by byte?
-  billing-sim kept --file tests/seeds.txt      every seed that ever failed
-  billing-sim canary                           each safety rule switched off: does a property fail? (built with --features sabotage)
+  billing-sim-sabotaged canary                 each safety rule switched off: does a property fail?
 
 Exit codes: 0 everything held; 1 something was broken, and the output says how to repeat it; 2 the run could not be made.";
 
@@ -44,9 +44,8 @@ enum Command {
     Sweep(sweep::Sweep),
     /// Seeds in two processes each: whole traces are compared byte by byte.
     Twice(sweep::Twice),
-    /// Every seed that is kept in a file, line by line: SCENARIO SEED.
-    Kept(sweep::Kept),
     /// Switch off each safety rule in turn, and check that a named property fails.
+    #[cfg(feature = "sabotage")]
     Canary(canary::Canary),
     /// The names of the scenarios.
     List,
@@ -80,7 +79,7 @@ pub fn main() -> ExitCode {
         Command::Run(run) => return run_seed(&run),
         Command::Sweep(sweep) => sweep.run(),
         Command::Twice(twice) => twice.run(),
-        Command::Kept(kept) => kept.run(),
+        #[cfg(feature = "sabotage")]
         Command::Canary(canary) => canary.run(),
         Command::List => {
             for scenario in &scenarios::ALL {
@@ -97,6 +96,18 @@ pub fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Switches the rule off in this process.
+#[cfg(feature = "sabotage")]
+fn switch_off(rule: &str) -> anyhow::Result<()> {
+    billing_core::rules::switch_off(rule.parse()?);
+    Ok(())
+}
+
+#[cfg(not(feature = "sabotage"))]
+fn switch_off(_rule: &str) -> anyhow::Result<()> {
+    anyhow::bail!("only billing-sim-sabotaged can switch rules off: `make sim-canary` builds it")
 }
 
 /// How a person repeats a run.
@@ -123,7 +134,7 @@ fn run_seed(run: &Run) -> ExitCode {
     let made = run
         .without
         .as_deref()
-        .map_or(Ok(()), canary::switch_off)
+        .map_or(Ok(()), switch_off)
         .and_then(|()| {
             let scenario = scenarios::ALL
                 .iter()

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::scenarios;
 use anyhow::{Context, Result, bail, ensure};
 
-use super::repeat_line;
+use crate::scenarios;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
@@ -59,7 +58,7 @@ pub struct Job {
 
 impl Job {
     /// A run with every rule and every property.
-    fn new(scenario: &str, seed: u64) -> Job {
+    pub fn new(scenario: &str, seed: u64) -> Job {
         Job {
             scenario: scenario.to_owned(),
             seed,
@@ -315,53 +314,5 @@ impl Twice {
             );
         }
         Ok(same)
-    }
-}
-
-#[derive(clap::Args)]
-pub struct Kept {
-    #[arg(long, default_value = "tests/seeds.txt", value_name = "FILE")]
-    file: PathBuf,
-}
-
-impl Kept {
-    /// Returns true when every recorded seed passed.
-    pub fn run(&self) -> Result<bool> {
-        let text = std::fs::read_to_string(&self.file)
-            .with_context(|| format!("cannot read {}", self.file.display()))?;
-        let mut jobs = Vec::new();
-        for (number, line) in text.lines().enumerate() {
-            let words = line.split('#').next().unwrap_or_default();
-            let words: Vec<&str> = words.split_whitespace().collect();
-            let (scenario, seed) = match words[..] {
-                [] => continue,
-                [scenario, seed] => (scenario, seed.parse()),
-                _ => bail!(
-                    "{} line {}: not SCENARIO SEED",
-                    self.file.display(),
-                    number + 1
-                ),
-            };
-            let known = scenarios::ALL.iter().any(|known| known.name == scenario);
-            let (true, Ok(seed)) = (known, seed) else {
-                bail!(
-                    "{} line {}: no such scenario, or no number",
-                    self.file.display(),
-                    number + 1
-                );
-            };
-            jobs.push(Job::new(scenario, seed));
-        }
-        let (count, mut held) = (jobs.len(), 0);
-        run_all(jobs, cores(), |end| {
-            held += usize::from(end.held);
-            if !end.held {
-                eprintln!("{}", end.said.trim_end());
-                eprintln!("{}", repeat_line(&end.job.scenario, end.job.seed, None));
-            }
-            Ok(true)
-        })?;
-        println!("kept seeds={count} held={held}");
-        Ok(held == count)
     }
 }

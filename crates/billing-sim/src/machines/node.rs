@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -14,10 +14,10 @@ use billing_server::raft::{Offload, Peer};
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::sim::SimDisk;
 use billing_store::{Identity, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
 use super::{CLIENT_PORT, Machine, RAFT_PORT, node_name};
-use crate::locked::locked;
 use crate::net::SimNet;
 
 /// The ledger id of every simulation.
@@ -94,7 +94,7 @@ impl NodeMachine {
     }
 
     fn process(&self) -> MutexGuard<'_, Process> {
-        locked(&self.process)
+        self.process.lock()
     }
 
     /// The running node. `None` between a crash and the restart.
@@ -127,7 +127,7 @@ impl NodeMachine {
 
     /// Sets work on the disk that is done when the node next starts, before it opens the disk.
     pub fn prepare(&self, work: Preparation) {
-        *locked(&self.preparation) = Some(work);
+        *self.preparation.lock() = Some(work);
     }
 
     fn end_with(&self, reason: String) {
@@ -148,7 +148,7 @@ impl NodeMachine {
     }
 
     async fn live(self: &Arc<NodeMachine>) -> Result<()> {
-        let preparation = locked(&self.preparation).take();
+        let preparation = self.preparation.lock().take();
         if let Some(work) = preparation {
             work(self.disk.clone()).await?;
         }

@@ -2,13 +2,13 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use billing_client::Client;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{Machine, endpoints};
-use crate::locked::locked;
 
 const JOBS_QUEUED_MAX: usize = 1_024;
 
@@ -31,7 +31,7 @@ impl OperatorMachine {
 
     /// Starts `job`. Returns false when the machine does not run yet.
     pub fn give(&self, job: OperatorJob) -> bool {
-        let jobs = locked(&self.jobs);
+        let jobs = self.jobs.lock();
         jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
     }
 
@@ -41,7 +41,7 @@ impl OperatorMachine {
             .env(self.machine.env())
             .build()?;
         let (sender, mut jobs) = mpsc::channel(JOBS_QUEUED_MAX);
-        *locked(&self.jobs) = Some(sender);
+        *self.jobs.lock() = Some(sender);
         while let Some(job) = jobs.recv().await {
             tokio::task::spawn_local(job(client.clone()));
         }

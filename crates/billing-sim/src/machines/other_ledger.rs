@@ -4,8 +4,8 @@
 //! own attempt.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -19,11 +19,11 @@ use billing_core::{
 use billing_env::{BootTime, Clock};
 use billing_gate::{Attempt, BegunAttempt, Gate, GateConfig, HeldLease, LedgerPort};
 use billing_proto::Failure;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::Status;
 
 use super::Machine;
 use crate::clock::SimClock;
-use crate::locked::locked;
 
 /// The ledger id, which is the first part of its idempotency keys.
 const LEDGER: &str = "other";
@@ -80,7 +80,7 @@ impl OtherLedger {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        locked(&self.ledger)
+        self.ledger.lock()
     }
 
     fn apply(&self, command: Command) -> Result<Reply, Rejection> {
@@ -101,7 +101,7 @@ impl OtherLedger {
     pub fn submit(&self, submit: SubmitInvoice) -> Result<(), Rejection> {
         let invoice = submit.invoice.clone();
         self.apply(Command::SubmitInvoice(submit))?;
-        locked(&self.invoices).insert(invoice);
+        self.invoices.lock().insert(invoice);
         Ok(())
     }
 
@@ -116,7 +116,7 @@ impl OtherLedger {
         loop {
             // The ledger's time advances only with a command.
             drop(self.apply(Command::Tick));
-            let invoices = locked(&self.invoices).clone();
+            let invoices = self.invoices.lock().clone();
             for held in invoices.iter().filter_map(|id| self.lease(id)) {
                 tokio::spawn(self.clone().charge(gate.clone(), held));
             }

@@ -1,15 +1,15 @@
 //! The machine of a worker: charge run, gate and client, put together as in `billing-worker`. After
 //! a crash it starts with a new gate.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::Client;
 use billing_gate::{EventRecorder, Gate, GateConfig, WebhookSecrets};
 use billing_worker::{Run, RunOptions, Stopper, Tally, Totals, serve_webhooks};
+use parking_lot::Mutex;
 
 use super::{Machine, endpoints};
-use crate::locked::locked;
 
 pub const WEBHOOK_PORT: u16 = 7401;
 pub const WEBHOOK_SECRET: &str = "whsec_simulated";
@@ -49,12 +49,12 @@ impl Worker {
 
     /// Sets the gate's configuration for the next process.
     pub fn reconfigure(&self, gate: GateConfig) {
-        *locked(&self.gate) = gate;
+        *self.gate.lock() = gate;
     }
 
     /// The counts of each process.
     pub fn totals(&self) -> Vec<Totals> {
-        let tallies = locked(&self.tallies);
+        let tallies = self.tallies.lock();
         tallies.iter().map(|tally| tally.totals()).collect()
     }
 
@@ -75,9 +75,9 @@ impl Worker {
             .env(env.clone())
             .drift(self.settings.drift)
             .build()?;
-        let gate = Arc::new(Gate::new(env.clone(), locked(&self.gate).clone())?);
+        let gate = Arc::new(Gate::new(env.clone(), self.gate.lock().clone())?);
         let tally = Arc::new(Tally::default());
-        locked(&self.tallies).push(tally.clone());
+        self.tallies.lock().push(tally.clone());
         let options = RunOptions {
             holder: self.machine.name.clone(),
             session_ttl: self.settings.session_ttl,

@@ -3,8 +3,8 @@
 //! get it earlier. The cluster is quiet, so that its last entry is old when the keep-alive arrives,
 //! or has slow disks, so that the answer is late.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -12,10 +12,10 @@ use billing_client::{AcquireOptions, Client, SessionOptions};
 use billing_core::{Actor, CloseSession, Command, Reply, SessionId};
 use billing_env::BootTime;
 use billing_server::node::Node;
+use parking_lot::Mutex;
 
 use super::proposals;
 use super::steps::{finish_run, pick, set_sync_takes};
-use crate::locked::locked;
 use crate::machines::OPERATOR;
 use crate::machines::node::SYNC_TAKES;
 use crate::record::RunRecord;
@@ -53,7 +53,7 @@ struct Belief {
 
 impl Belief {
     fn valid_until(&self) -> Option<BootTime> {
-        *locked(&self.valid_until)
+        *self.valid_until.lock()
     }
 }
 
@@ -107,7 +107,7 @@ async fn hold(client: &Client, lock: &str, record: &RunRecord, belief: &Belief) 
     };
     while guard.is_valid() {
         record.act(lock, guard.token().0, "holder");
-        *locked(&belief.valid_until) = Some(session.valid_until());
+        *belief.valid_until.lock() = Some(session.valid_until());
         client.env().clock.sleep(ACT_EVERY).await;
     }
     record.note(format_args!(

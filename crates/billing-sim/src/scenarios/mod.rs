@@ -1,6 +1,7 @@
 //! The scenarios, one file each. `ALL` lists them.
 
 mod broken_disk;
+mod committed_ahead;
 mod copies;
 mod cut_off_holder;
 mod cut_off_worker;
@@ -21,6 +22,7 @@ mod raw;
 mod refusing_provider;
 mod repeated_claims;
 mod restore;
+mod restored_decline;
 mod rolled_back_folder;
 mod shop_payment;
 mod signed_webhooks;
@@ -39,6 +41,8 @@ mod two_ledgers;
 mod unheard_settlement;
 mod unreadable_disk;
 mod vote_then_power_loss;
+mod wall_jump;
+mod wall_split;
 mod webhook;
 mod wiped_folder;
 
@@ -78,7 +82,7 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 37] = [
+pub const ALL: [Scenario; 41] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -116,4 +120,8 @@ pub const ALL: [Scenario; 37] = [
     scenario!(refusing_provider),
     scenario!(signed_webhooks),
     scenario!(shop_payment),
+    scenario!(wall_jump),
+    scenario!(wall_split),
+    scenario!(restored_decline),
+    scenario!(committed_ahead, |_| callers(0)),
 ];

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_client::AcquireOptions;
+use billing_core::FencingToken;
 use billing_server::node::{Consistency, Node};
 use futures::FutureExt;
 use tokio::sync::oneshot;
@@ -48,11 +49,13 @@ pub fn leader_waiters(world: &World) -> Option<u64> {
 }
 
 /// Grants the lease to a client that neither renews nor releases it.
-pub fn hold_silently(world: &mut World, invoice: String, ttl: Duration) -> Result<()> {
+pub fn hold_silently(world: &mut World, invoice: String, ttl: Duration) -> Result<FencingToken> {
     insist(world, "hold a lease", async move |client| {
         let options = AcquireOptions::default().ttl(ttl);
-        let granted = client.acquire(&invoice, "silent", options).await;
-        granted.map(forget)
+        let guard = client.acquire(&invoice, "silent", options).await?;
+        let token = guard.token();
+        forget(guard);
+        Ok(token)
     })
 }
 

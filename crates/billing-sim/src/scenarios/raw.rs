@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Rejection;
-use billing_env::Env;
+use billing_env::{Env, within};
 use billing_proto::Failure;
 use billing_proto::v1::{self, lease_service_client::LeaseServiceClient};
 use hyper_util::rt::TokioIo;
@@ -40,11 +40,7 @@ pub async fn once<T>(
     send: impl AsyncFnOnce(Channel) -> Result<T, Status>,
 ) -> Option<Result<T, Rejection>> {
     let channel = channel(env, node).ok()?;
-    let answer = tokio::select! {
-        biased;
-        answer = send(channel) => answer,
-        () = env.clock.sleep(patience) => return None,
-    };
+    let answer = within(&*env.clock, patience, send(channel)).await?;
     match answer.map_err(Failure::from) {
         Ok(answer) => Some(Ok(answer)),
         Err(Failure::Rejected(rejection)) => Some(Err(rejection)),

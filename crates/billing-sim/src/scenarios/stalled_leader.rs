@@ -2,15 +2,15 @@
 //! are stopped or disks are slow. No lease is granted to another client before its holder's own
 //! deadline. A session that its client still considers valid after the stall continues.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::{AcquireOptions, Client, SessionOptions};
+use parking_lot::Mutex;
 
 use super::steps::{finish_run, pick, set_sync_takes};
-use crate::locked::locked;
 use crate::machines::node::SYNC_TAKES;
 use crate::machines::node_name;
 use crate::properties::broken;
@@ -60,7 +60,7 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
         drop(world.start_as_operator(async move |client| {
             hold(&client, &wanted, ttl, &record, &until, &told).await
         })?);
-        world.wait_until("the lease is held", |_| locked(&last).is_some())?;
+        world.wait_until("the lease is held", |_| last.lock().is_some())?;
         holders.push(last);
         let (record, until) = (world.record.clone(), stop.clone());
         drop(
@@ -102,7 +102,7 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
         Stall::Everybody | Stall::Leader | Stall::Disks => HEARD_WITHIN,
     };
     for (number, last) in holders.iter().enumerate() {
-        let last = locked(last).unwrap_or_default();
+        let last = last.lock().unwrap_or_default();
         // The holder stopped during the stall, or still holds the lease.
         let lived_on = last + Duration::from_millis(500) > end;
         if last > over + heard_within && !lived_on {
@@ -136,7 +136,7 @@ async fn hold(
         };
         while guard.is_valid() && !stop.load(Ordering::Relaxed) {
             record.act(lock, guard.token().0, "holder");
-            *locked(last) = Some(record.now());
+            *last.lock() = Some(record.now());
             client.env().clock.sleep(ACT_EVERY).await;
         }
         if !guard.is_valid() {
