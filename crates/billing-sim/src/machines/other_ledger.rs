@@ -10,17 +10,14 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use billing_core::{
-    AcquireLease, Actor, AttachProviderObject, BeginCharge, Bill, Bootstrap, ClusterTime, Command,
-    Config, Detail, FencingToken, HolderId, IdempotencyKey, InvoiceId, InvoiceStatus, Ledger,
-    LedgerId, ObjectId, Outcome as Said, PostponeInvoice, Rejection, ReleaseLease, Reply,
-    RequestId, Requester, RetryInMs, SettleCharge, Stamp, SubmitInvoice, Terms, TtlMs, WaitMs,
-    WallTime,
+    AcquireLease, Actor, Bill, Bootstrap, ClusterTime, Command, Config, FencingToken, HolderId,
+    InvoiceId, InvoiceStatus, Ledger, LedgerId, Rejection, ReleaseLease, Reply, RequestId,
+    Requester, Stamp, SubmitInvoice, TtlMs, WaitMs, WallTime,
 };
 use billing_env::{BootTime, Clock};
-use billing_gate::{Attempt, BegunAttempt, Gate, GateConfig, HeldLease, LedgerPort};
+use billing_gate::{Attempt, Gate, GateConfig, HeldLease, LocalLedger};
 use billing_proto::Failure;
 use parking_lot::{Mutex, MutexGuard};
-use tonic::Status;
 
 use super::Machine;
 use crate::clock::SimClock;
@@ -178,94 +175,14 @@ impl OtherLedger {
             })));
         }
     }
-
-    fn answer<T>(
-        &self,
-        command: Command,
-        read: impl FnOnce(Reply) -> Option<T>,
-    ) -> Result<T, Failure> {
-        let reply = self.apply(command).map_err(Failure::Rejected)?;
-        read(reply)
-            .ok_or_else(|| Failure::Unknown(Status::internal("another reply than asked for")))
-    }
 }
 
-impl LedgerPort for OtherLedger {
-    async fn begin(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        terms: &Terms,
-    ) -> Result<BegunAttempt, Failure> {
-        let asked_at = self.machine.clock.boottime();
-        let begin = BeginCharge {
-            invoice: invoice.clone(),
-            token,
-            terms: Arc::new(terms.clone()),
-        };
-        self.answer(Command::BeginCharge(begin), |reply| match reply {
-            Reply::Begun(attempt) => Some(BegunAttempt {
-                attempt: Attempt::from(&*attempt),
-                send_until: asked_at + Duration::from_millis(attempt.send_within_ms),
-            }),
-            _ => None,
-        })
+impl LocalLedger for OtherLedger {
+    fn execute(&self, command: Command) -> Result<Reply, Failure> {
+        self.apply(command).map_err(Failure::Rejected)
     }
 
-    async fn attach(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        object: &ObjectId,
-    ) -> Result<ObjectId, Failure> {
-        let attach = AttachProviderObject {
-            invoice: invoice.clone(),
-            token,
-            object: object.clone(),
-        };
-        self.answer(Command::AttachProviderObject(attach), |reply| match reply {
-            Reply::Attached { object } => Some(object),
-            _ => None,
-        })
-    }
-
-    async fn settle(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        key: &IdempotencyKey,
-        outcome: Said,
-    ) -> Result<InvoiceStatus, Failure> {
-        let settle = SettleCharge {
-            invoice: invoice.clone(),
-            token,
-            key: key.clone(),
-            outcome,
-        };
-        self.answer(Command::SettleCharge(Box::new(settle)), status)
-    }
-
-    async fn postpone(
-        &self,
-        invoice: &InvoiceId,
-        token: FencingToken,
-        reason: &Detail,
-        retry_in: Duration,
-    ) -> Result<InvoiceStatus, Failure> {
-        let ms = u64::try_from(retry_in.as_millis()).unwrap_or(u64::MAX);
-        let postpone = PostponeInvoice {
-            invoice: invoice.clone(),
-            token,
-            reason: reason.clone(),
-            retry_in: RetryInMs::new(ms).unwrap_or(RetryInMs::MAX),
-        };
-        self.answer(Command::PostponeInvoice(postpone), status)
-    }
-}
-
-fn status(reply: Reply) -> Option<InvoiceStatus> {
-    match reply {
-        Reply::Status { status } => Some(status),
-        _ => None,
+    fn boottime(&self) -> BootTime {
+        self.machine.clock.boottime()
     }
 }
