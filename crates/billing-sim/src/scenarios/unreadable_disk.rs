@@ -8,11 +8,15 @@ use anyhow::Result;
 use billing_store::sim::Fault;
 
 use super::snapshot_install::{has_purged, purge_beyond};
-use super::steps::{all_but, finish_run, pick, submit, wait_for_advice};
+use super::steps::{
+    all_but, finish_run, nothing_is_under_way, pick, rest_callers, submit, wait_for_advice,
+};
 use crate::world::World;
 
 /// Counted from when a node needs the snapshot.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
+/// The callers' last calls and sessions have ended by then.
+const QUIET_AFTER: Duration = Duration::from_secs(12);
 
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
@@ -26,6 +30,10 @@ pub fn run(world: &mut World) -> Result<()> {
     }
     submit(world, 5)?;
     purge_beyond(world, had)?;
+    // Under load another read would fail first, and end the leader before it needs its snapshot.
+    rest_callers(world);
+    world.wait_until("no invoice is under way", nothing_is_under_way)?;
+    world.run_for(QUIET_AFTER)?;
     let unread = world.current_leader().unwrap_or(leader);
     let host = world.hosts[&unread].clone();
     host.disk.set_fault(Fault::Unreadable);
