@@ -61,7 +61,7 @@ pub trait LogDisk: Send + Sync + 'static {
     fn save_vote(&self, vote: Bytes) -> StoreFuture<'_, ()>;
 
     /// Saves the committed position as a hint, without a sync. After a crash the hint may be
-    /// missing or old, but never newer than the log.
+    /// missing, old, or beyond the end of the log.
     fn save_committed(&self, committed: Bytes) -> StoreFuture<'_, ()>;
 
     /// Removes all entries after `last_kept`, or all entries if it is `None`. Resolves when that is
