@@ -69,7 +69,7 @@ test: debug ## stories, model, disks, processes, the simulation's smoke test; en
 	@SKIPPED_TESTS='$(SKIPPED)' $(CARGO) test --locked --workspace --no-fail-fast; status=$$?; \
 	if [ -s '$(SKIPPED)' ]; then sort -u '$(SKIPPED)'; else echo "no test was skipped"; fi; exit $$status
 
-test-switches: ## each switch of a safety rule must break the rule that it names
+test-switches: ## without a cluster: switches of safety rules break the rules that they name
 	$(CARGO) test --quiet --locked --workspace --features billing-sim/sabotage --test sabotage
 
 test-release: ## with a release build of billingd: a node whose state differs from the majority's must exit

@@ -50,6 +50,14 @@ impl fmt::Display for BrokenProperty {
 
 impl std::error::Error for BrokenProperty {}
 
+/// Gives a missed wait the name `property`, so that a canary can tell it from other time-outs.
+pub fn missed(property: &str, error: anyhow::Error) -> anyhow::Error {
+    match error.is::<BrokenProperty>() {
+        true => error,
+        false => broken(property, None, format!("{error:#}")),
+    }
+}
+
 /// Creates the error of a broken property.
 pub fn broken(property: &str, invoice: Option<&str>, what: String) -> anyhow::Error {
     BrokenProperty {

@@ -13,6 +13,7 @@ use super::restore::{
 };
 use super::steps::{bill, finish_run, insist, submit_bills};
 use crate::profile::Provider;
+use crate::properties::missed;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
@@ -46,10 +47,12 @@ pub fn run(world: &mut World) -> Result<()> {
         world.invoices.insert(INVOICE.to_owned(), AMOUNT);
         submit_bills(world, vec![bill(INVOICE, CUSTOMER, AMOUNT)])
     })?;
-    world.wait_until_within(ENDED_WITHIN, "a look-up ends the attempt", |world| {
-        let mut records = world.records().iter();
-        records.any(|seen| matches!(seen.record.what, What::LookedUpNone { counts: true }))
-    })?;
+    world
+        .wait_until_within(ENDED_WITHIN, "a look-up ends the attempt", |world| {
+            let mut records = world.records().iter();
+            records.any(|seen| matches!(seen.record.what, What::LookedUpNone { counts: true }))
+        })
+        .map_err(|error| missed("attempt_ends", error))?;
     ensure!(
         !world.provider.books().charges_of(INVOICE).is_empty(),
         "the provider has declined nothing: this run proves nothing"

@@ -11,6 +11,7 @@ use super::snapshot_install::{has_purged, purge_beyond};
 use super::steps::{
     all_but, finish_run, nothing_is_under_way, pick, rest_callers, submit, wait_for_advice,
 };
+use crate::properties::missed;
 use crate::world::World;
 
 /// Counted from when a node needs the snapshot.
@@ -44,11 +45,13 @@ pub fn run(world: &mut World) -> Result<()> {
     } else {
         world.reconnect(away);
     }
-    world.wait_until_within(
-        ENDS_WITHIN,
-        "the node whose disk cannot be read ends",
-        |_| host.ended().is_some(),
-    )?;
+    world
+        .wait_until_within(
+            ENDS_WITHIN,
+            "the node whose disk cannot be read ends",
+            |_| host.ended().is_some(),
+        )
+        .map_err(|error| missed("leader_exits", error))?;
     wait_for_advice(world, unread, "reading")?;
     world.wait_until("the node that was away is given a snapshot", |world| {
         // No leader has the missing entries in its log.
