@@ -19,7 +19,7 @@ use super::{audit, backup, membership};
 use crate::node::Role;
 use crate::raft::FORMAT;
 use crate::raft::disk_room::DiskRoom;
-use crate::server::Readiness;
+use crate::readiness::Readiness;
 
 /// Records of the audit log that one read copies. The next read follows once the client has taken
 /// these.

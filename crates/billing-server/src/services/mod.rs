@@ -31,7 +31,7 @@ use std::sync::Arc;
 use tokio::sync::watch::Receiver;
 use tonic::service::RoutesBuilder;
 
-use crate::server::Readiness;
+use crate::readiness::Readiness;
 
 pub use backend::Backend;
 pub use invoice::REFUSALS_LISTED_MAX;
