@@ -362,7 +362,13 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
         ("lease acquire report --holder ana --ttl 5m", "ana"),
         ("lease force-release report --reason done", "ended"),
     ] {
-        test.billingctl(&released.billingctl, 1, line, words)?;
+        // The first release cannot hash the kinds of audit records that came later.
+        let is_new_only = line == "audit verify" && released.commit == FIRST_RELEASE;
+        let program = match is_new_only {
+            true => binary("billingctl")?,
+            false => released.billingctl.clone(),
+        };
+        test.billingctl(&program, 1, line, words)?;
     }
 
     test.compare_nodes(folder.path()).await?;
