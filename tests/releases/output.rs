@@ -14,7 +14,7 @@ use crate::{
     facts::{Facts, recorded_releases},
 };
 
-/// What is compared of a command's output.
+/// The parts of a command's output that the test compares.
 #[derive(Clone, Copy, PartialEq)]
 enum Compare {
     /// Names, types and values, except the values of [`VARYING`].
@@ -233,7 +233,7 @@ async fn commands_print_what_the_release_printed_for_its_data() -> Result<()> {
 }
 
 /// `process/metrics/prometheus.rs` checks that the page lists exactly the metrics that exist. A
-/// single scrape would lack those that appear only with TLS, webhooks or a paused provider.
+/// single scrape would lack the metrics that appear only with TLS, webhooks or a paused provider.
 #[test]
 fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {
     let mut facts = Facts::default();

@@ -9,7 +9,7 @@ use crate::{ROOT, sources};
 /// One line for each type. A release appends its new types and variants.
 const RELEASED: &str = include_str!("../released/stored_types.txt");
 
-/// The types of a file that derive `Serialize`, each on one line, without what is not stored.
+/// The types of a file that derive `Serialize`, each on one line, without skipped fields.
 fn stored_types(text: &str) -> Vec<String> {
     let mut types = Vec::new();
     let mut lines = text.lines().filter(|line| !line.trim().starts_with("//"));

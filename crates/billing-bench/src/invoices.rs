@@ -1,4 +1,4 @@
-//! The invoices of a measurement: those that fill the ledger, and those that callers lease.
+//! The invoices of a measurement: the benchmark submits some, and its callers lease others.
 
 use std::{ops::Range, time::Duration};
 

@@ -544,7 +544,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Adds what is stored beside an invoice. `add` returns whether that fits the invoice.
+    /// Adds an invoice's notes or extensions. `add` returns whether they fit the invoice.
     fn amend(
         &mut self,
         id: &InvoiceId,

@@ -134,7 +134,7 @@ mod tests {
         let commands =
             |batch: Vec<QueuedCommand>| batch.into_iter().map(|queued| queued.command).collect();
 
-        // A leader of release 2 reads both, whatever the release of this node.
+        // A leader of release 2 reads both commands, even if this node is newer.
         raft_node.record_release(2, 2);
         let (_pending, queued) = batch().await;
         let left: Vec<Command> = commands(as_leader_understands(raft_node, 2, queued));

@@ -266,7 +266,7 @@ impl Args {
         })
     }
 
-    /// For a command that charges nobody, and so needs no payers.
+    /// For a command that charges no customer, and so needs no payers.
     pub fn reading_gate(&self) -> anyhow::Result<GateConfig> {
         self.gate(self.same_payer_for_all())
     }
