@@ -40,7 +40,8 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
     ("billing-env", &[]),
     // billing-core is an optional dependency, for builds that can switch safety rules off.
     ("billing-store", &["billing-core", "billing-env"]),
-    ("billing-model", &[]),
+    // Only for the version that it prints.
+    ("billing-model", &["billing-env"]),
     ("billing-sheets", &["billing-core"]),
     (
         "billing-source",
@@ -134,10 +135,18 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
         ],
     ),
     ("billing-sandbox", &["billing-env"]),
-    ("billing-demo", &["billing-client", "billing-testkit"]),
+    (
+        "billing-demo",
+        &["billing-client", "billing-env", "billing-testkit"],
+    ),
     (
         "billing-bench",
-        &["billing-client", "billing-proto", "billing-testkit"],
+        &[
+            "billing-client",
+            "billing-env",
+            "billing-proto",
+            "billing-testkit",
+        ],
     ),
     (
         "billing-testkit",
@@ -161,7 +170,12 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
 ];
 
 /// Words, the only crates that may use them, and why.
-const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 5] = [
+const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 6] = [
+    (
+        &["CARGO_PKG_VERSION", "crate_version!"],
+        &[],
+        "users see billing_env::VERSION, not the crate's version",
+    ),
     (
         &["sled::"],
         &["billing-store"],

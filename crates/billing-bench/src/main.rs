@@ -47,7 +47,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// rounds. The machine is shared with its own load generator: run it when nothing else runs, and
 /// compare only figures of one run.
 #[derive(Debug, Parser)]
-#[command(name = "billing-bench", version)]
+#[command(name = "billing-bench", version = billing_env::VERSION)]
 struct Args {
     #[command(flatten)]
     common: Common,

@@ -3,7 +3,7 @@
 //! A release gets a number if it adds something that older nodes cannot read: a command, a variant
 //! or a field of an extension. Nodes use the addition once all of them run that release.
 //!
-//! A node stops at a `FinishUpgrade` to a release that it does not know. A node of 27cb240 does not
+//! A node stops at a `FinishUpgrade` to a release that it does not know. A node of 0.2 does not
 //! check that. So the leader proposes `StartRelease`, which such a node cannot read.
 
 /// The newest formats of one release.
@@ -15,19 +15,20 @@ pub struct Formats {
     pub ledger: u16,
 }
 
-/// Release 1 first. Lower format numbers were never released.
+/// Release 1 first. Lower format numbers were never released. The formats and rules of these
+/// releases are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
-    // 1: ff7b829.
+    // 1: version 0.1.
     Formats {
         log_entry: 4,
         ledger: 5,
     },
-    // 2: 27cb240. Corrections, notes on invoices, the pause of all charges, the archive.
+    // 2: version 0.2. Corrections, notes on invoices, the pause of all charges, the archive.
     Formats {
         log_entry: 5,
         ledger: 6,
     },
-    // 3: balances, invoices that belong to a table, the ledger's mode.
+    // 3: version 0.3. Balances, invoices that belong to a table, the ledger's mode.
     Formats {
         log_entry: 6,
         ledger: 7,

@@ -1,30 +1,27 @@
-//! `billing-demo`: a charge run during which the leader is killed, and a local cluster in the
-//! foreground.
+//! `billing-demo`: a charge run during which the leader is killed.
 
 mod probe;
 mod run;
 
 use std::{
-    path::PathBuf,
-    process::ExitCode,
-    time::{Duration, Instant},
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
 };
 
-use anyhow::{Context, Result, bail};
-use billing_testkit::harness::{Cluster, ClusterOptions};
+use anyhow::{Context, Result};
+use billing_testkit::harness::binary;
 use clap::{Parser, Subcommand};
 use run::{RunOptions, Source};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// What a shell reports for a program that was stopped by Ctrl-C.
 const INTERRUPTED: u8 = 130;
-/// Long enough to see the others elect a leader.
-const RESTART_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Parser)]
 #[command(
     name = "billing-demo",
-    version,
+    version = billing_env::VERSION,
     about = "Real nodes, real workers, a provider, and faults on purpose"
 )]
 struct Args {
@@ -56,8 +53,7 @@ enum Demo {
         #[arg(long)]
         folder: Option<PathBuf>,
     },
-    /// Three nodes in the foreground on ports 7101 to 7103 (nodes among themselves: 7201 to 7203).
-    /// The web UI and the metrics are on ports 8101 to 8103. Ctrl-C stops all.
+    /// Deprecated: use `make cluster` or `billingctl dev --nodes-only --nodes 3`, which this runs.
     Cluster {
         /// Contains a folder for each node. If it does not exist, a new cluster is bootstrapped
         #[arg(long, default_value = "data")]
@@ -96,7 +92,7 @@ fn main() -> ExitCode {
                 data,
                 log,
                 operator_token,
-            } => cluster(data, log, operator_token).await,
+            } => cluster(&data, &log, operator_token),
         }
     });
     done.unwrap_or_else(|error| failed(&error))
@@ -159,7 +155,7 @@ async fn charge_run(source: Source, workers: usize, folder: Option<PathBuf>) -> 
     Ok(ExitCode::from(1))
 }
 
-fn kept(temporary: tempfile::TempDir, folder: &std::path::Path) {
+fn kept(temporary: tempfile::TempDir, folder: &Path) {
     if temporary.path() == folder {
         // Stops `temporary` from removing the folder.
         let _ = temporary.keep();
@@ -167,55 +163,14 @@ fn kept(temporary: tempfile::TempDir, folder: &std::path::Path) {
     eprintln!("demo: logs and data are kept in {}", folder.display());
 }
 
-async fn cluster(data: PathBuf, log: String, operator_token: bool) -> Result<ExitCode> {
-    let mut options = ClusterOptions::new(data);
-    options.ports = vec![7101, 7102, 7103, 7201, 7202, 7203];
-    options.to_terminal = true;
-    options.http = true;
-    options.log = log;
-    if operator_token {
-        options.flags.push("--operator-token".to_owned());
-    }
-    let mut cluster = Cluster::spawn(options)?;
-    let mut restart: Vec<(usize, Instant)> = Vec::new();
-    eprintln!(
-        "cluster: starting three nodes at {}; in another terminal: target/debug/billingctl cluster status; Ctrl-C stops all",
-        cluster.endpoints().join(", ")
-    );
-    eprintln!(
-        "cluster: the web UI is at http://{}/",
-        cluster.http_address(1)
-    );
-    let mut look = tokio::time::interval(Duration::from_millis(200));
-    let asked = asked_to_end();
-    tokio::pin!(asked);
-    loop {
-        tokio::select! {
-            ended = &mut asked => {
-                ended?;
-                cluster.stop().await?;
-                eprintln!("cluster: all nodes exited; the data stays in {}", cluster.folder().display());
-                return Ok(ExitCode::SUCCESS);
-            }
-            _ = look.tick() => match cluster.ended()? {
-                None => {}
-                // Killed by the user, to see the other nodes continue. It starts again.
-                Some((id, status)) if status.code().is_none() => {
-                    eprintln!("cluster: node {id} was killed ({status}); it starts again in {RESTART_AFTER:?}");
-                    restart.push((id, Instant::now() + RESTART_AFTER));
-                }
-                Some((id, status)) => {
-                    cluster.stop().await?;
-                    bail!("node {id} exited by itself ({status}) and says above why; the others were stopped too");
-                }
-            },
-        }
-        for (id, at) in std::mem::take(&mut restart) {
-            if at <= Instant::now() {
-                cluster.start_node(id)?;
-            } else {
-                restart.push((id, at));
-            }
-        }
-    }
+/// Replaces this process with billingctl, which has the same exit codes.
+fn cluster(data: &Path, log: &str, operator_token: bool) -> Result<ExitCode> {
+    eprintln!("billing-demo: `cluster` is deprecated: use `billingctl dev --nodes-only --nodes 3`");
+    let error = Command::new(binary("billingctl")?)
+        .args(["dev", "--nodes-only", "--nodes", "3", "--data"])
+        .arg(data)
+        .env("BILLINGD_LOG", log)
+        .envs(operator_token.then_some(("BILLINGD_OPERATOR_TOKEN", "true")))
+        .exec();
+    Err(error).context("cannot run billingctl")
 }

@@ -2,10 +2,10 @@
 //! because the gate checks its lease between them. Never repeats a request and never follows a
 //! redirect.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use billing_env::{Env, MonoTime, within};
+use billing_env::{Env, MonoTime, VERSION, within};
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest idle time before a connection is closed instead of reused. Servers close idle
 /// connections, and one that closes as a charge is sent leaves its outcome unknown.
 const IDLE_MAX: Duration = Duration::from_secs(4);
-const USER_AGENT: &str = concat!("billingd/", env!("CARGO_PKG_VERSION"));
+static USER_AGENT: LazyLock<String> = LazyLock::new(|| format!("billingd/{VERSION}"));
 
 /// A request to the provider. `Connections` adds `Host` and `User-Agent`, the gate the credential.
 #[derive(Clone, Debug)]
@@ -291,7 +291,7 @@ impl ReadyConnection<'_> {
         message
             .headers_mut()
             .entry(http::header::USER_AGENT)
-            .or_insert(HeaderValue::from_static(USER_AGENT));
+            .or_insert(HeaderValue::from_static(USER_AGENT.as_str()));
         let env = self.pool.env.clone();
         let exchange = async {
             let sent = self.sender.send_request(message).await;

@@ -23,7 +23,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(
     name = "billing-model",
-    version,
+    version = billing_env::VERSION,
     after_help = "\
 Examples:
   billing-model                         all searches; exit code 0 if every verdict is the expected one

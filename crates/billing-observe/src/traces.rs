@@ -63,7 +63,7 @@ impl Traces {
             .with_service_name(name)
             .with_attributes([
                 KeyValue::new("service.instance.id", instance),
-                KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+                KeyValue::new("service.version", billing_env::VERSION),
             ]);
         let provider = SdkTracerProvider::builder()
             .with_resource(resource.build())

@@ -44,7 +44,13 @@ Declined cards: 4000000000000002 (always), ...9995 (insufficient funds), ...0341
 _accountClosed, _noAccount and _debitNotAuthorized fail after it. These are Stripe's test cards and accounts.";
 
 #[derive(Parser)]
-#[command(name = "billing-sandbox", version, about = ABOUT, long_about = LONG_ABOUT, after_help = AFTER_HELP)]
+#[command(
+    name = "billing-sandbox",
+    version = billing_env::VERSION,
+    about = ABOUT,
+    long_about = LONG_ABOUT,
+    after_help = AFTER_HELP
+)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Args {
     #[command(subcommand)]

@@ -81,7 +81,7 @@ pub fn reference() -> (clap::Command, Vec<Setting>) {
 #[derive(Debug, Parser)]
 #[command(
     name = "billingd",
-    version,
+    version = billing_env::VERSION,
     about,
     after_help = AFTER_HELP,
     args_conflicts_with_subcommands = true,

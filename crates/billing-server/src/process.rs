@@ -165,7 +165,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         raft_listen = own.as_ref().map(|own| own.raft.as_str()),
         data_dir = %settings.data_dir.display(),
         tls = settings.tls.is_on(),
-        version = env!("CARGO_PKG_VERSION"),
+        version = billing_env::VERSION,
         "started"
     );
     // Resolves only when this node cannot join.

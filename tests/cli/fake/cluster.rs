@@ -70,7 +70,7 @@ pub fn backup_parts() -> Vec<v1::BackupResponse> {
         cluster_time_ms: 1_000,
         wall_time: Some(timestamp(WallTime(NOW_MS))),
         node_id: 1,
-        version: "0.1.0".to_owned(),
+        version: billing_env::VERSION.to_owned(),
         state_hash: ledger.state_hash().to_vec(),
         ..Default::default()
     });
@@ -139,7 +139,7 @@ impl Node {
                 fsync_p99_us: 250_000,
                 disk_free_bytes: 20 << 20,
                 disk_full: true,
-                version: "0.2.0".into(),
+                version: "0.5.0".into(),
                 format: 2,
                 release: 3,
                 term: 4,

@@ -48,7 +48,7 @@ impl ChargeKind {
 pub struct ChargeParams {
     /// Creates the object. Empty: the provider has no objects.
     pub create: String,
-    /// The same as ff7b829 and 27cb240 sent it. The fingerprint covers this body and not `create`,
+    /// The same as versions 0.1 and 0.2 sent it. The fingerprint covers this body and not `create`,
     /// so that workers of all releases continue each other's attempts. The two must not differ in
     /// who pays how much.
     pub released_create: String,

@@ -104,7 +104,7 @@ async fn a_look_up_that_lists_another_invoices_payment_pays_nothing() {
     world.assert_charged("inv-1", InvoiceStatus::InDoubt, 0);
 }
 
-/// The body and the fingerprint are built as 27cb240 built them.
+/// The body and the fingerprint are built as version 0.2 built them.
 #[tokio::test]
 async fn an_attempt_of_the_first_release_continues() {
     for (currency, was_sent, more) in [

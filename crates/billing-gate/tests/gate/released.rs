@@ -1,4 +1,4 @@
-//! Attempts that a worker of 27cb240 has opened. The bodies and the fingerprint are built here as
+//! Attempts that a worker of 0.2 has opened. The bodies and the fingerprint are built here as
 //! that release built them.
 
 use billing_core::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};

@@ -7,7 +7,7 @@ use crate::raft::disk_room::DiskRoom;
 
 pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     let status = node.status();
-    let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
+    let version = vec![("version", billing_env::VERSION.to_owned())];
     scrape.info("billingd_build_info", "The node's version", version);
     let ids = vec![
         ("node_id", status.node.to_string()),

@@ -43,7 +43,7 @@ pub(crate) fn as_every_node_understands(
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
     // Only nodes that know every member's release propose the end of an upgrade. A
-    // founding member of 27cb240 may forward `FinishUpgrade`.
+    // founding member of version 0.2 may forward `FinishUpgrade`.
     let is_checked = |command: &Command| {
         !matches!(
             command,

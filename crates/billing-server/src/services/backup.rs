@@ -51,7 +51,7 @@ pub async fn stream(
         cluster_time_ms: copy.ledger.now().0,
         wall_time: Some(convert::timestamp(WallTime(copy.wall_ms))),
         node_id: copy.node,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: billing_env::VERSION.to_owned(),
         state_hash: copy.ledger.state_hash().to_vec(),
     };
     let (composer, first) = Composer::begin(header);

@@ -198,7 +198,7 @@ impl Cluster {
             state_hash: hash.map(|state| state.hash.to_vec()).unwrap_or_default(),
             state_hash_index: hash.map_or(0, |state| state.index),
             wall_clock_alarm: node.wall_correction_ms != 0,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: billing_env::VERSION.to_owned(),
             format: FORMAT,
             wall_time: Some(timestamp(self.0.node.own_wall())),
             fsync_p50_us: disk.sync_p50.map_or(0, micros),

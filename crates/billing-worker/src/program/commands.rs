@@ -49,7 +49,13 @@ const SHARED_FLAGS: &[&str] = &[
 ];
 
 #[derive(Debug, clap::Parser)]
-#[command(name = "billing-worker", version, about = ABOUT, long_about = LONG_ABOUT, after_help = AFTER_HELP)]
+#[command(
+    name = "billing-worker",
+    version = billing_env::VERSION,
+    about = ABOUT,
+    long_about = LONG_ABOUT,
+    after_help = AFTER_HELP
+)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Option<Command>,

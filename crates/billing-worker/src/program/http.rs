@@ -79,7 +79,7 @@ pub fn readiness(tally: &Tally, source: Option<&Health>) -> Result<(), &'static 
 }
 
 fn add_run(scrape: &mut Scrape, tally: &Tally, source: Option<&Health>) {
-    let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
+    let version = vec![("version", billing_env::VERSION.to_owned())];
     scrape.info(
         "billingd_worker_build_info",
         "The worker's version",

@@ -74,7 +74,7 @@ Examples:
 #[derive(Debug, Parser)]
 #[command(
     name = "billingctl",
-    version,
+    version = billing_env::VERSION,
     disable_help_subcommand = true,
     max_term_width = 100
 )]

@@ -45,9 +45,9 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
     let summary = help.lines().take_while(|line| !line.is_empty());
     let summary = Vec::from_iter(summary).join(" ");
     let summary = summary.split(". ").next().unwrap_or_default();
-    let source = concat!("billingd ", env!("CARGO_PKG_VERSION"));
+    let source = format!("billingd {}", billing_env::VERSION);
     let mut page = Roff::new();
-    page.control("TH", [&name, "1", "\"\"", source])
+    page.control("TH", [&name, "1", "\"\"", &source])
         .control("SH", ["NAME"])
         .text([roman(format!("{name} - {summary}"))])
         .control("SH", ["DESCRIPTION"])

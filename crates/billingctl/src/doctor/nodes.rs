@@ -255,7 +255,7 @@ fn version(survey: &Survey) -> Check {
             FINISH_UPGRADE,
         ));
     }
-    let ours = env!("CARGO_PKG_VERSION");
+    let ours = billing_env::VERSION;
     if versions.len() == 1 && !versions.contains(ours) {
         found.push(Finding::warn(
             format!(

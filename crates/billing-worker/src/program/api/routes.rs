@@ -11,6 +11,7 @@ use billing_client::v1;
 use billing_core::{
     AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds, Reference,
 };
+use billing_env::VERSION;
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
@@ -69,7 +70,7 @@ pub fn router(api: Api) -> serde_json::Result<Router> {
 /// Adds what all routes have in common.
 fn complete(mut description: OpenApi) -> OpenApi {
     let about = "Charges an invoice once. Every call is safe to repeat, at any worker.";
-    let info = InfoBuilder::new().title("billingd").version("1");
+    let info = InfoBuilder::new().title("billingd").version(VERSION);
     description.info = info.description(Some(about)).build();
     let components = description.components.get_or_insert_default();
     let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
