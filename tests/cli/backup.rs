@@ -3,7 +3,10 @@
 
 use std::{fs, path::Path};
 
-use crate::fake::{CliResult, Script, Terminal, run_billingctl};
+use crate::{
+    run::{CliResult, Terminal, run_billingctl},
+    script::Script,
+};
 
 fn run(script: &Script, folder: &Path, words: &str) -> CliResult {
     // The folder's name differs in each run.

@@ -5,7 +5,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::fake::{Script, Terminal, run_billingctl};
+use crate::{
+    run::{Terminal, run_billingctl},
+    script::Script,
+};
 
 #[test]
 fn every_completion_script_lists_the_commands() {

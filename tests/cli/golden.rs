@@ -14,7 +14,10 @@
 
 use std::{fs, path::Path};
 
-use crate::fake::{Script, Terminal, run_billingctl};
+use crate::{
+    run::{Terminal, run_billingctl},
+    script::Script,
+};
 
 const PROMPT: &str = "$ billingctl ";
 

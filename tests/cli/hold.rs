@@ -5,29 +5,22 @@ use std::{fs, path::Path};
 
 use billing_testkit::harness::{TIMEOUT, wait_until};
 
-use crate::fake::{CliResult, Script, TOKEN, run_billingctl_in_real_time};
+use crate::{
+    run::{CliResult, run_billingctl_with_child},
+    script::{Script, TOKEN},
+};
 
-/// For tests in which the lease must not expire, even on a stalled machine.
-const LONG_TTL: &str = "60s";
+/// Runs `command` under a lease of 1 s on `invoice`. That time passes only while `billingctl`
+/// waits, so no stall ends the lease.
+fn hold(script: &Script, invoice: &str, command: &[&str]) -> CliResult {
+    let acquire = ["billingctl", "lease", "acquire", invoice, "--ttl=1s", "--"];
+    run_billingctl_with_child(script, &[&acquire, command].concat())
+}
 
-/// Runs `sh -c script` under the lease on `invoice`; `$1` is `file`.
-fn hold(script: &Script, invoice: &str, ttl: &str, file: &Path, sh: &str) -> CliResult {
+/// The command that runs `code` in a shell, where `$1` is `file`.
+fn sh<'a>(code: &'a str, file: &'a Path) -> [&'a str; 5] {
     let file = file.to_str().expect("a path in UTF-8");
-    let words = [
-        "billingctl",
-        "lease",
-        "acquire",
-        invoice,
-        "--ttl",
-        ttl,
-        "--",
-        "sh",
-        "-c",
-        sh,
-        "sh",
-        file,
-    ];
-    run_billingctl_in_real_time(script, &words)
+    ["sh", "-c", code, "sh", file]
 }
 
 fn read(file: &Path) -> String {
@@ -48,13 +41,8 @@ fn has_ended(process: &str) -> bool {
 fn a_command_gets_invoice_and_token_and_its_exit_code_is_returned() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("seen");
-    let result = hold(
-        &Script::three_nodes(),
-        "inv-7",
-        LONG_TTL,
-        &file,
-        "echo $BILLING_INVOICE $BILLING_TOKEN > $1; exit 7",
-    );
+    let command = sh("echo $BILLING_INVOICE $BILLING_TOKEN > $1; exit 7", &file);
+    let result = hold(&Script::three_nodes(), "inv-7", &command);
     assert_eq!(
         (result.code, result.stderr.as_str(), result.stdout.as_str()),
         (7, "", "")
@@ -65,17 +53,19 @@ fn a_command_gets_invoice_and_token_and_its_exit_code_is_returned() -> anyhow::R
 
 #[test]
 fn a_command_may_run_longer_than_the_ttl_because_the_lease_is_kept_alive() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("seen");
-    let result = hold(
-        &Script::three_nodes(),
-        "inv-7",
-        "4s",
-        &file,
-        "sleep 5; echo done > $1",
+    let log = tempfile::NamedTempFile::new()?;
+    let logging = Script {
+        keep_alive_log: Some(log.path().to_owned()),
+        ..Script::three_nodes()
+    };
+    // The client sends a keep-alive after each third of the TTL.
+    let command = sh(
+        "until [ $(wc -l < $1) -ge 4 ]; do sleep 0.1; done",
+        log.path(),
     );
+    let result = hold(&logging, "inv-7", &command);
     assert_eq!((result.code, result.stderr.as_str()), (0, ""));
-    assert_eq!(read(&file), "done");
+    assert!(read(log.path()).lines().count() >= 4);
     Ok(())
 }
 
@@ -83,13 +73,8 @@ fn a_command_may_run_longer_than_the_ttl_because_the_lease_is_kept_alive() -> an
 fn without_a_lease_the_command_does_not_run() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("seen");
-    let result = hold(
-        &Script::three_nodes(),
-        "inv-held",
-        LONG_TTL,
-        &file,
-        "echo started > $1",
-    );
+    let command = sh("echo started > $1", &file);
+    let result = hold(&Script::three_nodes(), "inv-held", &command);
     assert_eq!(result.code, 1);
     assert_eq!(
         result.stderr,
@@ -101,15 +86,8 @@ fn without_a_lease_the_command_does_not_run() -> anyhow::Result<()> {
 
 #[test]
 fn missing_and_killed_commands_return_the_exit_codes_of_a_shell() {
-    let words = [
-        "billingctl",
-        "lease",
-        "acquire",
-        "inv-7",
-        "--",
-        "no-such-command-anywhere",
-    ];
-    let result = run_billingctl_in_real_time(&Script::three_nodes(), &words);
+    let run = |command: &[&str]| hold(&Script::three_nodes(), "inv-7", command);
+    let result = run(&["no-such-command-anywhere"]);
     assert_eq!(result.code, 127);
     assert!(
         result
@@ -118,19 +96,9 @@ fn missing_and_killed_commands_return_the_exit_codes_of_a_shell() {
         "{}",
         result.stderr
     );
-    let result = run_billingctl_in_real_time(
-        &Script::three_nodes(),
-        &["billingctl", "lease", "acquire", "inv-7", "--", "/"],
-    );
+    let result = run(&["/"]);
     assert_eq!(result.code, 126, "{}", result.stderr);
-    let killed = hold(
-        &Script::three_nodes(),
-        "inv-7",
-        LONG_TTL,
-        Path::new("/dev/null"),
-        "kill -9 $$",
-    );
-    assert_eq!(killed.code, 128 + 9);
+    assert_eq!(run(&["sh", "-c", "kill -9 $$"]).code, 128 + 9);
 }
 
 #[test]
@@ -142,9 +110,8 @@ fn a_lost_lease_stops_the_command_and_its_children() -> anyhow::Result<()> {
         ..Script::three_nodes()
     };
     // The shell writes the file after it has set the trap, so SIGTERM cannot come too early.
-    let sh = "trap 'echo terminated >> $1; exit 0' TERM; sleep 1000 & echo $! > $1; wait";
-    // The client sends a keep-alive after a third of the TTL.
-    let result = hold(&expiring, "inv-7", "9s", &file, sh);
+    let code = "trap 'echo terminated >> $1; exit 0' TERM; sleep 1000 & echo $! > $1; wait";
+    let result = hold(&expiring, "inv-7", &sh(code, &file));
     assert_eq!(result.code, 2, "{}", result.stderr);
     assert!(
         result

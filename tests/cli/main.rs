@@ -2,6 +2,7 @@
 
 mod backup;
 mod completion;
-mod fake;
 mod golden;
 mod hold;
+mod run;
+mod script;

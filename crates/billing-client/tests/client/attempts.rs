@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use billing_client::{Client, Failure, Loss, Outcome, Terms, v1};
 
-use crate::fake::{Fake, Fault, Laptop, invoice};
+use crate::fake::{Fake, Fault, both_ways, invoice};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,48 +30,49 @@ async fn four_calls_charge_an_invoice() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let client = fake.client()?;
-    client.submit_invoices([invoice("inv-7")], |_| {}).await?;
-    let lease = client.session("ana").await?.acquire("inv-7").await?;
+#[test]
+fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let client = fake.client()?;
+        client.submit_invoices([invoice("inv-7")], |_| {}).await?;
+        let lease = client.session("ana").await?.acquire("inv-7").await?;
 
-    fake.fail_next("BeginCharge", [Fault::LoseReply]);
-    let lost = lease.begin_charge(Terms::default()).await;
-    assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
-    let attempt = lease.begin_charge(Terms::default()).await?;
-    let record = attempt.record();
-    assert_eq!((record.number, record.taken_over), (1, true));
+        fake.fail_next("BeginCharge", [Fault::LoseReply]);
+        let lost = lease.begin_charge(Terms::default()).await;
+        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        let attempt = lease.begin_charge(Terms::default()).await?;
+        let record = attempt.record();
+        assert_eq!((record.number, record.taken_over), (1, true));
 
-    assert_eq!(attempt.attach_object("pi_1").await?, "pi_1");
-    assert_eq!(attempt.attach_object("pi_2").await?, "pi_1");
+        assert_eq!(attempt.attach_object("pi_1").await?, "pi_1");
+        assert_eq!(attempt.attach_object("pi_2").await?, "pi_1");
 
-    fake.fail_next("SettleCharge", [Fault::LoseReply]);
-    let status = attempt.settle(Outcome::charged("pi_1")?).await?;
-    assert_eq!(status, v1::InvoiceStatus::Paid);
-    assert_eq!(fake.count("SettleCharge"), 2, "repeated once");
-    Ok(())
+        fake.fail_next("SettleCharge", [Fault::LoseReply]);
+        let status = attempt.settle(Outcome::charged("pi_1")?).await?;
+        assert_eq!(status, v1::InvoiceStatus::Paid);
+        assert_eq!(fake.count("SettleCharge"), 2, "repeated once");
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn after_a_suspend_no_request_may_be_sent_but_a_payment_is_recorded() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let laptop = Laptop::new();
-    let client = fake.builder().env(laptop.env()).build()?;
-    client.submit_invoices([invoice("inv-7")], |_| {}).await?;
-    let lease = client.session("ana").await?.acquire("inv-7").await?;
-    let attempt = lease.begin_charge(Terms::default()).await?;
+#[test]
+fn after_a_suspend_no_request_may_be_sent_but_a_payment_is_recorded() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let (client, laptop) = fake.laptop_client()?;
+        client.submit_invoices([invoice("inv-7")], |_| {}).await?;
+        let lease = client.session("ana").await?.acquire("inv-7").await?;
+        let attempt = lease.begin_charge(Terms::default()).await?;
 
-    laptop.sleep_through(60 * SECOND);
-    assert!(!attempt.may_send());
-    let refused = lease.begin_charge(Terms::default()).await;
-    assert!(
-        matches!(refused, Err(Failure::NotApplied(_))),
-        "{refused:?}"
-    );
-    assert_eq!(fake.count("BeginCharge"), 1, "it was not sent");
-    let status = attempt.settle(Outcome::charged("ch_1")?).await?;
-    assert_eq!(status, v1::InvoiceStatus::Paid);
-    Ok(())
+        laptop.sleep_through(60 * SECOND);
+        assert!(!attempt.may_send());
+        let refused = lease.begin_charge(Terms::default()).await;
+        assert!(
+            matches!(refused, Err(Failure::NotApplied(_))),
+            "{refused:?}"
+        );
+        assert_eq!(fake.count("BeginCharge"), 1, "it was not sent");
+        let status = attempt.settle(Outcome::charged("ch_1")?).await?;
+        assert_eq!(status, v1::InvoiceStatus::Paid);
+        Ok(())
+    })
 }

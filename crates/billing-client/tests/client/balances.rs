@@ -8,7 +8,7 @@ use crate::fake::{Fake, invoice};
 
 #[tokio::test]
 async fn an_older_node_charges_only_the_whole_amount() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     client.submit_invoices([invoice("inv-7")], |_| {}).await?;
     let lease = client.session("ana").await?.acquire("inv-7").await?;
@@ -44,7 +44,7 @@ async fn an_older_node_charges_only_the_whole_amount() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_call_without_an_older_form_waits_for_the_upgrade() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     client.submit_invoices([invoice("inv-7")], |_| {}).await?;
     assert_eq!(client.ledger(false).await?.release, 1);

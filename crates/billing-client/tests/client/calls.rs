@@ -9,7 +9,10 @@ use billing_core::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use billing_testkit::clock::IdleClock;
 use futures::StreamExt;
 
-use crate::fake::{Fake, Fault, eventually, invoice, kind, soon};
+use crate::fake::{Fake, Fault, both_ways, eventually, invoice, kind, soon};
+
+/// An address of the fake network that refuses connections.
+const DOWN: &str = "down:1";
 
 /// A cluster with one submitted invoice and a lease on it.
 async fn leased(fake: &Fake) -> anyhow::Result<(Client, LeaseGuard)> {
@@ -20,84 +23,75 @@ async fn leased(fake: &Fake) -> anyhow::Result<(Client, LeaseGuard)> {
     Ok((client, guard))
 }
 
-/// An address that refuses connections. While the socket exists, no other test can take it.
-fn closed_port() -> anyhow::Result<(tokio::net::TcpSocket, String)> {
-    let socket = tokio::net::TcpSocket::new_v4()?;
-    socket.bind("127.0.0.1:0".parse()?)?;
-    let address = socket.local_addr()?.to_string();
-    Ok((socket, address))
+#[test]
+fn the_next_call_goes_to_the_leader_that_a_response_names() -> anyhow::Result<()> {
+    both_ways(3, async |fake| {
+        let client = fake.builder().build()?;
+        assert_eq!(client.leader(), None);
+        client.get_lease("inv-7", false).await?;
+        fake.set_hint(&fake.addresses[2]);
+        client.get_lease("inv-7", false).await?;
+        assert_eq!(client.leader(), Some(fake.addresses[2].clone()));
+        client.get_lease("inv-7", false).await?;
+        assert_eq!(fake.nodes_called("GetLease").pop(), Some(2));
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn the_next_call_goes_to_the_leader_that_a_response_names() -> anyhow::Result<()> {
-    let fake = Fake::start(3).await?;
-    let client = fake.builder().build()?;
-    assert_eq!(client.leader(), None);
-    client.get_lease("inv-7", false).await?;
-    fake.set_hint(Some(&fake.addresses[2]));
-    client.get_lease("inv-7", false).await?;
-    assert_eq!(client.leader(), Some(fake.addresses[2].clone()));
-    client.get_lease("inv-7", false).await?;
-    let last = fake.calls().pop();
-    assert_eq!(last, Some((2, "GetLease")));
-    Ok(())
+#[test]
+fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Result<()> {
+    both_ways(2, async |fake| {
+        // One endpoint is configured; the client learns the other one from a response.
+        let client = fake.builder().endpoints(Vec::<String>::new()).build()?;
+        fake.set_hint(&fake.addresses[1]);
+        fake.fail_next("BeginCharge", [Fault::NotApplied]);
+        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+        assert!(
+            matches!(refused, Err(Failure::Rejected(_))),
+            "the second attempt reached the ledger: {refused:?}"
+        );
+        assert_eq!(fake.nodes_called("BeginCharge")[1..], [1]);
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Result<()> {
-    let fake = Fake::start(2).await?;
-    // One endpoint is configured; the client learns the other one from a response.
-    let client = fake.builder().endpoints(Vec::<String>::new()).build()?;
-    fake.set_hint(Some(&fake.addresses[1]));
-    fake.fail_next("BeginCharge", [Fault::NotApplied]);
-    let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert!(
-        matches!(refused, Err(Failure::Rejected(_))),
-        "the second attempt reached the ledger: {refused:?}"
-    );
-    let calls = fake.calls();
-    assert_eq!(calls.len(), 2);
-    assert_eq!(calls[1], (1, "BeginCharge"));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_call_leaves_a_silent_leader_when_another_node_names_a_new_one() -> anyhow::Result<()> {
-    let fake = Fake::start(3).await?;
-    let never = Duration::from_secs(600);
-    let client = fake.builder().attempt(never).deadline(never).build()?;
-    fake.set_hint(Some(&fake.addresses[0]));
-    client.get_lease("inv-7", false).await?;
-    fake.fail_next("GetLease", [Fault::Hang]);
-    let elected = async {
-        eventually("the call hangs", || Ok(fake.count("GetLease") == 2)).await?;
-        fake.set_hint(Some(&fake.addresses[1]));
-        anyhow::Ok(())
-    };
-    let both = async { tokio::join!(client.get_lease("inv-7", false), elected) };
-    let (read, elected) = soon("the new leader answers", both).await?;
-    elected?;
-    read?;
-    assert_eq!(fake.calls()[1..], [(0, "GetLease"), (1, "GetLease")]);
-    Ok(())
+#[test]
+fn a_call_leaves_a_silent_leader_when_another_node_names_a_new_one() -> anyhow::Result<()> {
+    both_ways(3, async |fake| {
+        let never = Duration::from_secs(600);
+        let client = fake.builder().attempt(never).deadline(never).build()?;
+        fake.set_hint(&fake.addresses[0]);
+        client.get_lease("inv-7", false).await?;
+        fake.fail_next("GetLease", [Fault::Hang]);
+        let elected = async {
+            eventually("the call hangs", || Ok(fake.count("GetLease") == 2)).await?;
+            fake.set_hint(&fake.addresses[1]);
+            anyhow::Ok(())
+        };
+        let both = async { tokio::join!(client.get_lease("inv-7", false), elected) };
+        let (read, elected) = soon("the new leader answers", both).await?;
+        elected?;
+        read?;
+        assert_eq!(fake.nodes_called("GetLease")[1..], [0, 1]);
+        Ok(())
+    })
 }
 
 #[tokio::test]
 async fn an_endpoint_without_a_server_fails_no_call_not_even_one_that_is_never_repeated()
 -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let (_socket, dead) = closed_port()?;
+    let fake = Fake::in_memory(1)?;
     for _ in 0..4 {
         let client = Client::builder()
-            .env(IdleClock::env())
-            .endpoints([dead.clone(), fake.addresses[0].clone()])
+            .env(fake.env.clone())
+            .endpoints([DOWN, &fake.addresses[0]])
             .build()?;
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
         assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
     }
     let client = Client::builder()
-        .env(IdleClock::env())
-        .endpoints([dead])
+        .env(fake.env.clone())
+        .endpoints([DOWN])
         .deadline(Duration::from_millis(200))
         .build()?;
     let begin = client.begin_charge("inv-7", FencingToken(1), None);
@@ -109,277 +103,288 @@ async fn an_endpoint_without_a_server_fails_no_call_not_even_one_that_is_never_r
     Ok(())
 }
 
-#[tokio::test]
-async fn a_call_to_a_node_that_does_not_respond_goes_on_to_another() -> anyhow::Result<()> {
-    let fake = Fake::start(2).await?;
-    let client = fake.builder().attempt(Duration::from_millis(100)).build()?;
-    fake.fail_next("GetLease", [Fault::Hang]);
-    soon("the other node's answer", client.get_lease("inv-7", false)).await??;
-    let nodes: Vec<usize> = fake.calls().iter().map(|(node, _)| *node).collect();
-    assert_eq!(nodes.len(), 2);
-    assert_ne!(nodes[0], nodes[1]);
-    Ok(())
+#[test]
+fn a_call_to_a_node_that_does_not_respond_goes_on_to_another() -> anyhow::Result<()> {
+    both_ways(2, async |fake| {
+        let client = fake.builder().attempt(Duration::from_millis(100)).build()?;
+        fake.fail_next("GetLease", [Fault::Hang]);
+        soon("the other node's answer", client.get_lease("inv-7", false)).await??;
+        let nodes = fake.nodes_called("GetLease");
+        assert_eq!(nodes.len(), 2);
+        assert_ne!(nodes[0], nodes[1]);
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn the_deadline_does_not_turn_a_full_disk_into_an_unknown_outcome() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let limit = Duration::from_secs(2);
-    let client = fake.builder().deadline(limit).attempt(limit).build()?;
-    // A third attempt would begin before the deadline, and get its answer after it.
-    let full = [0, 1_100, 1_100].map(|ms| Fault::DiskFull(Duration::from_millis(ms)));
-    fake.fail_next("BeginCharge", full);
-    let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert!(
-        matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("full")),
-        "{refused:?}"
-    );
-    assert_eq!(fake.count("BeginCharge"), 2);
-    Ok(())
-}
-
-#[tokio::test]
-async fn the_deadline_does_not_turn_a_missing_leader_into_an_unknown_outcome() -> anyhow::Result<()>
-{
-    let fake = Fake::start(1).await?;
-    let limit = Duration::from_secs(2);
-    let client = fake.builder().deadline(limit).attempt(limit).build()?;
-    // A second attempt would begin before the deadline, and get its answer after it.
-    let slow = [1_600, 450].map(|ms| Fault::NoLeader(Duration::from_millis(ms)));
-    fake.fail_next("BeginCharge", slow);
-    let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert!(
-        matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("no leader")),
-        "{refused:?}"
-    );
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_refusal_stays_certain_while_the_other_nodes_are_down() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let (_socket, down) = closed_port()?;
-    let slow = Fault::NoLeader(Duration::from_millis(400));
-    fake.fail_always("BeginCharge", Some(slow));
-    // Some of these deadlines fall into an attempt that follows a refused connection.
-    let calls = (20..40).map(async |tenths| {
-        let builder = fake.builder().endpoints([&down, &fake.addresses[0]]);
-        let client = builder.deadline(Duration::from_millis(tenths * 100));
-        let client = client.build()?;
+#[test]
+fn the_deadline_does_not_turn_a_full_disk_into_an_unknown_outcome() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let limit = Duration::from_secs(2);
+        let client = fake.builder().deadline(limit).attempt(limit).build()?;
+        // A third attempt would begin before the deadline, and get its answer after it.
+        let full = [0, 1_100, 1_100].map(|ms| Fault::DiskFull(Duration::from_millis(ms)));
+        fake.fail_next("BeginCharge", full);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        anyhow::ensure!(
-            matches!(refused, Err(Failure::NotApplied(_))),
+        assert!(
+            matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("full")),
+            "{refused:?}"
+        );
+        assert_eq!(fake.count("BeginCharge"), 2);
+        Ok(())
+    })
+}
+
+#[test]
+fn the_deadline_does_not_turn_a_missing_leader_into_an_unknown_outcome() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let limit = Duration::from_secs(2);
+        let client = fake.builder().deadline(limit).attempt(limit).build()?;
+        // A second attempt would begin before the deadline, and get its answer after it.
+        let slow = [1_600, 450].map(|ms| Fault::NoLeader(Duration::from_millis(ms)));
+        fake.fail_next("BeginCharge", slow);
+        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+        assert!(
+            matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("no leader")),
             "{refused:?}"
         );
         Ok(())
-    });
-    futures::future::try_join_all(calls).await?;
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_call_goes_to_a_new_leader_shortly_before_its_deadline() -> anyhow::Result<()> {
-    let fake = Fake::start(2).await?;
-    let limit = Duration::from_secs(2);
-    let client = fake.builder().deadline(limit).attempt(limit).build()?;
-    fake.set_hint(Some(&fake.addresses[0]));
-    client.get_lease("inv-7", false).await?;
-    fake.set_hint(Some(&fake.addresses[1]));
-    let slow = Fault::NoLeader(Duration::from_millis(1_600));
-    fake.fail_next("BeginCharge", [slow]);
-    let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
-    assert_eq!(fake.calls().pop(), Some((1, "BeginCharge")));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_begin_whose_response_is_lost_is_not_repeated_by_the_client() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let (client, guard) = leased(&fake).await?;
-    for fault in [Fault::LoseReply, Fault::OutcomeUnknown] {
-        let before = fake.count("BeginCharge");
-        fake.fail_next("BeginCharge", [fault.clone()]);
-        let lost = client.begin_charge("inv-7", guard.token(), None).await;
-        assert!(
-            matches!(lost, Err(Failure::Unknown(_))),
-            "{fault:?}: {lost:?}"
-        );
-        assert_eq!(fake.count("BeginCharge"), before + 1, "{fault:?}");
-    }
-    // The caller may repeat it, and gets the attempt as taken over.
-    let begun = client.begin_charge("inv-7", guard.token(), None).await?;
-    assert!(begun.attempt.taken_over);
-    assert_eq!(begun.attempt.number, 1);
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_begin_that_was_not_applied_is_repeated_and_keeps_sole_send() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let (client, guard) = leased(&fake).await?;
-    let before = client.env().clock.boottime();
-    fake.fail_next("BeginCharge", [Fault::NotApplied, Fault::NotApplied]);
-    let begun = client.begin_charge("inv-7", guard.token(), None).await?;
-    assert!(!begun.attempt.taken_over);
-    assert_eq!(fake.count("BeginCharge"), 3);
-    assert!(begun.sent_at > before && begun.sent_at <= client.env().clock.boottime());
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_settlement_whose_response_is_lost_is_repeated_with_the_same_result() -> anyhow::Result<()>
-{
-    let fake = Fake::start(1).await?;
-    let (client, guard) = leased(&fake).await?;
-    let begun = client.begin_charge("inv-7", guard.token(), None).await?;
-    fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
-    let key = &begun.attempt.idempotency_key;
-    let charged = Outcome::charged("ch_1")?;
-    let status = client
-        .settle_charge("inv-7", guard.token(), key, &charged)
-        .await?;
-    assert_eq!(status, v1::InvoiceStatus::Paid);
-    assert_eq!(fake.count("SettleCharge"), 3);
-    let read = client.get_invoice("inv-7", false).await?;
-    assert_eq!((read.charge_reference.as_str(), read.attempts), ("ch_1", 1));
-    guard.settled();
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let (client, guard) = leased(&fake).await?;
-    let begun = client.begin_charge("inv-7", guard.token(), None).await?;
-    let key = begun.attempt.idempotency_key;
-    let declined = Outcome::Declined {
-        code: DeclineCode::new("card_declined")?,
-        retryable: false,
-        finality: Finality::SoleSend,
-    };
-    // The first copy is applied and its response lost. Before the second copy arrives, another
-    // worker has charged the invoice.
-    fake.fail_next(
-        "SettleCharge",
-        [Fault::LoseReply, Fault::Delay(Duration::from_millis(300))],
-    );
-    let settling = {
-        let (client, token) = (client.clone(), guard.token());
-        tokio::spawn(async move { client.settle_charge("inv-7", token, &key, &declined).await })
-    };
-    eventually("the repeat is on its way", || {
-        Ok(fake.count("SettleCharge") == 2)
     })
-    .await?;
-    let requeue = RequeueInvoice {
-        invoice: InvoiceId::new("inv-7")?,
-        reason: None,
-    };
-    fake.apply(Command::RequeueInvoice(requeue))?;
-    let ben = client.session("ben").await?;
-    let other = ben.acquire("inv-7").await?;
-    let begun = client.begin_charge("inv-7", other.token(), None).await?;
-    assert_eq!(begun.attempt.number, 2);
-    let key = &begun.attempt.idempotency_key;
-    let unknown = Outcome::Unknown { detail: None };
-    client
-        .settle_charge("inv-7", other.token(), key, &unknown)
-        .await?;
-    // "Refused" would mean that nothing changed, and the caller would take attempt 1 for open.
-    let settled = soon("the repeat's answer", settling).await??;
-    assert!(
-        matches!(&settled, Err(Failure::Unknown(status)) if status.message().contains("stale token")),
-        "{settled:?}"
-    );
-    Ok(())
 }
 
-#[tokio::test]
-async fn a_lost_response_stays_unknown_after_later_failures() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let client = fake.impatient_client()?;
-    for (first, wanted) in [
-        (Fault::LoseReply, "unknown"),
-        (Fault::LoseRequest, "unknown"),
-        (Fault::NotApplied, "not applied"),
-    ] {
-        fake.fail_next("ReleaseLease", [first.clone()]);
-        fake.fail_always("ReleaseLease", Some(Fault::NotApplied));
+#[test]
+fn a_refusal_stays_certain_while_the_other_nodes_are_down() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let slow = Fault::NoLeader(Duration::from_millis(400));
+        fake.fail_always("BeginCharge", Some(slow));
+        // Some of these deadlines fall into an attempt that follows a refused connection.
+        let calls = (20..40).map(async |tenths| {
+            let builder = fake.builder().endpoints([DOWN, &fake.addresses[0]]);
+            let client = builder.deadline(Duration::from_millis(tenths * 100));
+            let client = client.build()?;
+            let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+            anyhow::ensure!(
+                matches!(refused, Err(Failure::NotApplied(_))),
+                "{refused:?}"
+            );
+            Ok(())
+        });
+        futures::future::try_join_all(calls).await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn a_call_goes_to_a_new_leader_shortly_before_its_deadline() -> anyhow::Result<()> {
+    both_ways(2, async |fake| {
+        let limit = Duration::from_secs(2);
+        let client = fake.builder().deadline(limit).attempt(limit).build()?;
+        fake.set_hint(&fake.addresses[0]);
+        client.get_lease("inv-7", false).await?;
+        fake.set_hint(&fake.addresses[1]);
+        let slow = Fault::NoLeader(Duration::from_millis(1_600));
+        fake.fail_next("BeginCharge", [slow]);
+        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+        assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
+        assert_eq!(fake.nodes_called("BeginCharge").pop(), Some(1));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_begin_whose_response_is_lost_is_not_repeated_by_the_client() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let (client, guard) = leased(&fake).await?;
+        for fault in [Fault::LoseReply, Fault::OutcomeUnknown] {
+            let before = fake.count("BeginCharge");
+            fake.fail_next("BeginCharge", [fault.clone()]);
+            let lost = client.begin_charge("inv-7", guard.token(), None).await;
+            assert!(
+                matches!(lost, Err(Failure::Unknown(_))),
+                "{fault:?}: {lost:?}"
+            );
+            assert_eq!(fake.count("BeginCharge"), before + 1, "{fault:?}");
+        }
+        // The caller may repeat it, and gets the attempt as taken over.
+        let begun = client.begin_charge("inv-7", guard.token(), None).await?;
+        assert!(begun.attempt.taken_over);
+        assert_eq!(begun.attempt.number, 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_begin_that_was_not_applied_is_repeated_and_keeps_sole_send() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let (client, guard) = leased(&fake).await?;
+        let before = client.env().clock.boottime();
+        fake.fail_next("BeginCharge", [Fault::NotApplied, Fault::NotApplied]);
+        let begun = client.begin_charge("inv-7", guard.token(), None).await?;
+        assert!(!begun.attempt.taken_over);
+        assert_eq!(fake.count("BeginCharge"), 3);
+        assert!(begun.sent_at > before && begun.sent_at <= client.env().clock.boottime());
+        Ok(())
+    })
+}
+
+#[test]
+fn a_settlement_whose_response_is_lost_is_repeated_with_the_same_result() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let (client, guard) = leased(&fake).await?;
+        let begun = client.begin_charge("inv-7", guard.token(), None).await?;
+        fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
+        let key = &begun.attempt.idempotency_key;
+        let charged = Outcome::charged("ch_1")?;
+        let status = client
+            .settle_charge("inv-7", guard.token(), key, &charged)
+            .await?;
+        assert_eq!(status, v1::InvoiceStatus::Paid);
+        assert_eq!(fake.count("SettleCharge"), 3);
+        let read = client.get_invoice("inv-7", false).await?;
+        assert_eq!((read.charge_reference.as_str(), read.attempts), ("ch_1", 1));
+        guard.settled();
+        Ok(())
+    })
+}
+
+#[test]
+fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let (client, guard) = leased(&fake).await?;
+        let begun = client.begin_charge("inv-7", guard.token(), None).await?;
+        let key = begun.attempt.idempotency_key;
+        let declined = Outcome::Declined {
+            code: DeclineCode::new("card_declined")?,
+            retryable: false,
+            finality: Finality::SoleSend,
+        };
+        // The first copy is applied and its response lost. Before the second copy arrives, another
+        // worker has charged the invoice.
+        fake.fail_next(
+            "SettleCharge",
+            [Fault::LoseReply, Fault::Delay(Duration::from_millis(300))],
+        );
+        let settling = {
+            let (client, token) = (client.clone(), guard.token());
+            tokio::spawn(async move { client.settle_charge("inv-7", token, &key, &declined).await })
+        };
+        eventually("the repeat is on its way", || {
+            Ok(fake.count("SettleCharge") == 2)
+        })
+        .await?;
+        let requeue = RequeueInvoice {
+            invoice: InvoiceId::new("inv-7")?,
+            reason: None,
+        };
+        fake.ledger.apply(Command::RequeueInvoice(requeue))?;
+        let ben = client.session("ben").await?;
+        let other = ben.acquire("inv-7").await?;
+        let begun = client.begin_charge("inv-7", other.token(), None).await?;
+        assert_eq!(begun.attempt.number, 2);
+        let key = &begun.attempt.idempotency_key;
+        let unknown = Outcome::Unknown { detail: None };
+        client
+            .settle_charge("inv-7", other.token(), key, &unknown)
+            .await?;
+        // "Refused" would mean that nothing changed, and the caller would take attempt 1 for open.
+        let settled = soon("the repeat's answer", settling).await??;
+        assert!(
+            matches!(&settled, Err(Failure::Unknown(status)) if status.message().contains("stale token")),
+            "{settled:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_lost_response_stays_unknown_after_later_failures() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let client = fake.impatient_client()?;
+        for (first, wanted) in [
+            (Fault::LoseReply, "unknown"),
+            (Fault::LoseRequest, "unknown"),
+            (Fault::NotApplied, "not applied"),
+        ] {
+            fake.fail_next("ReleaseLease", [first.clone()]);
+            fake.fail_always("ReleaseLease", Some(Fault::NotApplied));
+            let release = client.release_lease("inv-7", FencingToken(1));
+            let failed = soon("giving up", release).await?;
+            assert_eq!(
+                failed.as_ref().map_err(kind).err(),
+                Some(wanted),
+                "{first:?}"
+            );
+            assert!(fake.count("ReleaseLease") > 2, "tried until the deadline");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_later_time_out_does_not_hide_what_a_node_reported() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let client = fake
+            .builder()
+            .deadline(Duration::from_millis(400))
+            .build()?;
+        fake.fail_next("ReleaseLease", [Fault::LoseReply]);
+        let quiet = Fault::Delay(Duration::from_secs(600));
+        fake.fail_always("ReleaseLease", Some(quiet));
         let release = client.release_lease("inv-7", FencingToken(1));
         let failed = soon("giving up", release).await?;
-        assert_eq!(
-            failed.as_ref().map_err(kind).err(),
-            Some(wanted),
-            "{first:?}"
+        assert!(
+            matches!(&failed, Err(Failure::Unknown(status)) if !status.message().contains("no response")),
+            "{failed:?}"
         );
-        assert!(fake.count("ReleaseLease") > 2, "tried until the deadline");
-    }
-    Ok(())
+        assert_eq!(fake.count("ReleaseLease"), 2, "silence was met");
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn a_later_time_out_does_not_hide_what_a_node_reported() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let client = fake
-        .builder()
-        .deadline(Duration::from_millis(400))
-        .build()?;
-    fake.fail_next("ReleaseLease", [Fault::LoseReply]);
-    let quiet = Fault::Delay(Duration::from_secs(600));
-    fake.fail_always("ReleaseLease", Some(quiet));
-    let release = client.release_lease("inv-7", FencingToken(1));
-    let failed = soon("giving up", release).await?;
-    assert!(
-        matches!(&failed, Err(Failure::Unknown(status)) if !status.message().contains("no response")),
-        "{failed:?}"
-    );
-    assert_eq!(fake.count("ReleaseLease"), 2, "silence was met");
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_refusal_keeps_its_facts() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let client = fake.client()?;
-    match client.get_invoice("inv-9", false).await {
-        Err(Failure::Rejected(Rejection::NotFound { invoice })) => {
-            assert_eq!(invoice.as_str(), "inv-9")
+#[test]
+fn a_refusal_keeps_its_facts() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let client = fake.client()?;
+        match client.get_invoice("inv-9", false).await {
+            Err(Failure::Rejected(Rejection::NotFound { invoice })) => {
+                assert_eq!(invoice.as_str(), "inv-9")
+            }
+            other => panic!("{other:?}"),
         }
-        other => panic!("{other:?}"),
-    }
-    match client.get_invoice("two words", false).await {
-        Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) => {
-            assert_eq!(field, "invoice_id")
+        match client.get_invoice("two words", false).await {
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) => {
+                assert_eq!(field, "invoice_id")
+            }
+            other => panic!("{other:?}"),
         }
-        other => panic!("{other:?}"),
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn a_method_that_the_server_lacks_is_called_once() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    let client = fake.client()?;
-    let failed = soon("an answer at once", client.cancel_invoice("inv-7", "")).await?;
-    assert!(matches!(failed, Err(Failure::NotApplied(_))), "{failed:?}");
-    Ok(())
+#[test]
+fn a_method_that_the_server_lacks_is_called_once() -> anyhow::Result<()> {
+    both_ways(1, async |fake| {
+        let client = fake.client()?;
+        let failed = soon("an answer at once", client.cancel_invoice("inv-7", "")).await?;
+        assert!(matches!(failed, Err(Failure::NotApplied(_))), "{failed:?}");
+        Ok(())
+    })
 }
 
-#[tokio::test]
-async fn a_status_comes_from_the_node_that_was_named() -> anyhow::Result<()> {
-    let fake = Fake::start(3).await?;
-    let client = fake.client()?;
-    fake.set_hint(Some(&fake.addresses[0]));
-    for (number, address) in fake.addresses.iter().enumerate() {
-        assert_eq!(client.status_of(address).await?.node_id, number as u64);
-    }
-    fake.fail_next("GetStatus", [Fault::NotApplied]);
-    assert!(
-        client.status_of(&fake.addresses[1]).await.is_err(),
-        "asked once"
-    );
-    Ok(())
+#[test]
+fn a_status_comes_from_the_node_that_was_named() -> anyhow::Result<()> {
+    both_ways(3, async |fake| {
+        let client = fake.client()?;
+        fake.set_hint(&fake.addresses[0]);
+        for (number, address) in fake.addresses.iter().enumerate() {
+            assert_eq!(client.status_of(address).await?.node_id, number as u64);
+        }
+        fake.fail_next("GetStatus", [Fault::NotApplied]);
+        assert!(
+            client.status_of(&fake.addresses[1]).await.is_err(),
+            "asked once"
+        );
+        Ok(())
+    })
 }
 
 #[tokio::test]

@@ -12,6 +12,3 @@ mod released_items;
 mod sessions;
 mod streams;
 mod watches;
-
-/// `tests/client_unary` runs the same tests without the Pipeline.
-const UNARY_ONLY: bool = false;

@@ -12,7 +12,7 @@ const TTL: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn all_requests_to_a_node_share_one_stream() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let session = client.session("ana").await?;
     let ids: Vec<String> = (0..50).map(|nth| format!("inv-{nth}")).collect();
@@ -24,26 +24,26 @@ async fn all_requests_to_a_node_share_one_stream() -> anyhow::Result<()> {
     for guard in guards {
         assert!(guard.release().await?);
     }
-    assert_eq!(fake.pipelines(), [0], "opened once");
+    assert_eq!(fake.nodes_called("Pipeline"), [0], "opened once");
     assert_eq!(fake.count("AcquireLease"), 50);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_client_can_use_several_connections_to_a_node() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.builder().connections(3).build()?;
     for _ in 0..9 {
         client.get_lease("inv-7", false).await?;
     }
-    assert_eq!(fake.pipelines(), [0, 0, 0]);
+    assert_eq!(fake.nodes_called("Pipeline"), [0, 0, 0]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_node_without_a_pipeline_gets_each_request_as_a_call() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
-    fake.make_old();
+    let fake = Fake::in_memory(1)?;
+    fake.fail_always("Pipeline", Some(Fault::Unimplemented));
     let client = fake.client()?;
     // This also works for a request that is never repeated.
     let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
@@ -52,13 +52,13 @@ async fn a_node_without_a_pipeline_gets_each_request_as_a_call() -> anyhow::Resu
     let guard = session.acquire("inv-7").await?;
     assert!(guard.release().await?);
     assert_eq!(fake.count("BeginCharge"), 1);
-    assert!(fake.pipelines().is_empty());
+    assert_eq!(fake.count("Pipeline"), 1, "asked once");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;
     client.get_lease("inv-7", false).await?;
     // Two requests are unanswered when a third one breaks the stream.
@@ -96,23 +96,22 @@ async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow:
         matches!(read, Err(Some(Rejection::NotFound { .. }))),
         "its repeat was answered: {read:?}"
     );
-    assert!(fake.pipelines().len() >= 2, "another stream");
+    assert!(fake.count("Pipeline") >= 2, "another stream");
     Ok(())
 }
 
 #[tokio::test]
 async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow::Result<()> {
-    let fake = Fake::start(3).await?;
+    let fake = Fake::in_memory(3)?;
     let client = fake.client()?;
     let session = client.session("ana").await?;
-    let before = fake.pipelines();
+    let before = fake.nodes_called("Pipeline");
     let next = (before[0] + 1) % 3;
-    fake.set_hint(Some(&fake.addresses[next]));
+    fake.set_hint(&fake.addresses[next]);
     let first = session.acquire("inv-1").await?;
     let second = session.acquire("inv-2").await?;
-    assert_eq!(fake.pipelines(), [before[0], next]);
-    let calls = fake.calls();
-    assert_eq!(calls.last(), Some(&(next, "AcquireLease")));
+    assert_eq!(fake.nodes_called("Pipeline"), [before[0], next]);
+    assert_eq!(fake.nodes_called("AcquireLease").pop(), Some(next));
     // Leases that were granted over the first stream can be released over the second.
     assert!(first.release().await? && second.release().await?);
     Ok(())
@@ -120,7 +119,7 @@ async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow
 
 #[tokio::test]
 async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;
     let short = Duration::from_secs(5);
     let session = client
@@ -141,14 +140,14 @@ async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
         fake.count("GetLease") < 6_000,
         "the rest waits in this process"
     );
-    assert_eq!(fake.pipelines(), [0]);
+    assert_eq!(fake.nodes_called("Pipeline"), [0]);
     reads.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
 }
 
 #[tokio::test]
 async fn requests_are_answered_while_another_waits_for_a_lease() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let session = client.session("ana").await?;
     let held = session.acquire("inv-7").await?;
@@ -169,7 +168,7 @@ async fn requests_are_answered_while_another_waits_for_a_lease() -> anyhow::Resu
 
 #[tokio::test]
 async fn a_dropped_wait_is_withdrawn() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let session = client.session("ana").await?;
     let _held = session.acquire("inv-7").await?;
@@ -190,7 +189,7 @@ async fn a_dropped_wait_is_withdrawn() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn the_stream_ends_with_the_last_client() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     client.get_lease("inv-7", false).await?;
     assert_eq!(fake.pipelines_ended(), 0);
@@ -200,20 +199,20 @@ async fn the_stream_ends_with_the_last_client() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_request_that_is_too_large_is_not_sent_and_breaks_nothing() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     client.get_lease("inv-7", false).await?;
     let huge = "x".repeat(5 << 20);
     let refused = client.get_lease(&huge, false).await;
     assert_eq!(refused.as_ref().map_err(kind).err(), Some("not applied"));
     client.get_lease("inv-7", false).await?;
-    assert_eq!(fake.pipelines(), [0]);
+    assert_eq!(fake.nodes_called("Pipeline"), [0]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let ana = client.session("ana").await?;
     let ben = client.session("ben").await?;
@@ -246,7 +245,7 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
 #[tokio::test]
 async fn a_batch_whose_response_is_lost_is_repeated_and_gets_the_same_leases() -> anyhow::Result<()>
 {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let item = |id: &str| v1::AcquireLeaseRequest {
         invoice_id: id.into(),

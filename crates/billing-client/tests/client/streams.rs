@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use billing_client::{Failure, Submitted, v1};
 use futures::TryStreamExt;
+use tonic::Status;
 
 use crate::fake::{Fake, Fault, invoice};
 
@@ -13,7 +14,7 @@ fn invoices(count: usize) -> impl Iterator<Item = v1::Invoice> {
 
 #[tokio::test]
 async fn progress_counts_acknowledged_invoices() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let mut seen = Vec::new();
     let done = client
@@ -33,7 +34,7 @@ async fn progress_counts_acknowledged_invoices() -> anyhow::Result<()> {
 #[tokio::test]
 async fn bad_invoices_are_refused_with_their_position_and_good_ones_are_kept() -> anyhow::Result<()>
 {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let spoiled = invoices(2_100).enumerate().map(|(nth, mut invoice)| {
         match nth {
@@ -63,7 +64,7 @@ async fn bad_invoices_are_refused_with_their_position_and_good_ones_are_kept() -
 
 #[tokio::test]
 async fn a_chunk_whose_response_is_lost_is_sent_again() -> anyhow::Result<()> {
-    let fake = Fake::start(2).await?;
+    let fake = Fake::in_memory(2)?;
     let client = fake.client()?;
     fake.fail_next("SubmitInvoices", [Fault::LoseReply, Fault::NotApplied]);
     let done = client.submit_invoices(invoices(10), |_| {}).await?;
@@ -74,17 +75,16 @@ async fn a_chunk_whose_response_is_lost_is_sent_again() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_failed_submission_keeps_the_acknowledged_invoices() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake
         .builder()
         .deadline(Duration::from_millis(200))
         .build()?;
     let mut acknowledged = 0;
-    let cluster = fake.cluster.clone();
     let failed = client
         .submit_invoices(invoices(1_500), |sum| {
             acknowledged = sum.acknowledged();
-            cluster.fail_always("SubmitInvoices", Some(Fault::LoseReply));
+            fake.fail_always("SubmitInvoices", Some(Fault::LoseReply));
         })
         .await;
     assert!(matches!(failed, Err(Failure::Unknown(_))), "{failed:?}");
@@ -94,7 +94,7 @@ async fn a_failed_submission_keeps_the_acknowledged_invoices() -> anyhow::Result
 
 #[tokio::test]
 async fn a_list_has_no_gap_and_no_duplicate_between_pages() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
     let session = client.session("ana").await?;
     let mut guards = Vec::new();
@@ -121,12 +121,13 @@ async fn a_list_has_no_gap_and_no_duplicate_between_pages() -> anyhow::Result<()
 #[tokio::test]
 async fn the_audit_log_continues_after_its_last_record_when_the_stream_breaks() -> anyhow::Result<()>
 {
-    let fake = Fake::start(2).await?;
+    let fake = Fake::in_memory(2)?;
     let client = fake.client()?;
-    fake.fail_next("ReadAuditLog", [Fault::LoseReply, Fault::LoseReply]);
+    let broken = Fault::FailAfter(3, Status::unavailable("connection reset"));
+    fake.fail_next("ReadAuditLog", [broken.clone(), broken.clone()]);
     let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
     assert!(records.iter().map(|record| record.index).eq(1..=10));
-    fake.fail_next("ReadAuditLog", [Fault::LoseReply]);
+    fake.fail_next("ReadAuditLog", [broken]);
     let records: Vec<_> = client.read_audit_log(4, 5).try_collect().await?;
     assert!(records.iter().map(|record| record.index).eq(4..=8));
     Ok(())

@@ -1,9 +1,9 @@
 //! Watches: where they begin, and that a broken stream neither loses nor repeats an event.
 
-use std::time::Duration;
-
 use billing_client::{Client, Failure, Rejection, WatchOptions, Watched, v1};
+use billing_proto::status::refused;
 use futures::{Stream, TryStreamExt};
+use tonic::Status;
 
 use crate::fake::{Fake, Fault};
 
@@ -35,14 +35,10 @@ async fn pairs(client: &Client, count: usize) -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_broken_watch_continues_at_another_node_without_a_gap_or_a_duplicate()
 -> anyhow::Result<()> {
-    let fake = Fake::start(2).await?;
+    let fake = Fake::in_memory(2)?;
     let client = fake.client()?;
-    let breaks = [
-        Fault::LoseReply,
-        Fault::NotApplied,
-        Fault::LoseReply,
-        Fault::LoseReply,
-    ];
+    let broken = Fault::FailAfter(3, Status::unknown("the connection broke"));
+    let breaks = [broken.clone(), Fault::NotApplied, broken.clone(), broken];
     fake.fail_next("WatchLeases", breaks);
     let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));
     let Some(Watched::Progress { next_index: from }) = watch.try_next().await? else {
@@ -69,9 +65,13 @@ async fn a_broken_watch_continues_at_another_node_without_a_gap_or_a_duplicate()
 
 #[tokio::test]
 async fn a_watch_from_a_purged_index_ends_with_the_reason() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.client()?;
-    fake.fail_next("WatchLeases", [Fault::Delay(Duration::ZERO)]);
+    let purged = refused(&Rejection::IndexPurged {
+        requested: 1,
+        oldest: 1_000,
+    });
+    fake.fail_next("WatchLeases", [Fault::FailAfter(1, purged)]);
     let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));
     let ended = loop {
         match watch.try_next().await {
@@ -93,7 +93,7 @@ async fn a_watch_from_a_purged_index_ends_with_the_reason() -> anyhow::Result<()
 
 #[tokio::test]
 async fn a_watch_without_a_response_ends_at_the_deadline() -> anyhow::Result<()> {
-    let fake = Fake::start(1).await?;
+    let fake = Fake::in_memory(1)?;
     let client = fake.impatient_client()?;
     fake.fail_always("WatchLeases", Some(Fault::NotApplied));
     let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));

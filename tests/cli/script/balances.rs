@@ -1,6 +1,6 @@
-//! The fake balance service. `process/entries.rs` tests what the real ledger does with an entry.
+//! The answers about balances. `process/entries.rs` tests what the real ledger does with an entry.
 
-use billing_proto::v1::{EntryKind, InvoiceStatus, balance_service_server::BalanceService};
+use billing_proto::v1::{EntryKind, InvoiceStatus};
 
 use super::*;
 
@@ -98,55 +98,40 @@ impl Node {
     }
 }
 
-#[tonic::async_trait]
-impl BalanceService for Node {
-    answers! {
-        record_entry(RecordEntryRequest) -> RecordEntryResponse, |node, request| {
-            let id = request.invoice_id;
-            scripted_error(&id)?;
-            let transfer = (id.clone(), request.entry_id);
-            node.transfers.lock().expect("no request panics").extend([transfer]);
-            let mut answer = v1::RecordEntryResponse::default();
-            answer.status = node.balance(&id).invoice.unwrap_or_default().status;
-            Ok(answer)
-        };
-
-        report_rows(ReportRowsRequest) -> SubmitInvoicesResponse, not_scripted;
-
-        claim_work(ClaimWorkRequest) -> ClaimInvoicesResponse, not_scripted;
-
-        begin_payment(BeginPaymentRequest) -> BeginChargeResponse, not_scripted;
-
-        request_charge(RequestChargeRequest) -> RequestChargeResponse, not_scripted;
-
-        open_customer_attempt(OpenCustomerAttemptRequest) -> OpenCustomerAttemptResponse, not_scripted;
-
-        get_balances(GetBalancesRequest) -> GetBalancesResponse, |node, request| {
-            let mut answer = v1::GetBalancesResponse::default();
-            for id in request.invoice_ids.iter().filter(|id| *id != "inv-nobody") {
-                scripted_error(id)?;
-                answer.invoices.push(node.balance(id));
-            }
-            Ok(answer)
-        };
-
-        list_balances(ListBalancesRequest) -> ListBalancesResponse, |node, request| {
-            let page = invoices::list(&request.list.unwrap_or_default());
-            let ids = page.invoices.into_iter().filter_map(|state| state.invoice);
-            let mut answer = v1::ListBalancesResponse::default();
-            answer.invoices = ids.map(|bill| node.balance(&bill.invoice_id)).collect();
-            answer.next_page_token = page.next_page_token;
-            Ok(answer)
-        };
-
-        list_objects_to_close(ListObjectsToCloseRequest) -> ListObjectsToCloseResponse, |_, _| {
-            Ok(Default::default())
-        };
-
-        get_ledger(GetLedgerRequest) -> GetLedgerResponse, |_, _| {
-            let mut ledger = v1::GetLedgerResponse::default();
-            (ledger.release, ledger.has_test_attempts) = (3, true);
-            Ok(ledger)
-        };
-    }
+pub(super) fn answer(answers: &mut Answers<Node>) {
+    answers.unary(|node, request: v1::RecordEntryRequest| {
+        let id = request.invoice_id;
+        scripted_error(&id)?;
+        let transfer = (id.clone(), request.entry_id);
+        node.transfers
+            .lock()
+            .expect("no request panics")
+            .extend([transfer]);
+        let mut answer = v1::RecordEntryResponse::default();
+        answer.status = node.balance(&id).invoice.unwrap_or_default().status;
+        Ok(answer)
+    });
+    answers.unary(|node, request: v1::GetBalancesRequest| {
+        let mut answer = v1::GetBalancesResponse::default();
+        for id in request.invoice_ids.iter().filter(|id| *id != "inv-nobody") {
+            scripted_error(id)?;
+            answer.invoices.push(node.balance(id));
+        }
+        Ok(answer)
+    });
+    answers.unary(|node, request: v1::ListBalancesRequest| {
+        let page = invoices::list(&request.list.unwrap_or_default());
+        let ids = page.invoices.into_iter().filter_map(|state| state.invoice);
+        let mut answer = v1::ListBalancesResponse::default();
+        answer.invoices = ids.map(|bill| node.balance(&bill.invoice_id)).collect();
+        answer.next_page_token = page.next_page_token;
+        Ok(answer)
+    });
+    answers
+        .unary(|_, _: v1::ListObjectsToCloseRequest| Ok(v1::ListObjectsToCloseResponse::default()));
+    answers.unary(|_, _: v1::GetLedgerRequest| {
+        let mut ledger = v1::GetLedgerResponse::default();
+        (ledger.release, ledger.has_test_attempts) = (3, true);
+        Ok(ledger)
+    });
 }

@@ -1,29 +1,7 @@
-//! Runs `billingctl` against a fake cluster over an in-memory network. The invoice id in a request
-//! selects the answer. Each command gets new nodes, so the order of commands does not matter.
+//! The answers of the testkit's fake server to `billingctl`. The invoice id in a request selects
+//! the answer.
 
 #![allow(clippy::result_large_err, reason = "tonic's own error type")]
-
-/// Methods of a service whose answer is a function of the node and the request. `async_trait` turns
-/// an `async fn` into this signature, but not inside a macro.
-macro_rules! answers {
-    ($($method:ident($request:ident) -> $response:ident, $answer:expr;)*) => {$(
-        fn $method<'a, 'b>(
-            &'a self,
-            request: Request<v1::$request>,
-        ) -> BoxFuture<'b, Answer<v1::$response>>
-        where
-            'a: 'b,
-            Self: 'b,
-        {
-            let answer: fn(&Node, v1::$request) -> Result<v1::$response, Status> = $answer;
-            let answer = answer(self, request.into_inner());
-            Box::pin(async {
-                tokio::time::sleep(ANSWER_DELAY).await;
-                answer.map(Response::new)
-            })
-        }
-    )*};
-}
 
 mod balances;
 mod cluster;
@@ -32,11 +10,10 @@ mod leases;
 
 use std::{
     collections::BTreeMap,
-    io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -45,34 +22,26 @@ use billing_core::{
     AmountMinor, AttemptNumber, AuditRecord, CHAIN_START, ClusterTime, FencingToken, HolderId,
     IdempotencyKey, InvoiceId, Reference, Rejection, SessionId, WallTime, What, chain_hash,
 };
-use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net, RandomSource};
 use billing_proto::{
     convert::timestamp,
     status::{not_applied, outcome_unknown, refused},
-    v1::{
-        self, balance_service_server::BalanceServiceServer, charge_service_server::*,
-        cluster_service_server::*, invoice_service_server::*, lease_service_server::*,
-    },
+    v1,
 };
-use billing_testkit::clock::IdleClock;
-use billingctl::{Exit, Streams, TimeZone, run};
-use futures::{StreamExt, stream::BoxStream};
+use billing_testkit::fake::{Answers, FakeServer, Fault};
+use futures::{StreamExt, stream};
 use prost_types::Timestamp;
-use tokio::{io::DuplexStream, sync::mpsc};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Status;
 
-pub const TOKEN: u64 = (1_795_366_800_000 << 20) + 7;
+/// The time on the tests' wall clock.
+pub const NOW_MS: u64 = 1_795_366_800_000;
+pub const TOKEN: u64 = (NOW_MS << 20) + 7;
 const SESSION: [u8; 16] = [0xab; 16];
 const DUE: Timestamp = Timestamp {
     seconds: 1_796_083_200,
     nanos: 0,
 };
-/// Buffer size of one connection.
-const PIPE_BYTES: usize = 64 * 1024;
-const CONNECTIONS_QUEUED_MAX: usize = 64;
-/// [`IdleClock`] advances only while all tasks wait. Without this delay, `bench` would never end.
-const ANSWER_DELAY: Duration = Duration::from_millis(1);
+/// The tests' clock advances only while all tasks wait. Without a delay, `bench` would never end.
+const ACQUIRE_DELAY: Duration = Duration::from_millis(100);
 
 /// How the fake cluster answers.
 #[derive(Clone, Debug, Default)]
@@ -83,6 +52,8 @@ pub struct Script {
     pub faulty: bool,
     /// Index of an audit record whose shown text differs from the hashed one.
     pub forged_record: Option<u64>,
+    /// Each keep-alive adds a line to this file.
+    pub keep_alive_log: Option<PathBuf>,
     /// Sessions expire at their first keep-alive after this file has content.
     pub sessions_expire_after: Option<PathBuf>,
     /// The client gets no answer when it withdraws a request.
@@ -108,145 +79,28 @@ impl Script {
             ..Script::default()
         }
     }
-}
 
-/// What a command printed, and its exit code.
-#[derive(Debug)]
-pub struct CliResult {
-    pub stdout: String,
-    pub stderr: String,
-    pub code: u8,
-}
-
-/// The terminal, or pipe, that a command runs in.
-#[derive(Clone, Debug, Default)]
-pub struct Terminal {
-    pub stdin: Vec<u8>,
-    pub columns: Option<u16>,
-    /// Standard input is a terminal, so that the command may ask for confirmation.
-    pub interactive: bool,
-}
-
-/// Runs `billingctl` with a frozen clock, so that remaining times are always the same. The first
-/// word of `line` is the program's name.
-pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
-    let env = Env {
-        clock: Arc::new(FrozenClock),
-        random: Arc::new(CountingRandom(AtomicU8::new(0))),
-        ..Env::real()
-    };
-    run_billingctl_in(env, script, terminal, line)
-}
-
-/// Like `run_billingctl`, but with real clocks.
-pub fn run_billingctl_in_real_time(script: &Script, line: &[&str]) -> CliResult {
-    run_billingctl_in(Env::real(), script, &Terminal::default(), line)
-}
-
-fn run_billingctl_in(env: Env, script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
-    let net = Arc::new(MemoryNet {
-        script: script.clone(),
-        nodes: OnceLock::new(),
-    });
-    let env = Env { net, ..env };
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-    let exit = run(
-        line,
-        env,
-        Streams {
-            stdin: &mut terminal.stdin.as_slice(),
-            stdout: &mut stdout,
-            stderr: &mut stderr,
-            stdout_columns: terminal.columns,
-            stderr_is_terminal: false,
-            stdin_is_terminal: terminal.interactive,
-            local_time_zone: TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a rule"),
-        },
-    );
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("billingctl writes UTF-8");
-    CliResult {
-        stdout: text(stdout),
-        stderr: text(stderr),
-        code: Exit::code(exit),
-    }
-}
-
-/// Starts the fake nodes on the current runtime. Returns their queues of connections, by address.
-fn serve(script: &Script) -> BTreeMap<String, mpsc::Sender<DuplexStream>> {
-    let transfers = Arc::default();
-    let nodes = script.nodes.iter().zip(1..).map(|(address, id)| {
-        let (sender, connections) = mpsc::channel(CONNECTIONS_QUEUED_MAX);
-        let node = Node {
-            id,
-            script: script.clone(),
-            status_requests: Arc::default(),
-            transfers: Arc::clone(&transfers),
-        };
-        let serving = tonic::transport::Server::builder()
-            .add_service(LeaseServiceServer::new(node.clone()))
-            .add_service(InvoiceServiceServer::new(node.clone()))
-            .add_service(ChargeServiceServer::new(node.clone()))
-            .add_optional_service((!script.older).then(|| BalanceServiceServer::new(node.clone())))
-            .add_service(ClusterServiceServer::new(node))
-            .serve_with_incoming(ReceiverStream::new(connections).map(Ok::<_, io::Error>));
-        tokio::spawn(serving);
-        ((*address).to_owned(), sender)
-    });
-    nodes.collect()
-}
-
-/// Connects to fake nodes through in-memory pipes. Refuses connections to other addresses.
-struct MemoryNet {
-    script: Script,
-    /// The first connection starts the nodes, so they share billingctl's runtime and its time.
-    nodes: OnceLock<BTreeMap<String, mpsc::Sender<DuplexStream>>>,
-}
-
-impl Net for MemoryNet {
-    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let nodes = self.nodes.get_or_init(|| serve(&self.script));
-        let node = nodes.get(address).cloned();
-        Box::pin(async move {
-            let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
-            node.ok_or_else(refused)?
-                .send(theirs)
-                .await
-                .map_err(|_| refused())?;
-            Ok(Box::new(ours) as BoxIo)
-        })
-    }
-
-    fn listen(&self, _address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
-        Box::pin(async { Err(io::Error::from(io::ErrorKind::Unsupported)) })
-    }
-}
-
-/// Its boot time never advances, so that the remaining time of a lease is always the same. Its
-/// monotonic time is that of [`IdleClock`], so that a stalled machine changes no output.
-struct FrozenClock;
-
-impl Clock for FrozenClock {
-    fn monotonic(&self) -> MonoTime {
-        IdleClock::current().monotonic()
-    }
-    fn boottime(&self) -> BootTime {
-        BootTime(1_000_000_000)
-    }
-    fn wall_ms(&self) -> u64 {
-        1_795_366_800_000
-    }
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        IdleClock::current().sleep(duration)
-    }
-}
-
-/// Fills each request with the next number, so that ids are the same in each run.
-struct CountingRandom(AtomicU8);
-
-impl RandomSource for CountingRandom {
-    fn fill(&self, bytes: &mut [u8]) {
-        bytes.fill(self.0.fetch_add(1, Ordering::Relaxed));
+    /// New nodes that follow this script.
+    pub fn server(&self) -> FakeServer {
+        let (mut server, transfers) = (FakeServer::default(), Arc::default());
+        for (address, id) in self.nodes.iter().zip(1..) {
+            let mut answers = Answers::new(Node {
+                id,
+                script: self.clone(),
+                status_requests: Arc::default(),
+                transfers: Arc::clone(&transfers),
+            });
+            leases::answer(&mut answers);
+            invoices::answer(&mut answers);
+            cluster::answer(&mut answers);
+            if !self.older {
+                balances::answer(&mut answers);
+            }
+            server.add_node(address, answers);
+        }
+        let delay = Fault::Delay(ACQUIRE_DELAY);
+        server.calls.fail_always("AcquireLease", Some(delay));
+        server
     }
 }
 
@@ -445,7 +299,7 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
         let mut record = AuditRecord {
             index,
             at: ClusterTime(index * 1_000),
-            wall: WallTime(1_795_366_800_000 + index * 1_000),
+            wall: WallTime(NOW_MS + index * 1_000),
             actor: "worker-1".parse().expect("a name"),
             token: FencingToken(if index % 3 == 1 { 0 } else { TOKEN }),
             what,
@@ -481,10 +335,4 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
         previous = record.hash;
     }
     records
-}
-
-type Answer<T> = Result<Response<T>, Status>;
-
-fn not_scripted<R, T>(_: &Node, _: R) -> Result<T, Status> {
-    Err(Status::unimplemented("not in the script"))
 }

@@ -1,0 +1,130 @@
+//! Runs `billingctl` in this process against scripted nodes. Each command gets new nodes, so the
+//! order of commands does not matter.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::Duration,
+};
+
+use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, RandomSource};
+use billing_testkit::clock::IdleClock;
+use billingctl::{Exit, Streams, TimeZone, run};
+use tokio::time::Instant;
+
+use crate::script::{NOW_MS, Script};
+
+/// What a command printed, and its exit code.
+#[derive(Debug)]
+pub struct CliResult {
+    pub stdout: String,
+    pub stderr: String,
+    pub code: u8,
+}
+
+/// The terminal, or pipe, that a command runs in.
+#[derive(Clone, Debug, Default)]
+pub struct Terminal {
+    pub stdin: Vec<u8>,
+    pub columns: Option<u16>,
+    /// Standard input is a terminal, so that the command may ask for confirmation.
+    pub interactive: bool,
+}
+
+/// Runs `billingctl`, whose waits take no real time. `line` begins with the program's name.
+pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
+    run_with(TestClock::default(), script, terminal, line)
+}
+
+/// Like [`run_billingctl`], for a line that starts a child process, which needs real time.
+pub fn run_billingctl_with_child(script: &Script, line: &[&str]) -> CliResult {
+    let clock = TestClock {
+        has_child: true,
+        ..TestClock::default()
+    };
+    run_with(clock, script, &Terminal::default(), line)
+}
+
+fn run_with(clock: TestClock, script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
+    let env = Env {
+        clock: Arc::new(clock),
+        net: Arc::new(script.server()),
+        random: Arc::new(CountingRandom(AtomicU8::new(0))),
+        ..Env::real()
+    };
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let exit = run(
+        line,
+        env,
+        Streams {
+            stdin: &mut terminal.stdin.as_slice(),
+            stdout: &mut stdout,
+            stderr: &mut stderr,
+            stdout_columns: terminal.columns,
+            stderr_is_terminal: false,
+            stdin_is_terminal: terminal.interactive,
+            local_time_zone: TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a rule"),
+        },
+    );
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("billingctl writes UTF-8");
+    CliResult {
+        stdout: text(stdout),
+        stderr: text(stderr),
+        code: Exit::code(exit),
+    }
+}
+
+/// Shows the paused time of `billingctl`'s runtime. It passes only while all tasks wait, so a
+/// stalled machine changes no output.
+#[derive(Default)]
+struct TestClock {
+    /// True: time passes at the pace of an [`IdleClock`], and leases expire. False: time jumps to
+    /// the next timer, and the remaining time of a lease is always the same.
+    has_child: bool,
+    began: OnceLock<Instant>,
+}
+
+impl TestClock {
+    /// The first call pauses the time: `billingctl` has started its runtime by then.
+    fn began(&self) -> Instant {
+        *self.began.get_or_init(|| {
+            match self.has_child {
+                true => drop(IdleClock::current()),
+                false => tokio::time::pause(),
+            }
+            Instant::now()
+        })
+    }
+}
+
+impl Clock for TestClock {
+    fn monotonic(&self) -> MonoTime {
+        MonoTime(self.began().elapsed().as_nanos() as u64)
+    }
+    fn boottime(&self) -> BootTime {
+        let passed_ns = if self.has_child {
+            self.monotonic().0
+        } else {
+            0
+        };
+        BootTime(1_000_000_000 + passed_ns)
+    }
+    fn wall_ms(&self) -> u64 {
+        NOW_MS
+    }
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        self.began();
+        Box::pin(tokio::time::sleep(duration))
+    }
+}
+
+/// Fills each request with the next number, so that ids are the same in each run.
+struct CountingRandom(AtomicU8);
+
+impl RandomSource for CountingRandom {
+    fn fill(&self, bytes: &mut [u8]) {
+        bytes.fill(self.0.fetch_add(1, Ordering::Relaxed));
+    }
+}
