@@ -7,9 +7,9 @@
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Cluster, ClusterOptions, Output, Process, binary, free_ports};
+use billing_testkit::harness::{Output, Process, binary};
 
-use crate::dev::{Dev, dev};
+use crate::dev::{Dev, MAKE_CLUSTER, dev};
 
 const ANY: &str = "...";
 const DEV_COMMANDS: [&str; 2] = ["make dev", "billingctl dev"];
@@ -52,8 +52,8 @@ fn output_matches(shown: &str, printed: &str) -> bool {
     lines_match(&lines(shown), &lines(printed))
 }
 
-/// Runs the commands of a page as in a clone. Unless the page starts `billingctl dev`, `make cluster`
-/// runs there.
+/// Runs the commands of a page as in a clone. Unless the page starts `billingctl dev`, the
+/// nodes of `make cluster` run there.
 async fn follow(page: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
     fs::create_dir(folder.path().join("target"))?;
@@ -64,26 +64,15 @@ async fn follow(page: &str) -> Result<()> {
     ensure!(!commands.is_empty(), "the page has no console block");
 
     let starts_dev = |command: &str| DEV_COMMANDS.contains(&command);
-    let (mut cluster, mut running_dev, mut default_ports) = (None, None, Vec::new());
-    let (endpoints, sandbox);
-    if commands.iter().any(|(command, _)| starts_dev(command)) {
-        let dev = running_dev.insert(Dev::start(folder.path(), dev(&billingctl, "")).await?);
-        (endpoints, sandbox) = (
-            vec![dev.address("nodes/0/clients")?],
-            dev.address("sandbox")?,
-        );
-        default_ports.push((dev.address("api")?, 7300));
-        default_ports.push((dev.address("nodes/0/web_ui")?, 8101));
-    } else {
-        let options = ClusterOptions::new(folder.path().join("data"));
-        let cluster = cluster.insert(Cluster::start(options).await?);
-        cluster.wait_for_agreement().await?;
-        endpoints = cluster.endpoints();
-        sandbox = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    let with_worker = commands.iter().any(|(command, _)| starts_dev(command));
+    let flags = if with_worker { "" } else { MAKE_CLUSTER };
+    let running = Dev::start(folder.path(), dev(&billingctl, flags)).await?;
+    let mut default_ports = Vec::from_iter(running.endpoints().into_iter().zip(7101..));
+    default_ports.push((running.address("nodes/0/web_ui")?, 8101));
+    if with_worker {
+        default_ports.push((running.address("api")?, 7300));
+        default_ports.push((running.address("sandbox")?, 7301));
     }
-    default_ports.extend(endpoints.iter().cloned().zip(7101..));
-    default_ports.push((sandbox.clone(), 7301));
-    let endpoints = endpoints.join(",");
     let compare = |command: &str, shown: &str, mut printed: String| {
         for (address, port) in &default_ports {
             printed = printed.replace(address, &format!("127.0.0.1:{port}"));
@@ -95,48 +84,32 @@ async fn follow(page: &str) -> Result<()> {
         Ok(())
     };
 
-    let (mut exports, mut background) = (String::new(), Vec::new());
+    let mut exports = String::new();
     for (number, (command, shown)) in commands.into_iter().enumerate() {
-        if let Some(dev) = running_dev.as_ref().filter(|_| starts_dev(command)) {
-            compare(command, shown, dev.printed())?;
+        if starts_dev(command) {
+            compare(command, shown, running.printed())?;
             continue;
         }
         let mut typed = command.replace("localhost:", "127.0.0.1:");
         for (address, port) in &default_ports {
             typed = typed.replace(&format!("127.0.0.1:{port}"), address);
         }
-        let server = typed.strip_suffix(" &");
-        let line = server.map_or(typed.clone(), |server| format!("exec {server}"));
         let mut shell = Command::new("sh");
         shell
-            .args(["-c", &format!("{exports}{line}")])
+            .args(["-c", &format!("{exports}{typed}")])
             .current_dir(folder.path())
             .env("no_proxy", "127.0.0.1")
-            .env("BILLINGCTL_ENDPOINTS", &endpoints)
-            .env("BILLING_WORKER_ENDPOINTS", &endpoints)
-            .env("BILLING_WORKER_PROVIDER_URL", format!("http://{sandbox}"))
-            .env("BILLING_SANDBOX_LISTEN", &sandbox);
+            .env("BILLINGCTL_ENDPOINTS", running.endpoints().join(","));
         let output = Output::File(folder.path().join(format!("{number}.txt")));
         let mut shell = Process::start(command, shell, &output)?;
-        if server.is_some() {
-            shell.wait_for_words(&format!("{sandbox}\n")).await?;
-        } else {
-            let code = i32::from(shown.starts_with("refused:"));
-            shell.expect_exit(code, &[]).await?;
-        }
+        let code = i32::from(shown.starts_with("refused:"));
+        shell.expect_exit(code, &[]).await?;
         compare(command, shown, shell.printed())?;
         if command.starts_with("export ") {
             exports += &format!("{typed}\n");
         }
-        background.push(shell);
     }
-    if let Some(cluster) = &mut cluster {
-        cluster.stop().await?;
-    }
-    if let Some(dev) = running_dev {
-        dev.stop().await?;
-    }
-    Ok(())
+    running.stop().await
 }
 
 #[tokio::test]

@@ -1,21 +1,30 @@
-//! `billingctl dev` as its users meet it. Every test uses free ports.
+//! `billingctl dev` and `make cluster` as their users meet them. Every test uses free ports, or a
+//! network of its own.
 
 use std::{
     fs,
     net::TcpListener,
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
+use billing_client::Client;
 use billing_source::Database;
 use billing_testkit::{
     books,
-    harness::{Output, Process, Signal, TIMEOUT, binary, run, wait_until},
-    require_command,
+    harness::{
+        Cluster, ClusterOptions, Output, Process, Signal, TIMEOUT, VirtualNetwork, binary,
+        invoices, run, wait_for, wait_until,
+    },
+    require, require_command,
 };
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
+
+/// The flags of `make cluster`.
+pub const MAKE_CLUSTER: &str = "--nodes-only --nodes 3";
 
 /// `billingctl dev` after it has said that it is ready.
 pub struct Dev {
@@ -26,9 +35,17 @@ pub struct Dev {
 impl Dev {
     /// `command` is `billingctl dev` with its flags, and without `--data`.
     pub async fn start(folder: &Path, mut command: Command) -> Result<Dev> {
-        command.arg("--free-ports").current_dir(folder);
+        command.arg("--free-ports");
+        Dev::start_as_given(folder, command).await
+    }
+
+    async fn start_as_given(folder: &Path, mut command: Command) -> Result<Dev> {
+        // The harness would raise the time-out, and users have the default.
+        command
+            .current_dir(folder)
+            .env_remove("BILLINGD_LEADER_TIMEOUT");
         let mut process = Process::start("dev", command, &Output::File(folder.join("dev.log")))?;
-        process.wait_for_words("invoice history inv-7\n").await?;
+        process.wait_for_words("  billingctl --endpoints ").await?;
         let printed = process.printed();
         let data = printed.lines().find_map(|line| line.strip_prefix("data "));
         let data = folder.join(data.context("no data folder")?.trim());
@@ -46,6 +63,12 @@ impl Dev {
         Ok(format!("127.0.0.1:{}", port.context("no such port")?))
     }
 
+    /// The nodes' addresses for clients.
+    pub fn endpoints(&self) -> Vec<String> {
+        let nodes = (0..).map(|node| self.address(&format!("nodes/{node}/clients")));
+        nodes.map_while(Result::ok).collect()
+    }
+
     /// Runs the `curl` line that it has printed, for this invoice. Returns the answer.
     pub fn charge(&self, invoice: &str) -> Result<String> {
         let printed = self.printed();
@@ -58,11 +81,29 @@ impl Dev {
 
     /// Presses Ctrl-C.
     pub async fn stop(mut self) -> Result<()> {
-        let children = self.children()?;
+        let children = self.children();
         self.process.signal(Signal::INT)?;
         self.process.expect_exit(0, &[]).await?;
+        ensure!(!children.is_empty(), "no process id was recorded");
         ensure!(!children.into_iter().any(runs), "a process is left");
         Ok(())
+    }
+
+    /// Sends SIGKILL, and waits until all these children have ended by themselves.
+    async fn kill(mut self, children: usize) -> Result<()> {
+        let running = self.children();
+        assert_eq!(running.len(), children);
+        self.process.kill()?;
+        let ended = async || Ok(!running.iter().copied().any(runs));
+        wait_until("all processes have ended", TIMEOUT, ended).await
+    }
+
+    /// Kills a child, and waits until it runs again.
+    async fn kill_child(&self, name: &str) -> Result<()> {
+        let killed = self.pid(name)?;
+        kill_process(killed, Signal::KILL)?;
+        let restarted = async || Ok(self.pid(name).is_ok_and(|pid| pid != killed));
+        wait_until(&format!("{name} runs again"), TIMEOUT, restarted).await
     }
 
     fn pid(&self, name: &str) -> Result<Pid> {
@@ -70,12 +111,9 @@ impl Dev {
         Pid::from_raw(text.trim().parse()?).context("no process id")
     }
 
-    fn children(&self) -> Result<Vec<Pid>> {
-        let others = ["node-2", "node-3"].map(|name| self.pid(name));
-        let all = ["worker", "sandbox", "node-1"].map(|name| self.pid(name));
-        all.into_iter()
-            .chain(others.into_iter().filter(Result::is_ok))
-            .collect()
+    fn children(&self) -> Vec<Pid> {
+        let names = ["worker", "sandbox", "node-1", "node-2", "node-3"];
+        names.iter().flat_map(|name| self.pid(name)).collect()
     }
 }
 
@@ -122,23 +160,136 @@ async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() ->
         return Ok(());
     }
     let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
-    let mut three = Dev::start(folder.path(), dev(&billingctl, "--nodes 3")).await?;
+    let three = Dev::start(folder.path(), dev(&billingctl, "--nodes 3")).await?;
     three.charge("inv-1")?;
-    for name in ["sandbox", "node-1", "worker"] {
-        let killed = three.pid(name)?;
-        kill_process(killed, Signal::KILL)?;
-        let restarted = async || Ok(three.pid(name).is_ok_and(|pid| pid != killed));
-        wait_until(&format!("{name} runs again"), TIMEOUT, restarted).await?;
-    }
+    let kills = ["sandbox", "node-1", "worker"].map(|name| three.kill_child(name));
+    futures::future::try_join_all(kills).await?;
     three.charge("inv-2")?;
     let books = books::ask(&three.address("sandbox")?).await?;
     assert_eq!(Vec::from_iter(books.invoices.keys()), ["inv-1", "inv-2"]);
+    three.kill(5).await
+}
 
-    let children = three.children()?;
-    assert_eq!(children.len(), 5);
-    three.process.kill()?;
-    let ended = async || Ok(!children.iter().copied().any(runs));
-    wait_until("all processes have ended", TIMEOUT, ended).await
+#[tokio::test]
+async fn make_cluster_replaces_a_killed_leader_and_stops_when_a_node_fails() -> Result<()> {
+    // A hard link needs the file system of the programs.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    for name in ["billingctl", "billingd"] {
+        fs::hard_link(binary(name)?, folder.path().join(name))?;
+    }
+    // It needs no other program, and the key of the user's own worker does not concern it.
+    let mut command = dev(&folder.path().join("billingctl"), MAKE_CLUSTER);
+    command.env("PATH", "");
+    command.env("BILLING_PROVIDER_KEY", "sk_live_made_up");
+    let mut cluster = Dev::start(folder.path(), command).await?;
+    let endpoints = cluster.endpoints();
+    let client = Client::builder().endpoints(endpoints.clone()).build()?;
+    let view_of = async |id: u64| client.status_of(&endpoints[id as usize - 1]).await.ok();
+    let first = wait_for("node 1 knows the leader", TIMEOUT, async || {
+        Ok(view_of(1).await.filter(|view| view.leader_id != 0))
+    });
+    let first = first.await?;
+    let (leader, before_kill) = (format!("node-{}", first.leader_id), Instant::now());
+    cluster.kill_child(&leader).await?;
+    assert!(before_kill.elapsed() >= Duration::from_secs(5));
+    wait_until("it is back, under a new leader", TIMEOUT, async || {
+        let view = view_of(first.leader_id).await;
+        Ok(view.is_some_and(|view| view.term > first.term && view.leader_id != 0))
+    })
+    .await?;
+
+    let children = cluster.children();
+    kill_process(cluster.pid("node-2")?, Signal::USR1)?;
+    let logged_by_nodes = "shutting down";
+    let words = ["node-2 ended", "other nodes were stopped", logged_by_nodes];
+    cluster.process.expect_exit(2, &words).await?;
+    assert!(!children.into_iter().any(runs));
+    Ok(())
+}
+
+#[tokio::test]
+async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> {
+    let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
+    let mut make = Command::new("sh");
+    make.args(["-c", r#""$@"; exit"#, "sh"]).arg(&billingctl);
+    make.args(["dev", "--nodes-only", "--exit-with-parent"]);
+    let first = Dev::start(folder.path(), make).await?;
+    let client = Client::builder().endpoints(first.endpoints());
+    let client = client.deadline(TIMEOUT).build()?;
+    client.submit_invoices(invoices(1), |_| {}).await?;
+    let data = first.data.clone();
+    first.kill(1).await?;
+    let unlocked = async || Ok(fs::File::open(&data)?.try_lock().is_ok());
+    wait_until("billingctl has ended", TIMEOUT, unlocked).await?;
+
+    // As if billingctl had been killed just before it recorded the bootstrap.
+    let mut setup: Value = serde_json::from_slice(&fs::read(data.join("dev.json"))?)?;
+    setup["bootstrapped"] = false.into();
+    fs::write(data.join("dev.json"), setup.to_string())?;
+    run(dev(&billingctl, "--free-ports").current_dir(&folder))?
+        .expect(2, &["was created by `make cluster` or with --nodes-only"])?;
+
+    // The nodes take the user's settings, even one that shuts out callers without a token.
+    fs::write(folder.path().join("hashes"), "")?;
+    let mut command = dev(&billingctl, "--nodes-only");
+    command.env("BILLINGD_TOKEN_HASHES", "hashes");
+    command.env("BILLINGD_OPERATOR_TOKEN", "true");
+    let second = Dev::start(folder.path(), command).await?;
+    let endpoint = second.address("nodes/0/clients")?;
+    let refusal = client.status().await.err().context("no token is needed")?;
+    assert!(refusal.to_string().contains("token"), "{refusal}");
+    let mut get = Command::new(&billingctl);
+    run(get.args(["--endpoints", &endpoint, "invoice", "get", "inv-0"]))?.expect(0, &["cus-1"])?;
+    second.stop().await
+}
+
+/// Up to release 0.3, `make cluster` ran `billing-demo cluster`, which ran the harness's cluster on
+/// the default ports.
+#[tokio::test]
+async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result<()> {
+    if !require("a network namespace", VirtualNetwork::create(0).is_ok()) {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let mut earlier = Cluster::start(ClusterOptions {
+        ports: vec![7101, 7102, 7103, 7201, 7202, 7203],
+        ..ClusterOptions::new(folder.path().join("old"))
+    })
+    .await?;
+    earlier.submit(invoices(1)).await?;
+    earlier.stop().await?;
+    let demo = || {
+        let mut command = Command::new(binary("billing-demo")?);
+        command.args([
+            "cluster",
+            "--data",
+            "old",
+            "--log",
+            "warn",
+            "--operator-token",
+        ]);
+        command.current_dir(&folder);
+        anyhow::Ok(command)
+    };
+    let taken = TcpListener::bind("127.0.0.1:8103")?;
+    run(&mut demo()?)?.expect(2, &["deprecated", "cannot listen on 127.0.0.1:8103"])?;
+    drop(taken);
+
+    // The user's own worker and sandbox may run beside it.
+    let _theirs = [7300, 7301].map(|port| TcpListener::bind(("127.0.0.1", port)));
+    let mut cluster = Dev::start_as_given(folder.path(), demo()?).await?;
+    let invoice = earlier.billingctl(&["invoice", "get", "inv-0"]).await?;
+    invoice.expect(0, &["cus-1"])?;
+    earlier
+        .billingctl(&["whoami"])
+        .await?
+        .expect(0, &["unix:"])?;
+    assert!(!cluster.printed().contains("INFO"));
+    let children = cluster.children();
+    cluster.process.signal(Signal::TERM)?;
+    cluster.process.expect_exit(0, &["stays in old"]).await?;
+    assert_eq!(Vec::from_iter(children.into_iter().map(runs)), [false; 3]);
+    Ok(())
 }
 
 #[tokio::test]
@@ -161,7 +312,12 @@ async fn it_says_why_it_does_not_start() -> Result<()> {
     try_with("", "")?.expect(2, &["another `billingctl dev` runs"])?;
     let api = running.address("api")?;
     running.stop().await?;
+    // A folder of an earlier `make cluster` that has lost two nodes.
+    fs::create_dir_all(folder.path().join("old/node-1"))?;
     for (flags, key, why) in [
+        ("--data old", "", "is not from `billingctl dev`"),
+        ("--data old --nodes-only", "", "old/node-2 is missing"),
+        ("--nodes-only", "", "dev` without --nodes-only"),
         ("--data .", "", "is not from `billingctl dev`"),
         ("--data dev.log", "", "cannot keep data in dev.log"),
         ("--nodes 3", "", "was created with --nodes 1"),

@@ -3,7 +3,7 @@
 use std::{
     ffi::OsStr,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus},
+    process::Command,
     time::Duration,
 };
 
@@ -30,8 +30,6 @@ pub struct ClusterOptions {
     pub ports: Vec<u16>,
     /// Value of `--log`, such as `info`.
     pub log: String,
-    /// Nodes write to our standard error instead of their log files.
-    pub to_terminal: bool,
     /// Additional flags of every node.
     pub flags: Vec<String>,
     /// Additional flags for the first start of a new cluster.
@@ -92,7 +90,6 @@ impl ClusterOptions {
             nodes: 3,
             ports: Vec::new(),
             log: "info".to_owned(),
-            to_terminal: false,
             flags: Vec::new(),
             founding_flags: Vec::new(),
             hosts: Vec::new(),
@@ -176,18 +173,9 @@ impl Cluster {
         };
         std::fs::create_dir_all(&cluster.options.folder)
             .with_context(|| format!("cannot make {}", cluster.options.folder.display()))?;
-        let new: Vec<bool> = (1..=cluster.options.nodes)
-            .map(|id| !cluster.data(id).exists())
-            .collect();
-        if new.iter().any(|new| *new) && !new.iter().all(|new| *new) {
-            bail!(
-                "some of the nodes' folders in {} exist and some are missing: a node that lost its folder must not start under its old id. \
-                 Put the folder back, or move all of them away to begin a new cluster.",
-                cluster.options.folder.display()
-            );
-        }
-        for (id, new) in (1..).zip(new) {
-            cluster.run_node(id, new)?;
+        let is_new = (1..=cluster.options.nodes).all(|id| !cluster.data(id).exists());
+        for id in 1..=cluster.options.nodes {
+            cluster.run_node(id, is_new)?;
         }
         Ok(cluster)
     }
@@ -273,11 +261,7 @@ impl Cluster {
     }
 
     fn start_process(&mut self, id: usize, command: Command) -> Result<()> {
-        let output = if self.options.to_terminal {
-            Output::Inherit
-        } else {
-            Output::File(self.options.folder.join(format!("node-{id}.log")))
-        };
+        let output = Output::File(self.options.folder.join(format!("node-{id}.log")));
         let process = Process::start(format!("billingd {id}"), command, &output)?;
         self.nodes[id - 1] = Some(process);
         Ok(())
@@ -454,21 +438,6 @@ impl Cluster {
             process.check_running()?;
         }
         Ok(())
-    }
-
-    /// Returns a node that has ended by itself. From then on it counts as not running.
-    pub fn ended(&mut self) -> Result<Option<(usize, ExitStatus)>> {
-        for (position, node) in self.nodes.iter_mut().enumerate() {
-            let status = match node {
-                Some(process) => process.exited()?,
-                None => None,
-            };
-            if let Some(status) = status {
-                *node = None;
-                return Ok(Some((position + 1, status)));
-            }
-        }
-        Ok(None)
     }
 
     /// Acts as a supervisor for `time`: restarts each node that ends with exit code `code`, and

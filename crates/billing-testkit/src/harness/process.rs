@@ -45,8 +45,6 @@ pub fn binary(name: &str) -> Result<PathBuf> {
 pub enum Output {
     /// Appends both to this file.
     File(PathBuf),
-    /// Passes both to our own standard output and error.
-    Inherit,
     Discard,
 }
 
@@ -91,9 +89,6 @@ impl Process {
                 log_before = usize::try_from(file.metadata()?.len())?;
                 command.stdout(file.try_clone()?).stderr(file);
                 log = Some(path.clone());
-            }
-            Output::Inherit => {
-                command.stdout(Stdio::inherit()).stderr(Stdio::inherit());
             }
             Output::Discard => {
                 command.stdout(Stdio::null()).stderr(Stdio::null());

@@ -9,6 +9,7 @@ Examples:
   billingctl dev
   billingctl dev --nodes 3 --data three
   billingctl dev --source billing.toml
+  billingctl dev --nodes-only --nodes 3 --data data
   billingctl dev --free-ports -o jsonl     for a test suite: one line of JSON when it is ready
 
 Ports: HTTP API 7300, sandbox 7301, nodes from 7101 and from 7201, web UI from 8101.";
@@ -28,6 +29,10 @@ pub struct Dev {
     /// How many nodes to run, up to 7. Default: as many as the data folder has, or 1.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: Option<u16>,
+    /// Run no worker and no sandbox. The nodes log to stderr, and take their settings from the
+    /// BILLINGD_ variables, such as BILLINGD_OPERATOR_TOKEN=true.
+    #[arg(long, conflicts_with_all = ["source", "provider_url"])]
+    pub nodes_only: bool,
     /// Rehearse with the database that this file describes: charge the rows that are due now to a
     /// test card. Reads the database once, and never writes to it.
     #[arg(long, value_name = "FILE")]

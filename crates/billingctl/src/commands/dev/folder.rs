@@ -16,18 +16,22 @@ use crate::{args::Dev, failure::Problem};
 
 const FOLDER_DEFAULT: &str = "billingd-dev";
 const SETUP_FILE: &str = "dev.json";
+/// Releases up to 0.3 ran `make cluster` with this ledger id and this many nodes, on the default
+/// ports, and wrote no setup file.
+const NODES_ONLY_LEDGER_ID: &str = "local";
+const NODES_WITHOUT_SETUP_FILE: u16 = 3;
 const USE_ANOTHER: &str = "name another folder with --data, or delete this one to start afresh";
 
 /// What must stay the same for as long as the ledger exists.
 #[derive(Deserialize, Serialize)]
 pub struct Setup {
-    /// Random, so that two folders never share an idempotency key at one provider.
+    /// With a worker it is random, so that two folders never share an idempotency key.
     pub ledger_id: String,
     /// The nodes record each other's addresses.
     pub ports: Ports,
     /// The ledger names objects that only this provider knows. None: the sandbox.
     pub provider_url: Option<String>,
-    /// False: no start has got as far as to print its addresses, so the next one begins afresh.
+    /// False: no start has got as far as to print its addresses.
     pub bootstrapped: bool,
 }
 
@@ -55,22 +59,18 @@ impl Folder {
             (None, None) => PathBuf::from(FOLDER_DEFAULT),
         };
         let lock = lock(&path)?;
-        let (setup, ports) = match read_setup(&path)? {
-            Some(setup) if setup.bootstrapped => {
-                setup.check(args, &path)?;
+        let is_new = is_empty(&path)?;
+        let found = match is_new {
+            true => None,
+            false => find_ledger(args, &path)?,
+        };
+        let (setup, ports) = match found {
+            Some(setup) => {
                 let next = "end the program that uses it, or pass --free-ports with another --data";
                 let reserved = setup.ports.reserve(next)?;
                 (setup, reserved)
             }
-            unfinished => {
-                let nodes = unfinished.map_or(0, |setup| setup.ports.nodes.len());
-                for node in (1..=nodes).map(|id| node_folder(&path, id)) {
-                    if node.exists() {
-                        fs::remove_dir_all(node).map_err(|error| unusable(&path, &error))?;
-                    }
-                }
-                Setup::new(args, env)?
-            }
+            None => Setup::new(args, env)?,
         };
         let folder = Folder {
             path,
@@ -79,9 +79,15 @@ impl Folder {
             _lock: lock,
             _ports: ports,
         };
-        let saved = folder.save();
-        let saved = saved.and_then(|()| fs::write(folder.path.join(".gitignore"), "*\n"));
-        saved.map_err(|error| unusable(&folder.path, &error))?;
+        if !folder.setup.bootstrapped {
+            folder
+                .save()
+                .map_err(|error| unusable(&folder.path, &error))?;
+        }
+        if is_new {
+            let ignored = fs::write(folder.path.join(".gitignore"), "*\n");
+            ignored.map_err(|error| unusable(&folder.path, &error))?;
+        }
         Ok(folder)
     }
 
@@ -94,6 +100,9 @@ impl Folder {
     }
 
     pub fn record_bootstrap(&mut self) -> Result<(), Problem> {
+        if self.setup.bootstrapped {
+            return Ok(());
+        }
         self.setup.bootstrapped = true;
         self.save().map_err(|error| unusable(&self.path, &error))
     }
@@ -110,12 +119,18 @@ impl Folder {
 impl Setup {
     fn new(args: &Dev, env: &Env) -> Result<(Setup, Vec<Reservation>), Problem> {
         let (nodes, sandbox) = (args.nodes.unwrap_or(1), args.provider_url.is_none());
-        let mut ports = Ports::standard(nodes, sandbox);
+        let (mut ports, ledger_id) = match args.nodes_only {
+            true => (Ports::nodes_only(nodes), NODES_ONLY_LEDGER_ID.to_owned()),
+            false => {
+                let ledger_id = format!("dev-{:016x}", env.random.next_u64());
+                (Ports::standard(nodes, sandbox), ledger_id)
+            }
+        };
         let _chosen = args.free_ports.then(|| ports.choose_free(env));
         let next = "end the program that uses it, or pass --free-ports";
         let reserved = ports.reserve(next)?;
         let setup = Setup {
-            ledger_id: format!("dev-{:016x}", env.random.next_u64()),
+            ledger_id,
             ports,
             provider_url: args.provider_url.clone(),
             bootstrapped: false,
@@ -123,9 +138,19 @@ impl Setup {
         Ok((setup, reserved))
     }
 
+    /// Whether the folder was created with `--nodes-only`.
+    pub fn is_nodes_only(&self) -> bool {
+        self.ports.api.is_none()
+    }
+
     fn check(&self, args: &Dev, path: &Path) -> Result<(), Problem> {
         let nodes = self.ports.nodes.len();
-        let first_start = if args.nodes.is_some_and(|asked| usize::from(asked) != nodes) {
+        let first_start = if args.nodes_only != self.is_nodes_only() {
+            match self.is_nodes_only() {
+                true => "by `make cluster` or with --nodes-only".to_owned(),
+                false => "by `billingctl dev` without --nodes-only".to_owned(),
+            }
+        } else if args.nodes.is_some_and(|asked| usize::from(asked) != nodes) {
             format!("with --nodes {nodes}")
         } else if args.provider_url != self.provider_url {
             match &self.provider_url {
@@ -162,25 +187,64 @@ fn lock(path: &Path) -> Result<File, Problem> {
     }
 }
 
-/// None: the folder is empty. Refuses any other folder, which may hold a real ledger.
-fn read_setup(path: &Path) -> Result<Option<Setup>, Problem> {
+fn is_empty(path: &Path) -> Result<bool, Problem> {
     let mut entries = fs::read_dir(path).map_err(|error| unusable(path, &error))?;
-    if entries.next().is_none() {
+    Ok(entries.next().is_none())
+}
+
+/// The setup of the ledger in a folder that has files. None: a new ledger may begin there.
+fn find_ledger(args: &Dev, path: &Path) -> Result<Option<Setup>, Problem> {
+    let mut setup = read_setup(args, path)?;
+    let nodes = (1..=setup.ports.nodes.len()).map(|id| node_folder(path, id));
+    let (present, missing): (Vec<_>, Vec<_>) = nodes.partition(|node| node.exists());
+    if setup.is_nodes_only() {
+        // The user's own workers may have charged before the addresses were printed, so the data
+        // of these nodes is never deleted.
+        setup.bootstrapped = !present.is_empty();
+    }
+    // With a worker, a first start that never printed its addresses begins afresh.
+    if !setup.bootstrapped && (present.is_empty() || !args.nodes_only) {
+        for node in present {
+            fs::remove_dir_all(node).map_err(|error| unusable(path, &error))?;
+        }
         return Ok(None);
     }
+    setup.check(args, path)?;
+    match missing.first() {
+        None => Ok(Some(setup)),
+        Some(node) => Err(Problem::failed(
+            format!(
+                "{} is missing, and a node that lost its folder must not start under its old id",
+                node.display()
+            ),
+            "put it back, or name another folder with --data",
+        )),
+    }
+}
+
+/// A folder without a setup file may hold a real ledger, so only `--nodes-only` opens it.
+fn read_setup(args: &Dev, path: &Path) -> Result<Setup, Problem> {
     let file = path.join(SETUP_FILE);
     if !file.exists() {
-        return Err(Problem::failed(
-            format!(
-                "{} has files, and is not from `billingctl dev`",
-                path.display()
-            ),
-            "name a new or empty folder with --data",
-        ));
+        return match args.nodes_only {
+            true => Ok(Setup {
+                ledger_id: NODES_ONLY_LEDGER_ID.to_owned(),
+                ports: Ports::nodes_only(NODES_WITHOUT_SETUP_FILE),
+                provider_url: None,
+                bootstrapped: true,
+            }),
+            false => Err(Problem::failed(
+                format!(
+                    "{} has files, and is not from `billingctl dev`",
+                    path.display()
+                ),
+                "name a new or empty folder with --data; one of `make cluster` needs --nodes-only",
+            )),
+        };
     }
     let setup =
         billing_env::read_small_text(&file).and_then(|text| Ok(serde_json::from_str(&text)?));
-    setup.map(Some).map_err(|error: io::Error| {
+    setup.map_err(|error: io::Error| {
         Problem::failed(
             format!("cannot read {}: {error}", file.display()),
             USE_ANOTHER,

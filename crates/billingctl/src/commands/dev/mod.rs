@@ -1,5 +1,5 @@
 //! `billingctl dev`: runs nodes, a worker and the sandbox on this machine until a signal comes. They
-//! are the same programs as in production.
+//! are the same programs as in production. `make cluster` runs it with `--nodes-only`.
 
 mod folder;
 mod ports;
@@ -12,13 +12,14 @@ use std::{convert::Infallible, pin::pin, time::Duration};
 
 use billing_client::Client;
 use billing_env::within;
-use futures::{FutureExt, future::OptionFuture};
+use futures::{FutureExt, StreamExt, future::OptionFuture, stream::FuturesUnordered};
+use humantime::format_duration;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use self::{
     folder::Folder,
     ports::Port,
-    processes::{Processes, Role},
+    processes::{Logs, Processes, Role},
     programs::Programs,
     rehearsal::Rehearsal,
 };
@@ -32,21 +33,27 @@ use crate::{
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Before a killed process starts again.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
+/// The same for one of several nodes: long enough to watch the others elect a leader.
+const ELECTION_PAUSE: Duration = Duration::from_secs(5);
 
 pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Problem> {
     if args.exit_with_parent {
         set_parent_process_death_signal(Some(Signal::TERM))
             .map_err(|error| Problem::failed(format!("--exit-with-parent: {error}"), ""))?;
     }
-    let programs = Programs::find(args.provider_url.is_none())?;
+    let programs = Programs::find(&args)?;
     let rehearsal = OptionFuture::from(args.source.as_deref().map(Rehearsal::open));
     let rehearsal = rehearsal.await.transpose()?;
     let mut signals = Signals::listen()?;
     let folder = Folder::open(&args, &context.env)?;
     let client = Client::builder().endpoints(folder.setup.ports.endpoints());
+    let logs = match args.nodes_only {
+        true => Logs::Stderr,
+        false => Logs::Files,
+    };
     let mut stack = Stack {
         client: client.unary_only(true).build()?,
-        processes: Processes::new(&folder.path).await?,
+        processes: Processes::new(&folder.path, logs).await?,
         programs,
         folder,
     };
@@ -85,12 +92,7 @@ impl Stack {
         rehearsal: Option<Rehearsal>,
     ) -> Result<Infallible, Problem> {
         let (clock, client) = (context.env.clock.clone(), self.client.clone());
-        let started = within(&*clock, START_WAIT_MAX, self.start_all()).await;
-        started.ok_or_else(|| {
-            let limit = humantime::format_duration(START_WAIT_MAX);
-            let next = format!("read the logs in {}", self.folder.path.display());
-            Problem::failed(format!("billingd was not ready within {limit}"), next)
-        })??;
+        self.start_all().await?;
         self.announce(context)?;
         let outcome = rehearsal.is_some().then(|| rehearsal::outcome(&client));
         let mut outcome = pin!(OptionFuture::from(outcome).fuse());
@@ -98,6 +100,7 @@ impl Stack {
             let submitted = rehearsal.submit(context, &client);
             self.processes.during(submitted).await??;
         }
+        let mut restarts = FuturesUnordered::new();
         loop {
             tokio::select! {
                 Some(outcome) = &mut outcome => context.say(&outcome),
@@ -106,12 +109,21 @@ impl Stack {
                     if !ended.was_stopped() {
                         return Err(ended.into());
                     }
-                    let (name, status) = (ended.role.name(), ended.status);
-                    context.say(&format!("{name} ended ({status}), and starts again"));
-                    clock.sleep(RESTART_PAUSE).await;
-                    self.start(ended.role)?;
+                    let (role, pause) = (ended.role, self.restart_pause(ended.role));
+                    restarts.push(clock.sleep(pause).map(move |()| role));
+                    let (name, pause) = (role.name(), format_duration(pause));
+                    let status = ended.status;
+                    context.say(&format!("{name} ended ({status}), and starts again in {pause}"));
                 }
+                Some(role) = restarts.next() => self.start(role)?,
             }
+        }
+    }
+
+    fn restart_pause(&self, role: Role) -> Duration {
+        match role {
+            Role::Node(_) if self.folder.setup.ports.nodes.len() > 1 => ELECTION_PAUSE,
+            Role::Node(_) | Role::Sandbox(_) | Role::Worker(_) => RESTART_PAUSE,
         }
     }
 
@@ -120,53 +132,77 @@ impl Stack {
         for id in 1..=ports.nodes.len() {
             self.start(Role::Node(id))?;
         }
-        if let Some(port) = ports.sandbox {
+        if let Some(api) = ports.api {
+            let started = within(&*env.clock, START_WAIT_MAX, self.start_charging(api)).await;
+            started.ok_or_else(|| {
+                let limit = format_duration(START_WAIT_MAX);
+                let next = format!("read the logs in {}", self.folder.path.display());
+                Problem::failed(format!("billingd was not ready within {limit}"), next)
+            })??;
+        } else {
+            // No time limit: a large ledger loads for long, and the user sees the nodes' logs.
+            let serve = probes::nodes_serve(&env, &ports);
+            self.processes.during(serve).await?;
+        }
+        self.folder.record_bootstrap()
+    }
+
+    /// Starts the sandbox, and then the worker with its HTTP API on `api`.
+    async fn start_charging(&mut self, api: Port) -> Result<(), Problem> {
+        let env = self.client.env().clone();
+        if let Some(port) = self.folder.setup.ports.sandbox {
             self.start(Role::Sandbox(port))?;
             let listens = probes::answers(&env, port, "/");
             self.processes.during(listens).await?;
         }
         let nodes = probes::nodes_have_ledger(&self.client, &self.folder.setup.ledger_id);
         self.processes.during(nodes).await?;
-        self.start(Role::Worker)?;
-        let can_charge = probes::answers(&env, ports.api, "/readyz");
-        self.processes.during(can_charge).await?;
-        self.folder.record_bootstrap()
+        self.start(Role::Worker(api))?;
+        let can_charge = probes::answers(&env, api, "/readyz");
+        self.processes.during(can_charge).await
     }
 
     fn start(&mut self, role: Role) -> Result<(), Problem> {
         let command = match role {
             Role::Node(id) => self.programs.node(&self.folder, id),
             Role::Sandbox(port) => self.programs.sandbox(&self.folder, port),
-            Role::Worker => self.programs.worker(&self.folder),
+            Role::Worker(api) => self.programs.worker(&self.folder, api),
         };
         self.processes.start(role, command)
     }
 
-    /// Prints the addresses, and for people a first charge.
+    /// Prints the addresses, and for people a first command.
     fn announce(&self, context: &mut Context<'_, '_>) -> Result<(), Problem> {
         let ports = &self.folder.setup.ports;
-        let (api, sandbox) = (ports.api.url(), ports.sandbox.map(Port::url));
+        let (api, sandbox) = (ports.api.map(Port::url), ports.sandbox.map(Port::url));
         let web_ui = ports.nodes.first().map(|node| node.web_ui.url());
         let (endpoints, data) = (ports.endpoints(), self.folder.path.display().to_string());
         context.printer().card(Card {
             lines: vec![
-                ("HTTP API", api.clone()),
+                ("HTTP API", api.clone().unwrap_or_default()),
                 ("web UI", web_ui.clone().unwrap_or_default()),
                 ("sandbox", sandbox.clone().unwrap_or_default()),
                 ("data", data.clone()),
             ],
-            name: api.clone(),
+            name: api.clone().unwrap_or_else(|| endpoints.join(",")),
             json: object! { api: api.clone(), web_ui, sandbox, endpoints: endpoints.clone(), data },
         })?;
         if context.options.output == Format::Table {
             let endpoints = endpoints.join(",");
-            writeln!(
-                context.streams.stdout,
-                r#"
-Ready. Ctrl-C ends all processes. In another terminal, charge an invoice:
+            let advice = match api {
+                Some(api) => format!(
+                    r#"charge an invoice:
   curl {api}/v1/invoices/inv-7/charge --json '{{"amount_minor": 4900, "currency": "EUR", "customer": "cus_42"}}'
 Then see what happened:
   billingctl --endpoints {endpoints} invoice history inv-7"#
+                ),
+                None => {
+                    format!("see who leads:\n  billingctl --endpoints {endpoints} cluster status")
+                }
+            };
+            writeln!(
+                context.streams.stdout,
+                "\nReady. Ctrl-C ends all processes. In another terminal, {advice}"
             )?;
         }
         Ok(context.streams.stdout.flush()?)

@@ -39,7 +39,8 @@ pub struct NodePorts {
 
 #[derive(Clone, Deserialize, Serialize)]
 pub struct Ports {
-    pub api: Port,
+    /// None: there is no worker.
+    pub api: Option<Port>,
     pub sandbox: Option<Port>,
     /// By node id, from 1.
     pub nodes: Vec<NodePorts>,
@@ -48,14 +49,23 @@ pub struct Ports {
 impl Ports {
     /// The ports that the other programs use by default.
     pub fn standard(nodes: u16, with_sandbox: bool) -> Ports {
+        Ports {
+            api: Some(Port(7300)),
+            sandbox: with_sandbox.then_some(Port(7301)),
+            ..Ports::nodes_only(nodes)
+        }
+    }
+
+    /// The default ports of the nodes alone.
+    pub fn nodes_only(nodes: u16) -> Ports {
         let node = |id| NodePorts {
             clients: Port(7100 + id),
             raft: Port(7200 + id),
             web_ui: Port(8100 + id),
         };
         Ports {
-            api: Port(7300),
-            sandbox: with_sandbox.then_some(Port(7301)),
+            api: None,
+            sandbox: None,
             nodes: (1..=nodes).map(node).collect(),
         }
     }
@@ -91,7 +101,7 @@ impl Ports {
     fn all(&mut self) -> impl Iterator<Item = &mut Port> {
         let nodes = self.nodes.iter_mut();
         let nodes = nodes.flat_map(|node| [&mut node.clients, &mut node.raft, &mut node.web_ui]);
-        let others = [&mut self.api].into_iter().chain(&mut self.sandbox);
+        let others = self.api.iter_mut().chain(&mut self.sandbox);
         others.chain(nodes)
     }
 }
@@ -162,7 +172,7 @@ mod tests {
         for port in second.all() {
             assert!(first.all().all(|taken| taken != port), "{port}");
         }
-        let _server = TcpListener::bind(first.api.to_string())?;
+        let _server = TcpListener::bind(first.nodes[0].clients.to_string())?;
         assert!(first.reserve("").is_err(), "a server listens");
         Ok(())
     }

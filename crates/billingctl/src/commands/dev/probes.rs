@@ -7,9 +7,14 @@ use billing_env::Env;
 use billing_proto::v1;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::ports::Port;
+use super::ports::{Port, Ports};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// The start of an HTTP response, up to its status code.
+type StatusLine = [u8; 12];
+const OK: StatusLine = *b"HTTP/1.1 200";
+const BAD_REQUEST: StatusLine = *b"HTTP/1.1 400";
 
 /// The status of a node that is the leader. A follower may lag behind.
 pub async fn leader_status(client: &Client) -> Option<v1::GetStatusResponse> {
@@ -33,15 +38,27 @@ pub async fn nodes_have_ledger(client: &Client, ledger_id: &str) {
     }
 }
 
+/// Waits until all nodes are ready, whatever their settings: `/readyz` needs no token. A node with
+/// TLS refuses the plain request, and counts as ready once it listens.
+pub async fn nodes_serve(env: &Env, ports: &Ports) {
+    for node in &ports.nodes {
+        answers_with(env, node.web_ui, "/readyz", &[OK, BAD_REQUEST]).await;
+    }
+}
+
 /// Waits until a GET of `path` returns 200.
 pub async fn answers(env: &Env, port: Port, path: &str) {
+    answers_with(env, port, path, &[OK]).await;
+}
+
+async fn answers_with(env: &Env, port: Port, path: &str, wanted: &[StatusLine]) {
     let ask = async || -> io::Result<bool> {
         let mut stream = env.net.connect(&port.to_string()).await?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let mut start = [0; 12];
+        let mut start = StatusLine::default();
         stream.read_exact(&mut start).await?;
-        Ok(&start == b"HTTP/1.1 200")
+        Ok(wanted.contains(&start))
     };
     while !ask().await.unwrap_or(false) {
         env.clock.sleep(LOOK_AGAIN).await;

@@ -18,17 +18,17 @@ use super::ports::Port;
 use crate::{commands::watchdog::Watchdog, failure::Problem};
 
 /// Between SIGTERM and SIGKILL. Longer than the grace of the nodes and of the worker.
-const STOP_WAIT_MAX: Duration = Duration::from_secs(5);
+const STOP_WAIT_MAX: Duration = Duration::from_secs(15);
 /// An error shows this many of the last lines of a log, from this many of its last bytes.
 const LOG_LINES_SHOWN: usize = 5;
 const LOG_BYTES_READ: u64 = 8_192;
 
 /// Which program a process runs.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub enum Role {
     Node(usize),
     Sandbox(Port),
-    Worker,
+    Worker(Port),
 }
 
 impl Role {
@@ -37,16 +37,24 @@ impl Role {
         match self {
             Role::Node(id) => format!("node-{id}"),
             Role::Sandbox(_) => "sandbox".to_owned(),
-            Role::Worker => "worker".to_owned(),
+            Role::Worker(_) => "worker".to_owned(),
         }
     }
+}
+
+/// Where the processes write their output.
+#[derive(Clone, Copy)]
+pub enum Logs {
+    Files,
+    Stderr,
 }
 
 /// A process that has ended.
 pub struct Ended {
     pub role: Role,
     pub status: ExitStatus,
-    log: PathBuf,
+    /// None: it wrote to stderr.
+    log: Option<PathBuf>,
 }
 
 impl Ended {
@@ -59,28 +67,36 @@ impl Ended {
 
 impl From<Ended> for Problem {
     fn from(Ended { role, status, log }: Ended) -> Problem {
-        let lines = last_lines(&log).unwrap_or_default();
-        Problem::failed(format!("{} ended ({status}){lines}", role.name()), "")
+        let what = format!("{} ended ({status})", role.name());
+        match log {
+            Some(log) => Problem::failed(what + &last_lines(&log).unwrap_or_default(), ""),
+            None => Problem::failed(
+                what + ", so the other nodes were stopped",
+                "read the node's message above",
+            ),
+        }
     }
 }
 
 /// The running processes. They are in the group of a watchdog, so Ctrl-C reaches only billingctl.
 pub struct Processes {
     folder: PathBuf,
+    logs: Logs,
     /// In the order of their start.
     running: Vec<(Role, Child)>,
     watchdog: Watchdog,
 }
 
 impl Processes {
-    /// Logs and process ids go to `folder`.
-    pub async fn new(folder: &Path) -> Result<Processes, Problem> {
+    /// Log files and process ids go to `folder`.
+    pub async fn new(folder: &Path, logs: Logs) -> Result<Processes, Problem> {
         // No grace: all programs survive SIGKILL, and the next start needs their ports.
         let mut watchdog = Watchdog::start(Duration::ZERO)
             .map_err(|error| Problem::failed(format!("cannot run /bin/sh: {error}"), ""))?;
         watchdog.guard_group().await;
         Ok(Processes {
             folder: folder.to_owned(),
+            logs,
             running: Vec::new(),
             watchdog,
         })
@@ -88,12 +104,12 @@ impl Processes {
 
     pub fn start(&mut self, role: Role, mut command: Command) -> Result<(), Problem> {
         let mut start = || -> io::Result<()> {
-            let log = self.file(role, "log");
-            let log = File::options().create(true).append(true).open(log)?;
+            if let Some(log) = self.log(role) {
+                let log = File::options().create(true).append(true).open(log)?;
+                command.stdout(log.try_clone()?).stderr(log);
+            }
             let child = command
                 .stdin(Stdio::null())
-                .stdout(log.try_clone()?)
-                .stderr(log)
                 .process_group(self.watchdog.group.as_raw_nonzero().get())
                 .spawn()?;
             let id = child.id().map(|id| format!("{id}\n"));
@@ -118,7 +134,7 @@ impl Processes {
         Ok(Ended {
             role,
             status: status.map_err(failed)?,
-            log: self.file(role, "log"),
+            log: self.log(role),
         })
     }
 
@@ -133,7 +149,8 @@ impl Processes {
     /// Ends the worker first, which needs the others to finish its charges.
     pub async fn stop(mut self, clock: &dyn Clock) {
         let running = std::mem::take(&mut self.running).into_iter();
-        let (worker, others): (Vec<_>, _) = running.partition(|(role, _)| *role == Role::Worker);
+        let (worker, others): (Vec<_>, _) =
+            running.partition(|(role, _)| matches!(role, Role::Worker(_)));
         for together in [worker, others] {
             for (_, child) in &together {
                 let id = child.id().and_then(|id| i32::try_from(id).ok());
@@ -150,6 +167,13 @@ impl Processes {
             }
         }
         self.watchdog.command_ended().await;
+    }
+
+    fn log(&self, role: Role) -> Option<PathBuf> {
+        match self.logs {
+            Logs::Files => Some(self.file(role, "log")),
+            Logs::Stderr => None,
+        }
     }
 
     fn file(&self, role: Role, extension: &str) -> PathBuf {

@@ -8,12 +8,13 @@ use std::{
 use tokio::process::Command;
 
 use super::{folder::Folder, ports::Port};
-use crate::failure::Problem;
+use crate::{args::Dev, failure::Problem};
 
 const KEY_VARIABLE: &str = "BILLING_PROVIDER_KEY";
 const SANDBOX_KEY: &str = "sk_test_sandbox";
 
-/// The programs' files, and the provider's test key.
+/// The programs' files, and the provider's test key. With `--nodes-only`, only `node` is set.
+#[derive(Default)]
 pub struct Programs {
     node: PathBuf,
     worker: PathBuf,
@@ -22,8 +23,15 @@ pub struct Programs {
 }
 
 impl Programs {
-    pub fn find(with_sandbox: bool) -> Result<Programs, Problem> {
-        let key = test_key(with_sandbox)?;
+    pub fn find(args: &Dev) -> Result<Programs, Problem> {
+        if args.nodes_only {
+            let [node] = billing_env::find_programs(["billingd"])?;
+            return Ok(Programs {
+                node,
+                ..Programs::default()
+            });
+        }
+        let key = test_key(args.provider_url.is_none())?;
         let names = ["billingd", "billing-worker", "billing-sandbox"];
         let [node, worker, sandbox] = billing_env::find_programs(names)?;
         Ok(Programs {
@@ -39,14 +47,23 @@ impl Programs {
         let setup = &folder.setup;
         let peers = (1..).zip(&setup.ports.nodes);
         let peers = peers.map(|(id, node)| format!("{id}={}/{}", node.clients, node.raft));
-        let web_ui = setup.ports.nodes[id - 1].web_ui;
-        let mut command = isolated(&self.node);
+        let own = &setup.ports.nodes[id - 1];
+        let mut command;
+        if setup.is_nodes_only() {
+            // The user's variables apply, except where a flag below wins.
+            command = Command::new(&self.node);
+        } else {
+            command = isolated(&self.node);
+            command.args(["--shutdown-grace", "1s"]);
+        }
         command
             .args(["--node-id", &id.to_string()])
             .args(["--ledger-id", &setup.ledger_id])
             .args(["--peers", &Vec::from_iter(peers).join(",")])
-            .args(["--http-listen", &web_ui.to_string()])
-            .args(["--shutdown-grace", "1s", "--data-dir"])
+            .args(["--listen", &own.clients.to_string()])
+            .args(["--raft-listen", &own.raft.to_string()])
+            .args(["--http-listen", &own.web_ui.to_string()])
+            .arg("--data-dir")
             .arg(folder.of_node(id));
         if !setup.bootstrapped {
             command.args(["--bootstrap", "--no-prior-charges"]);
@@ -64,14 +81,14 @@ impl Programs {
         command
     }
 
-    pub fn worker(&self, folder: &Folder) -> Command {
+    pub fn worker(&self, folder: &Folder, api: Port) -> Command {
         let ports = &folder.setup.ports;
         let provider_url = folder.setup.provider_url.clone();
         let provider_url = provider_url.or(ports.sandbox.map(Port::url));
         let mut command = isolated(&self.worker);
         command
             .args(["--endpoints", &ports.endpoints().join(",")])
-            .args(["--api-listen", &ports.api.to_string()])
+            .args(["--api-listen", &api.to_string()])
             .args(["--provider-url", &provider_url.unwrap_or_default()])
             // The invoices of a killed worker wait until its session ends.
             .args(["--session-ttl", "3s", "--grace", "2s"])
