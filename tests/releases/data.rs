@@ -8,7 +8,7 @@ use billing_client::v1;
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, free_ports, run};
 use serde_json::{Value, json};
 
-use crate::facts::releases;
+use crate::table::{RELEASES, Release};
 
 /// More than the number of invoices in any of these ledgers.
 const PAGE: u32 = 1_000;
@@ -43,6 +43,15 @@ pub async fn restore(backup: &Path, folder: &Path) -> Result<Cluster> {
     .await
 }
 
+/// Writes the content of the archive's only folder to `folder`.
+pub fn unpack(archive: &Path, folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder)?;
+    let mut tar = Command::new("tar");
+    tar.arg("-xJf").arg(archive).arg("--strip-components=1");
+    run(tar.arg("-C").arg(folder))?.expect(0, &[])?;
+    Ok(())
+}
+
 /// An invoice in the format of `expected.json`.
 fn invoice_json(found: &v1::GetInvoiceResponse) -> Result<Value> {
     let invoice = found.invoice.clone().context("an invoice")?;
@@ -68,7 +77,7 @@ fn invoice_json(found: &v1::GetInvoiceResponse) -> Result<Value> {
 }
 
 /// Compares every invoice with the release's `expected.json`.
-async fn check_invoices(cluster: &Cluster, release: &Path) -> Result<()> {
+async fn check_invoices(cluster: &Cluster, release: &Release) -> Result<()> {
     let request = v1::ListInvoicesRequest {
         page_size: PAGE,
         ..Default::default()
@@ -77,7 +86,7 @@ async fn check_invoices(cluster: &Cluster, release: &Path) -> Result<()> {
     // Ignores a lease on an id that was never submitted. It expires soon after the start.
     found.retain(|found| found.status() != v1::InvoiceStatus::Processing);
     let found = found.iter().map(invoice_json).collect::<Result<Vec<_>>>()?;
-    let expected = fs::read_to_string(release.join("expected.json"))?;
+    let expected = fs::read_to_string(release.folder().join("expected.json"))?;
     let mut expected: Vec<Value> = serde_json::from_str(&expected)?;
     expected.retain(|invoice| invoice["status"] != "INVOICE_STATUS_PROCESSING");
     ensure!(!expected.is_empty(), "nothing to compare");
@@ -94,18 +103,12 @@ async fn check_invoices(cluster: &Cluster, release: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
-    for release in releases()? {
+    for release in &RELEASES {
         let folder = tempfile::tempdir()?;
-        let mut cluster = start(folder.path(), |node, _| {
-            fs::create_dir(node)?;
-            let mut tar = Command::new("tar");
-            tar.arg("-xJf").arg(release.join("node.tar.xz"));
-            run(tar.arg("--strip-components=1").arg("-C").arg(node))?.expect(0, &[])?;
-            Ok(())
-        })
-        .await?;
-        let opened = check_invoices(&cluster, &release).await;
-        opened.with_context(|| release.display().to_string())?;
+        let archive = release.folder().join("node.tar.xz");
+        let mut cluster = start(folder.path(), |node, _| unpack(&archive, node)).await?;
+        let opened = check_invoices(&cluster, release).await;
+        opened.context(release.version)?;
         cluster.stop().await?;
     }
     Ok(())
@@ -113,14 +116,14 @@ async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
 
 #[tokio::test]
 async fn the_backup_of_every_release_is_restored_without_loss() -> Result<()> {
-    for release in releases()? {
-        let backup = release.join("ledger.backup");
+    for release in &RELEASES {
+        let backup = release.folder().join("ledger.backup");
         let mut verify = Command::new(binary("billingctl")?);
         run(verify.args(["cluster", "verify"]).arg(&backup))?.expect(0, &["20 PAID"])?;
         let folder = tempfile::tempdir()?;
         let mut cluster = restore(&backup, folder.path()).await?;
-        let restored = check_invoices(&cluster, &release).await;
-        restored.with_context(|| release.display().to_string())?;
+        let restored = check_invoices(&cluster, release).await;
+        restored.context(release.version)?;
         cluster.stop().await?;
     }
     Ok(())

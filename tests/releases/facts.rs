@@ -1,41 +1,18 @@
-//! The list of releases, and facts about a release that must stay true: a flag has a default, a
-//! JSON field has a value. Later versions may add facts.
-//!
-//! To add a release, create its folder in `tests/released/`. Then run these tests at its commit with
-//! `RECORD_RELEASE=COMMIT`, which writes the facts there. Never record a release again.
+//! Facts about a release that must stay true: a flag has a default, a JSON field has a value. Later
+//! versions may add facts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     env, fs,
-    path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, ensure};
 
-/// It has no archive, no corrections and no files of facts. The next release kept its flags and JSON
-/// fields.
-pub const FIRST_RELEASE: &str = "ff7b829";
+use crate::table::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
 const ANNOUNCED: [(&str, &str, &str); 1] =
     [("billing-worker --concurrency", "default 16", "default 64")];
-
-/// One folder for each release, named by its commit.
-pub fn releases() -> Result<Vec<PathBuf>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let releases = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let mut releases = releases.collect::<Result<Vec<_>>>()?;
-    releases.retain(|path| path.is_dir());
-    ensure!(releases.len() >= 2, "a release is missing: {releases:?}");
-    Ok(releases)
-}
-
-/// The folders of the releases that have files of facts.
-pub fn recorded_releases() -> Result<Vec<PathBuf>> {
-    let mut releases = releases()?;
-    releases.retain(|release| !release.ends_with(FIRST_RELEASE));
-    Ok(releases)
-}
 
 /// Facts by subject. A file has one line for each subject, with a tab before each fact.
 #[derive(Default)]
@@ -57,25 +34,31 @@ impl Facts {
         missing.collect()
     }
 
-    /// Like [`Facts::check`], for every release.
+    /// Fails unless these facts include the released ones.
+    pub fn check_includes(&self, released: &Facts) -> Result<()> {
+        ensure!(!released.0.is_empty(), "nothing to compare");
+        let missing = released.missing_in(self).join("\n");
+        ensure!(missing.is_empty(), "no longer true:\n{missing}");
+        Ok(())
+    }
+
+    /// Like [`Facts::check`], for every release that has files of facts.
     pub fn check_all(&self, name: &str) -> Result<()> {
-        let releases = recorded_releases()?;
-        releases.iter().try_for_each(|it| self.check(it, name))
+        since(FACTS).try_for_each(|release| self.check(release, name))
     }
 
     /// Fails unless these facts include those in the release's file `name`.
-    pub fn check(&self, release: &Path, name: &str) -> Result<()> {
-        let path = release.join(name);
-        if env::var("RECORD_RELEASE").is_ok_and(|commit| release.ends_with(commit)) {
+    pub fn check(&self, release: &Release, name: &str) -> Result<()> {
+        let path = release.folder().join(name);
+        if env::var("RECORD_RELEASE").is_ok_and(|name| release.is_named(&name)) {
             let lines = self.0.iter().map(|(subject, facts)| {
                 let facts = Vec::from_iter(facts.iter().map(String::as_str));
                 format!("{subject}\t{}\n", facts.join("\t"))
             });
             return Ok(fs::write(path, String::from_iter(lines))?);
         }
-        let shown = path.display();
-        let text = fs::read_to_string(&path).with_context(|| shown.to_string())?;
-        ensure!(!text.is_empty(), "{shown} is empty");
+        let shown = || format!("{name} of version {}", release.version);
+        let text = fs::read_to_string(&path).with_context(shown)?;
         let mut released = Facts::default();
         for line in text.lines() {
             let (subject, facts) = line.split_once('\t').context("a line without facts")?;
@@ -84,8 +67,6 @@ impl Facts {
                 released.add(subject, announced.map_or(fact, |it| it.2));
             }
         }
-        let missing = released.missing_in(self).join("\n");
-        ensure!(missing.is_empty(), "no longer true of {shown}:\n{missing}");
-        Ok(())
+        self.check_includes(&released).with_context(shown)
     }
 }

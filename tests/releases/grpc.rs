@@ -8,19 +8,25 @@ use billing_proto::DESCRIPTORS;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use crate::facts::{Facts, releases};
+use crate::{facts::Facts, table::RELEASES};
 
-/// Adds the members of each message, enum and service.
-fn add_api(api: &mut Facts, descriptors: &[u8]) -> Result<()> {
+/// These files were released with `non_exhaustive` messages and enums, which may grow.
+const GROWING: [&str; 2] = ["billing/v1/balance.proto", "billing/v1/report.proto"];
+
+/// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves
+/// out the messages and enums.
+fn add_api(api: &mut Facts, descriptors: &[u8], services_only: &[&str]) -> Result<()> {
     let files = FileDescriptorSet::decode(descriptors)?.file;
     ensure!(!files.is_empty(), "no descriptors");
     for file in files {
         let package = file.package();
-        for message in &file.message_type {
-            add_message(api, package, message);
-        }
-        for values in &file.enum_type {
-            add_enum(api, package, values);
+        if !services_only.contains(&file.name()) {
+            for message in &file.message_type {
+                add_message(api, package, message);
+            }
+            for values in &file.enum_type {
+                add_enum(api, package, values);
+            }
         }
         for service in &file.service {
             for method in &service.method {
@@ -68,28 +74,27 @@ fn add_enum(api: &mut Facts, scope: &str, values: &EnumDescriptorProto) {
 }
 
 /// The API of all releases together, and today's.
-fn apis() -> Result<(Facts, Facts)> {
+fn apis(services_only: &[&str]) -> Result<(Facts, Facts)> {
     let (mut released, mut today) = (Facts::default(), Facts::default());
-    for release in releases()? {
-        add_api(&mut released, &fs::read(release.join("descriptors.binpb"))?)?;
+    for release in &RELEASES {
+        let descriptors = fs::read(release.folder().join("descriptors.binpb"))?;
+        add_api(&mut released, &descriptors, services_only)?;
     }
-    add_api(&mut today, DESCRIPTORS)?;
+    add_api(&mut today, DESCRIPTORS, services_only)?;
     Ok((released, today))
 }
 
 #[test]
 fn the_api_of_every_release_is_still_there() -> Result<()> {
-    let (released, today) = apis()?;
-    let gone = released.missing_in(&today);
-    ensure!(gone.is_empty(), "gone or changed: {gone:#?}");
-    Ok(())
+    let (released, today) = apis(&[])?;
+    today.check_includes(&released)
 }
 
 /// A new field breaks a struct literal, a new value a `match`, and a new method an `impl` of the
 /// service. New messages and services break nothing. `billing-client` exports only `billing.v1`.
 #[test]
 fn no_released_message_enum_or_service_has_a_new_member() -> Result<()> {
-    let (released, mut today) = apis()?;
+    let (released, mut today) = apis(&GROWING)?;
     let exported = |name: &str| name.starts_with("billing.v1.") && released.0.contains_key(name);
     today.0.retain(|name, _| exported(name));
     let new = today.missing_in(&released);

@@ -1,8 +1,11 @@
 //! What released versions wrote, and programs written for them, work with this version.
 
 mod data;
+mod dev;
 mod facts;
 mod flags;
 mod grpc;
+mod openapi;
 mod output;
+mod table;
 mod upgrade;

@@ -1,5 +1,6 @@
-//! What scripts and monitors read stays as it was released: exit codes, JSON fields, CSV columns and
-//! metrics. The commands run on the release's own data, so a changed meaning shows as another value.
+//! What scripts and monitors read stays as it was released: exit codes, JSON fields, CSV columns
+//! and metrics. The commands run on the release's own data, so a changed meaning shows as another
+//! value.
 
 use std::{fs, path::Path, process::Command};
 
@@ -11,12 +12,13 @@ use serde_json::Value;
 
 use crate::{
     data::restore,
-    facts::{Facts, recorded_releases},
+    facts::Facts,
+    table::{FACTS, HTTP_API, since},
 };
 
 /// The parts of a command's output that the test compares.
 #[derive(Clone, Copy, PartialEq)]
-enum Compare {
+pub enum Compare {
     /// Names, types and values, except the values of [`VARYING`].
     Values,
     /// Names and types. The values depend on the time or the machine.
@@ -27,8 +29,9 @@ enum Compare {
 const VARYING: &str = "applied_index look_up_in_ms next_attempt_in_ms send_within_ms \
     next_attempt_at next_attempt next summary text event reason";
 
-/// The formats, and the commands that run once in each, in this order. Their folder is a copy of the
-/// release's. A restored ledger grants no lease for minutes, so `NEW_NODE` is another cluster.
+/// The formats, and the commands that run once in each, in this order. Their folder is a copy of
+/// the release's. A restored ledger grants no lease for minutes, so `NEW_NODE` is another cluster.
+/// A new command must not change what the older ones print.
 const COMMANDS: [(Compare, &[&str], &[&str]); 5] = [
     (
         Compare::Values,
@@ -75,6 +78,11 @@ const COMMANDS: [(Compare, &[&str], &[&str]); 5] = [
             "billingctl charge strike inv-034 --reference ch_34b --evidence test",
             "billingctl cluster pause-charges --reason test",
             "billingctl cluster resume-charges --reason test",
+            "billingctl invoice paid inv-050 --reference tr-4 --amount 2.00 --date 2024-05-06",
+            "billingctl invoice refunded inv-050 --reference re-1 --amount 0.50 --date 2024-05-06",
+            "billingctl invoice credit inv-055 --reference note-1 --amount 0.55 --date 2024-05-06",
+            "billingctl invoice get inv-050",
+            "billingctl cluster setup --dir new --ledger-id acme --operator ana --node 1=127.0.0.1",
             "billingctl source check",
             "billing-worker statement verify statement.jsonl --public-key PUBLIC_KEY",
         ],
@@ -107,7 +115,7 @@ fn is_compared(name: &str, compare: Compare) -> bool {
 }
 
 /// Adds a fact for each value below `path`. Each item of an array is a subject.
-fn add_json(facts: &mut Facts, subject: &str, path: &str, json: &Value, compare: Compare) {
+pub fn add_json(facts: &mut Facts, subject: &str, path: &str, json: &Value, compare: Compare) {
     let kind = match json {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
@@ -148,7 +156,7 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Scripts select columns by name or by position, so a new column must be the last.
-fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
+pub fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
     let mut lines = csv.lines();
     let Some(header) = lines.next() else { return };
     for (position, name) in (1..).zip(cells(header)) {
@@ -222,16 +230,44 @@ async fn outputs(release: &Path) -> Result<Facts> {
             }
         }
     }
+    // This payment has no `--date`, so it gets the time of the run.
+    for (_, facts) in facts
+        .0
+        .iter_mut()
+        .filter(|it| it.0.contains("paid inv-040"))
+    {
+        facts.retain(|fact| !fact.starts_with(".at="));
+    }
     cluster.stop().await?;
     Ok(facts)
 }
 
 #[tokio::test]
 async fn commands_print_what_the_release_printed_for_its_data() -> Result<()> {
-    for release in recorded_releases()? {
-        outputs(&release).await?.check(&release, "output.txt")?;
+    for release in since(FACTS) {
+        let outputs = outputs(&release.folder()).await?;
+        outputs.check(release, "output.txt")?;
     }
     Ok(())
+}
+
+/// The package of another version installs a bundle, and its units read these files and settings.
+#[test]
+fn a_bundle_keeps_its_files_and_settings() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let script = r#""$0" cluster setup --dir . --ledger-id acme --operator ana \
+            --node 1=127.0.0.1 --worker 127.0.0.1 >&2
+        cd 127.0.0.1
+        find * -type f -printf '%p:file\n'
+        grep -r '^[^#]' --include='*.toml' --include='*.env' *"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).arg(binary("billingctl")?);
+    let mut facts = Facts::default();
+    for line in run(shell.current_dir(&folder))?.expect(0, &[])?.lines() {
+        let (file, fact) = line.split_once(':').context("no file")?;
+        facts.add(file, fact);
+    }
+    since(HTTP_API).try_for_each(|release| facts.check(release, "bundle.txt"))
 }
 
 /// `process/metrics/prometheus.rs` checks that the page lists exactly the metrics that exist. A

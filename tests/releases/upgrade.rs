@@ -1,28 +1,32 @@
-//! A cluster is upgraded from each released version node by node, while an old worker charges
-//! invoices and a new one waits. `make test-upgrade` runs this test, because it builds the released
-//! versions first. `UPGRADE_FROM=COMMIT` selects one of them.
+//! A cluster is upgraded from a released version node by node, while an old and a new worker run.
+//! `make test-upgrade` runs this test, because it builds the released version first. That is the
+//! newest one, unless `UPGRADE_FROM` is a version, a commit or `all`.
 
 use std::{
-    env, fs,
+    env,
+    fmt::Debug,
+    fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
 use billing_client::{Client, Failure, Rejection};
+use billing_core::release::{BALANCES, Formats, RELEASE};
+use billing_env::VERSION;
 use billing_testkit::{
     books,
     harness::{
-        Cluster, ClusterOptions, NodeView, Process, Provider, ReleasedPrograms, Signal, TIMEOUT,
-        binary, free_ports, invoice, run, wait_for, wait_until,
+        Cluster, ClusterOptions, Finished, NodeView, Process, Provider, ReleasedPrograms, Signal,
+        TIMEOUT, binary, free_ports, invoice, run, wait_for, wait_until,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
-use crate::facts::{FIRST_RELEASE, releases};
+use crate::table::{ARCHIVE, RELEASES, Release};
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
 const SETTLED_KEPT: usize = 50_000;
@@ -33,8 +37,12 @@ const KILLED: usize = 1;
 /// Invoices that are submitted before each restart of a node.
 const PER_RESTART: usize = 60;
 const PAYERS_HEAD: &str = "customer_id,provider_customer,payment_method";
-/// How long a client repeats a call that the cluster does not carry out yet.
+/// How long a client repeats a call that the test expects to be refused.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// An unoptimized node needs seconds for a backup of this ledger.
+const CTL_TIMEOUT: &str = "--timeout=2m";
+/// The test chooses the leader. With these time-outs, a stall of a second starts no election.
+const NODE_FLAGS: [&str; 2] = ["--election-timeout-min=2s", "--election-timeout-max=2500ms"];
 
 /// An invoice of 10.09 that is declined under the old release, and paid in parts after the upgrade.
 const IN_PARTS: &str = "inv-9";
@@ -106,7 +114,7 @@ impl Upgrade {
     /// Runs a `billingctl` that knows only node `id`, and expects these words in its output.
     fn billingctl(&self, program: &Path, id: usize, line: &str, words: &str) -> Result<()> {
         let mut command = Command::new(program);
-        command.args(["--endpoints", &self.cluster.endpoint(id)]);
+        command.args([CTL_TIMEOUT, "--endpoints", &self.cluster.endpoint(id)]);
         run(command.args(line.split(' ')))?.expect(0, &[words])?;
         Ok(())
     }
@@ -127,31 +135,53 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Node 1 is new, and node 3 runs the first release, which cannot read later commands.
-    async fn check_later_commands_are_refused(&self) -> Result<()> {
-        self.cluster.client.transfer_leader(Some(1)).await?;
-        let client = self.client_of(1)?;
-        let refused = known_outcome(async || client.pause_charges(true, "a test").await).await?;
-        let refused = refused.err().context("an old node got a new command")?;
-        ensure!(
-            matches!(refused, Failure::NotApplied(_))
-                && refused.to_string().contains("node 3 runs an older release"),
-            "{refused}"
-        );
+    /// Node `id` leads, and must refuse the call with these words. On a stalled machine, the
+    /// client's deadline may cut its last attempt short. Then the outcome is unknown, and the call
+    /// is repeated.
+    async fn check_refused<T: Debug>(
+        &self,
+        id: usize,
+        words: &str,
+        call: impl AsyncFn(&Client) -> Result<T, Failure>,
+    ) -> Result<()> {
+        self.cluster.client.transfer_leader(Some(id as u64)).await?;
+        let client = self.client_of(id, PATIENCE)?;
+        wait_until(
+            "the call's outcome is known",
+            TIMEOUT,
+            async || match call(&client).await {
+                Err(Failure::Unknown(_)) => Ok(false),
+                Err(Failure::NotApplied(why)) if why.message().contains(words) => Ok(true),
+                other => bail!("not refused with {words:?}: {other:?}"),
+            },
+        )
+        .await
+    }
+
+    /// Node 1 is new, and node 3 is old and has balances. Each leads in turn, and the other one
+    /// forwards a credit note to it.
+    async fn record_credit_notes(&self) -> Result<()> {
+        for (leader, follower, due_minor) in [(1, 3, 7_000), (3, 1, 6_000)] {
+            self.cluster.client.transfer_leader(Some(leader)).await?;
+            let id = format!("note-{leader}");
+            let mut note = RecordEntryRequest::new(NOT_DUE, &id, EntryKind::CreditNote);
+            note.amount_minor = 1_000;
+            let client = self.client_of(follower, TIMEOUT)?;
+            client.record_entry(note).await?;
+            let balance = client.get_balance(NOT_DUE, false).await?.balance;
+            let balance = balance.context("a balance")?;
+            ensure!(balance.due_minor == due_minor, "{balance:?}");
+        }
         Ok(())
     }
 
-    /// Node 3 is old, and node `id` leads. No call for balances may change an invoice, and those
-    /// that read give what the released calls give.
+    /// Node 3 is old and has no balances, and node `id` leads. No call for balances may change an
+    /// invoice, and those that read give what the released calls give.
     async fn check_balances_wait(&self, id: usize) -> Result<()> {
-        self.cluster.client.transfer_leader(Some(id as u64)).await?;
-        let client = self.client_of(id)?;
-        let refused = known_outcome(async || client.record_entry(part_payment()).await).await?;
-        ensure!(
-            matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("upgrade")),
-            "{refused:?}"
-        );
-        ensure!(client.ledger(false).await?.release < 3);
+        let record = async |client: &Client| client.record_entry(part_payment()).await;
+        self.check_refused(id, "upgrade", record).await?;
+        let client = self.client_of(id, TIMEOUT)?;
+        ensure!(client.ledger(false).await?.release < BALANCES);
 
         let lease = client.acquire(NOT_DUE, "ana", Default::default()).await?;
         let part = client
@@ -192,30 +222,25 @@ impl Upgrade {
         Ok(())
     }
 
-    /// The old release refuses the data folder and the backups of the upgraded cluster.
-    async fn check_old_release_stops(&mut self, billingd: &Path, backup: &Path) -> Result<()> {
-        let mut restore = Command::new(billingd);
-        restore.arg("restore").arg(backup);
-        restore.args([
-            "--node-id",
-            "1",
-            "--peers",
-            &self.cluster.peers(),
-            "--data-dir",
-        ]);
-        run(restore.arg(backup.with_extension("restored")))?.expect(2, &["format 7"])?;
+    /// Starts node 3 with the old `billingd`, and lets that restore a backup of the upgraded
+    /// cluster. Both work if the release has today's formats. Otherwise it refuses both.
+    async fn go_back(&mut self, release: &Release, billingd: &Path, backup: &Path) -> Result<()> {
+        let folder = backup.with_extension("restored");
+        let restored = restore_with(billingd, backup, &self.cluster.peers(), &folder)?;
         self.cluster.kill(3)?;
         self.cluster.run_from_now_on(Some(billingd.to_owned()));
         self.cluster.start_node(3)?;
-        let old = self.cluster.node(3)?;
-        let status = old.ended(TIMEOUT).await?.context("the old release runs")?;
-        ensure!(
-            !status.success() && old.last_lines(3).contains("format"),
-            "{}",
-            old.last_lines(3)
-        );
-        self.cluster.run_from_now_on(None);
-        self.cluster.start_node(3)?;
+        if release.number == RELEASE {
+            restored.expect(0, &[])?;
+        } else {
+            restored.expect(2, &[&format!("format {}", Formats::NEWEST.ledger)])?;
+            let old = self.cluster.node(3)?;
+            let status = old.ended(TIMEOUT).await?.context("the old release runs")?;
+            let printed = old.last_lines(3);
+            ensure!(!status.success() && printed.contains("format"), "{printed}");
+            self.cluster.run_from_now_on(None);
+            self.cluster.start_node(3)?;
+        }
         self.cluster.wait_until_caught_up(3).await
     }
 
@@ -302,7 +327,7 @@ impl Upgrade {
             for id in 1..=3 {
                 let mut backup = Command::new(binary("billingctl")?);
                 backup.args(["--endpoints", &self.cluster.endpoint(id), "-o", "json"]);
-                backup.args(["cluster", "backup", "--force", "--out"]);
+                backup.args([CTL_TIMEOUT, "cluster", "backup", "--force", "--out"]);
                 let printed = run(backup.arg(folder.join(format!("{id}.backup"))))?;
                 let printed: Value = serde_json::from_str(&printed.expect(0, &[])?)?;
                 states.push((
@@ -325,7 +350,7 @@ impl Upgrade {
     /// Each node has indexed the archive that the old release began.
     async fn check_reports(&self) -> Result<()> {
         for id in 1..=3 {
-            let client = self.client_of(id)?;
+            let client = self.client_of(id, TIMEOUT)?;
             let report = client.report(0, true).await?;
             let totals = report.currencies.iter().flat_map(|it| &it.totals);
             let paid = totals.filter(|it| it.group() == v1::ReportGroup::Collected);
@@ -342,24 +367,18 @@ impl Upgrade {
     }
 
     /// A client that calls only node `id` at first.
-    fn client_of(&self, id: usize) -> Result<Client> {
+    fn client_of(&self, id: usize, deadline: Duration) -> Result<Client> {
         let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
-        Ok(client.deadline(PATIENCE).build()?)
+        Ok(client.deadline(deadline).build()?)
     }
 }
 
-/// Repeats a call while its outcome is unknown. On a stalled machine, the client's deadline may cut
-/// its last attempt short.
-async fn known_outcome<T>(
-    call: impl AsyncFn() -> Result<T, Failure>,
-) -> Result<Result<T, Failure>> {
-    wait_for("the call's outcome is known", TIMEOUT, async || {
-        Ok(match call().await {
-            Err(Failure::Unknown(_)) => None,
-            known => Some(known),
-        })
-    })
-    .await
+/// Runs `billingd restore` for node 1.
+fn restore_with(billingd: &Path, backup: &Path, peers: &str, folder: &Path) -> Result<Finished> {
+    let mut restore = Command::new(billingd);
+    restore.arg("restore").arg(backup);
+    restore.args(["--node-id", "1", "--peers", peers, "--data-dir"]);
+    run(restore.arg(folder))
 }
 
 async fn stop(worker: &mut Process) -> Result<()> {
@@ -370,6 +389,7 @@ async fn stop(worker: &mut Process) -> Result<()> {
 /// Restores a backup with the old release. Then a new node joins the old leader, and an old node
 /// joins the new leader. Both need a snapshot, because a restored log begins after one.
 async fn exchange_snapshots(
+    release: &Release,
     released: &ReleasedPrograms,
     backup: &Path,
     folder: &Path,
@@ -378,14 +398,12 @@ async fn exchange_snapshots(
     let ports = free_ports(2)?;
     let peers = format!("1=127.0.0.1:{}/127.0.0.1:{}", ports[0], ports[1]);
     fs::create_dir(folder)?;
-    let mut restore = Command::new(&released.billingd);
-    restore.arg("restore").arg(backup);
-    restore.args(["--node-id", "1", "--peers", &peers, "--data-dir"]);
-    run(restore.arg(folder.join("node-1")))?.expect(0, &[])?;
+    restore_with(&released.billingd, backup, &peers, &folder.join("node-1"))?.expect(0, &[])?;
     let mut cluster = Cluster::start(ClusterOptions {
         nodes: 1,
         ports,
         billingd: old.clone(),
+        flags: NODE_FLAGS.map(String::from).into(),
         ..ClusterOptions::new(folder)
     })
     .await?;
@@ -404,7 +422,7 @@ async fn exchange_snapshots(
         let (first, joined) = (cluster.view(1).await?, cluster.view(id).await?);
         ensure!(joined.snapshot_index > 0, "{joined:?}");
         ensure!(joined.invoices == first.invoices, "{joined:?}\n{first:?}");
-        if released.commit != FIRST_RELEASE {
+        if release.number >= ARCHIVE {
             let client = Client::builder().endpoints([cluster.endpoint(id)]);
             let archived = client.build()?.get_invoice(&settled(0), true).await?;
             let amount = archived.invoice.map(|invoice| invoice.amount_minor);
@@ -418,29 +436,34 @@ async fn exchange_snapshots(
 }
 
 #[tokio::test]
-#[ignore = "builds the released versions first: make test-upgrade"]
+#[ignore = "builds a released version first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> {
-    let folders = releases()?;
-    let names = folders.iter().filter_map(|folder| folder.file_name());
-    let mut commits: Vec<_> = names.map(|name| name.display().to_string()).collect();
-    if let Ok(selected) = env::var("UPGRADE_FROM") {
-        ensure!(commits.contains(&selected), "the releases are {commits:?}");
-        commits = vec![selected];
-    }
-    for released in ReleasedPrograms::build(&commits)? {
-        let upgraded = upgrade_from(&released).await;
-        upgraded.with_context(|| format!("upgrade from {}", released.commit))?;
+    let selected: Vec<&Release> = match env::var("UPGRADE_FROM").unwrap_or_default().as_str() {
+        "" => RELEASES.last().into_iter().collect(),
+        "all" => RELEASES.iter().collect(),
+        name => RELEASES.iter().filter(|it| it.is_named(name)).collect(),
+    };
+    let versions = RELEASES.each_ref().map(|release| release.version);
+    ensure!(
+        !selected.is_empty(),
+        "UPGRADE_FROM is `all` or one of {versions:?}"
+    );
+    let commits = Vec::from_iter(selected.iter().map(|release| release.commit.to_owned()));
+    for (release, programs) in selected.iter().zip(ReleasedPrograms::build(&commits)?) {
+        let upgraded = upgrade_from(release, &programs).await;
+        upgraded.with_context(|| format!("upgrade from version {}", release.version))?;
     }
     Ok(())
 }
 
-async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
+async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<()> {
     let old = Some(released.billingd.as_path());
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
     options.billingd = old.map(Path::to_path_buf);
     // Upgraded nodes serve the page, and so greet the older ones more often.
     options.http = true;
+    options.flags = NODE_FLAGS.map(String::from).into();
     let mut test = Upgrade {
         cluster: Cluster::start(options).await?,
         provider: Provider::start(folder.path(), &["--delay-ms", "50..150"]).await?,
@@ -448,7 +471,7 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
         broke: 0,
         paid_by_transfer: 0,
     };
-    if released.commit != FIRST_RELEASE {
+    if release.number >= ARCHIVE {
         test.fill_archive().await?;
     }
     let mut not_due = invoice(NOT_DUE, "solvent", 8_000);
@@ -472,30 +495,43 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
     test.restart(2, old).await?;
     test.restart(2, None).await?;
     test.wait_until_charged().await?;
-    new_worker.wait_for_words("upgrade").await?;
+    if release.number < BALANCES {
+        new_worker.wait_for_words("upgrade").await?;
+    }
+    let status = test.cluster.billingctl(&[CTL_TIMEOUT, "cluster", "status"]);
+    status
+        .await?
+        .expect(0, &["the nodes run different versions"])?;
 
     // Without workers the ledgers stand still, and can be compared.
     stop(&mut old_worker).await?;
     stop(&mut new_worker).await?;
     let backup = test.compare_nodes(folder.path()).await?;
-    exchange_snapshots(released, &backup, &folder.path().join("restored")).await?;
+    let restored = folder.path().join("restored");
+    exchange_snapshots(release, released, &backup, &restored).await?;
 
-    for leader in [1, 3] {
-        test.check_balances_wait(leader).await?;
+    if release.number < BALANCES {
+        test.check_balances_wait(1).await?;
+        test.check_balances_wait(3).await?;
+    } else {
+        test.record_credit_notes().await?;
     }
 
-    // A new node forwards to an old leader.
-    let client = test.client_of(1)?;
+    // Node 3 leads, so a new node forwards to an old leader.
+    let client = test.client_of(1, TIMEOUT)?;
     let forwarded = [invoice("inv-forwarded", "solvent", 500)];
     let submitted = client.submit_invoices(forwarded, |_| {}).await?;
     ensure!(submitted.submitted == 1, "{submitted:?}");
     test.solvent += 1;
 
-    if released.commit == FIRST_RELEASE {
-        test.check_later_commands_are_refused().await?;
+    if release.number < ARCHIVE {
+        let pause = async |client: &Client| client.pause_charges(true, "a test").await;
+        let words = "node 3 runs an older release";
+        test.check_refused(1, words, pause).await?;
     } else {
         test.correct_archived_invoices(&released.billingctl).await?;
     }
+    test.compare_nodes(folder.path()).await?;
 
     let mut old_worker = start_old_worker(&test.provider, "old-again")?;
     let mut new_worker = test.provider.worker("new-again", &endpoints, &flags)?;
@@ -503,7 +539,7 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
     wait_until("the upgrade is finished", TIMEOUT, async || {
         test.cluster.all_running()?;
         let views = test.cluster.views().await;
-        let finished = |view: &NodeView| view.release > 0 && view.release_in_use == view.release;
+        let finished = |view: &NodeView| view.version == VERSION && view.release_in_use == RELEASE;
         Ok(views.iter().flatten().filter(|view| finished(view)).count() == 3)
     })
     .await?;
@@ -526,8 +562,8 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
         ("lease acquire report --holder ana --ttl 5m", "ana"),
         ("lease force-release report --reason done", "ended"),
     ] {
-        // The first release cannot hash the kinds of audit records that came later.
-        let is_new_only = line == "audit verify" && released.commit == FIRST_RELEASE;
+        // Version 0.1 cannot hash the kinds of audit records that came later.
+        let is_new_only = line == "audit verify" && release.number < ARCHIVE;
         let program = match is_new_only {
             true => binary("billingctl")?,
             false => released.billingctl.clone(),
@@ -548,8 +584,7 @@ async fn upgrade_from(released: &ReleasedPrograms) -> Result<()> {
     test.check_balances().await?;
     let backup = test.compare_nodes(folder.path()).await?;
     test.check_reports().await?;
-    test.check_old_release_stops(&released.billingd, &backup)
-        .await?;
+    test.go_back(release, &released.billingd, &backup).await?;
     test.compare_nodes(folder.path()).await?;
     test.cluster.stop().await
 }

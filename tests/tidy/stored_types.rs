@@ -1,12 +1,12 @@
-//! Keeps the ledger's stored types as they were released. postcard stores a field or a variant by its
-//! position, in the log, in snapshots and between nodes. So a struct never changes, and an enum only
-//! grows at its end. `billing-core/src/extension.rs` takes new fields.
+//! Keeps the ledger's stored types as they were released. postcard stores a field or a variant by
+//! its position, in the log, in snapshots and between nodes. So a struct never changes, and an enum
+//! only grows at its end. `billing-core/src/extension.rs` takes new fields.
 
 use std::{fs, path::Path};
 
 use crate::{ROOT, sources};
 
-/// One line for each type. A release appends its new types and variants.
+/// One line for each type, and for each field of an extension. A release adds its new ones.
 const RELEASED: &str = include_str!("../released/stored_types.txt");
 
 /// The types of a file that derive `Serialize`, each on one line, without skipped fields.
@@ -44,7 +44,10 @@ fn keeps(released: &str, now: &str) -> bool {
 fn released_types_are_stored_as_before() -> anyhow::Result<()> {
     let mut types = Vec::new();
     for path in sources(&Path::new(ROOT).join("crates/billing-core/src"))? {
-        types.extend(stored_types(&fs::read_to_string(path)?));
+        let text = fs::read_to_string(path)?;
+        types.extend(stored_types(&text));
+        let extension_fields = text.lines().filter(|line| line.contains(", since "));
+        types.extend(extension_fields.map(|line| line.trim().to_owned()));
     }
     let changed = |released: &&str| !types.iter().any(|now| keeps(released, now));
     let changed: Vec<&str> = RELEASED.lines().filter(changed).collect();

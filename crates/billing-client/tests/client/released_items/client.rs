@@ -455,6 +455,87 @@ functions! {
     }
 }
 
+// Since version 0.3.
+functions! {
+    Client: {
+        fn balances(
+            this: &This, request: v1::ListBalancesRequest,
+        ) -> impl Stream<Item = Result<v1::InvoiceBalance, Failure>> + Send + use<>;
+        fn objects_to_close(
+            this: &This, account: Option<&v1::ProviderAccount>,
+        ) -> impl Stream<Item = Result<v1::ObjectToClose, Failure>> + Send + use<>;
+        async fn record_entry(
+            this: &This, entry: v1::RecordEntryRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn report_rows(
+            this: &This, source: &str, rows: Vec<v1::Row>,
+        ) -> Result<v1::SubmitInvoicesResponse, Failure>;
+        async fn begin_payment(
+            this: &This, invoice_id: &str, token: FencingToken, terms: Option<v1::ChargeTerms>,
+            amount_minor: u64,
+        ) -> Result<Begun, Failure>;
+        async fn request_charge(
+            this: &This, request: v1::RequestChargeRequest,
+        ) -> Result<bool, Failure>;
+        async fn open_customer_attempt(
+            this: &This, invoice_id: &str, terms: v1::ChargeTerms,
+        ) -> Result<(), Failure>;
+        async fn get_balance(
+            this: &This, invoice_id: &str, stale_ok: bool,
+        ) -> Result<v1::InvoiceBalance, Failure>;
+        async fn get_balances(
+            this: &This, invoice_ids: &[&str], stale_ok: bool,
+        ) -> Result<Vec<Option<v1::InvoiceBalance>>, Failure>;
+        async fn list_balances(
+            this: &This, request: v1::ListBalancesRequest,
+        ) -> Result<v1::ListBalancesResponse, Failure>;
+        async fn ledger(this: &This, stale_ok: bool) -> Result<v1::GetLedgerResponse, Failure>;
+        async fn damage_of(this: &This, address: &str) -> Result<v1::GetDamageResponse, Failure>;
+        async fn report(
+            this: &This, declined_max: u32, stale_ok: bool,
+        ) -> Result<v1::GetReportResponse, Failure>;
+        async fn list_group(
+            this: &This, request: v1::ListGroupRequest,
+        ) -> Result<v1::ListBalancesResponse, Failure>;
+        async fn list_customers(
+            this: &This, prefix: &str, max: u32, stale_ok: bool,
+        ) -> Result<v1::ListCustomersResponse, Failure>;
+    }
+    LeaseGuard: {
+        async fn begin_payment(
+            this: &This, terms: Terms, amount_minor: u64,
+        ) -> Result<ChargeAttempt<'_>, Failure>;
+    }
+    Session: {
+        async fn claim_work(
+            this: &This, max: u32, account: &v1::ProviderAccount, source: Option<&str>,
+        ) -> Result<Claimed, Failure>;
+    }
+    Currency: {
+        fn decimals(this: This) -> u32;
+    }
+    Outcome: {
+        fn min_release(this: &This) -> u32;
+    }
+    Tls: {
+        async fn node_certificate_expires_unix(
+            this: &This, env: &Env, address: &str,
+        ) -> io::Result<i64>;
+    }
+    v1::ProviderAccount: {
+        fn new(provider: &str, account: &str, live: bool) -> This;
+    }
+    v1::RecordEntryRequest: {
+        fn new(invoice_id: &str, entry_id: &str, kind: v1::EntryKind) -> This;
+    }
+    v1::RequestChargeResponse: {
+        fn new(requested: bool) -> This;
+    }
+    v1::Row: {
+        fn new(invoice: v1::Invoice) -> This;
+    }
+}
+
 // Each of these types is also `Send` and `Sync`.
 traits! {
     AccountId, DeclineCode, Detail, Evidence, HolderId, IdempotencyKey, InvoiceId, LedgerId,

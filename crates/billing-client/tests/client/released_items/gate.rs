@@ -14,13 +14,14 @@ use std::{
 
 use billing_client::{Client, Failure, v1};
 use billing_core::{
-    AccountId, Bill, ChargeAttempt, Charged, Currency, CustomerId, DeclineCode, Detail,
-    FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds,
-    ProviderId, Rejection, Terms,
+    AccountId, AmountMinor, Bill, ChargeAttempt, Charged, Currency, CustomerId, DeclineCode,
+    Detail, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
+    ObjectId, OutOfBounds, ProviderId, RecordEntry, Reference, Rejection, Terms,
 };
 use billing_env::{BootTime, Env};
 use billing_gate::*;
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
+use tonic::codegen::http::{HeaderValue, StatusCode};
 
 use super::any;
 
@@ -284,4 +285,149 @@ impl LedgerPort for Program {
     ) -> Result<InvoiceStatus, Failure> {
         any()
     }
+}
+
+// All that follows is there since version 0.3.
+
+growing_structs! {
+    BadDetail { name: String, why: String }
+    CheckOptions {
+        currency: Currency, good_method: Option<String>, declined_method: Option<String>,
+        customer: Option<String>,
+    }
+    CheckReport {
+        provider: String, url: String, assumptions: Vec<CheckRow>, left_behind: Vec<String>,
+    }
+    CheckRow {
+        name: &'static str, statement: &'static str, verdict: Verdict, detail: Option<String>,
+    }
+    OpenObject { id: ObjectId, invoice: InvoiceId, key: Option<IdempotencyKey> }
+    PaymentForm { object: ObjectId, client_secret: String }
+    ProviderRead { status: StatusCode, body: _ }
+    ProviderReturn {
+        id: ObjectId, charge: ObjectId, kind: ReturnKind, created: u64, amount_minor: u64,
+        state: ReturnState,
+    }
+    ReadQuery { path: String, version: Option<HeaderValue> }
+    WebhookSender { name: &'static str, signature_header: &'static str }
+}
+
+growing_enums! {
+    CheckError { Live, MethodsForStripe, NoMethod, Provider { 0: String }, Gate { 0: GateError }, }
+    Closed { Cancelled, Paid, NotYet { 0: String }, }
+    NoDefaultMethod {
+        Missing { 0: String }, UnknownCustomer { 0: String }, NoAnswer { 0: String },
+    }
+    ReturnKind { Refund, Dispute, }
+    ReturnState { Final, Open, Void, }
+    Verdict { Ok, Fail, Unknown, Skipped, }
+}
+
+functions! {
+    Gate: {
+        fn webhook_sender(this: &This) -> Option<WebhookSender>;
+        fn unseen_charge_possible_for(this: &This) -> Duration;
+        fn provider_account(this: &This) -> v1::ProviderAccount;
+        fn customer_terms(this: &This) -> Terms;
+        fn provider_customer(
+            this: &This, bill: &Bill, payer: PayerChoice,
+        ) -> Result<Option<String>, String>;
+        fn concurrency_wanted(this: &This) -> usize;
+        fn takes_orders(this: &This) -> bool;
+        async fn returns_of(
+            this: &This, charge: &ProviderCharge,
+        ) -> Result<Vec<ProviderReturn>, BooksError>;
+        async fn find_open_object(
+            this: &This, id: &ObjectId,
+        ) -> Result<Option<OpenObject>, BooksError>;
+        async fn cancel_stray_object(this: &This, id: &ObjectId) -> Result<bool, BooksError>;
+        async fn list_returns(
+            this: &This, kind: ReturnKind, created: Range<u64>,
+            found: impl FnMut(ProviderReturn) + Send,
+        ) -> Result<(), BooksError>;
+        async fn list_open_objects(
+            this: &This, created: Range<u64>, found: impl FnMut(OpenObject) + Send,
+        ) -> Result<(), BooksError>;
+        async fn close_object(
+            this: &This, ledger: &impl LedgerPort, object: &v1::ObjectToClose,
+        ) -> Result<Closed, Failure>;
+        async fn offer_to_customer(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            customer: Option<&str>, details: &str,
+        ) -> Result<PaymentForm, Outcome>;
+        async fn end_customer_attempt(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            attempt: &Attempt,
+        ) -> Outcome;
+        async fn record_payment(
+            this: &This, ledger: &impl LedgerPort, payment: &str,
+        ) -> Result<Receipt, EventError>;
+        async fn record_charge(
+            this: &This, ledger: &impl LedgerPort, invoice: &InvoiceId, charge: &ProviderCharge,
+            returns: &[ProviderReturn],
+        ) -> Result<Receipt, EventError>;
+        async fn charge_order(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            open_attempt: Option<&Attempt>, order: &v1::Order,
+        ) -> Outcome;
+        async fn default_method_of(this: &This, customer: &str) -> Result<String, NoDefaultMethod>;
+        async fn read(this: &This, query: &ReadQuery) -> Result<ProviderRead, String>;
+    }
+    // The provided methods of `HeldLease` and `LedgerPort`.
+    Program: {
+        fn nothing_in_flight(this: &This) -> bool;
+        async fn begin_payment(
+            this: &This, invoice: &InvoiceId, token: FencingToken, terms: &Terms,
+            amount: AmountMinor,
+        ) -> Result<BegunAttempt, Failure>;
+        async fn balance(this: &This, invoice: &InvoiceId) -> Result<v1::InvoiceBalance, Failure>;
+        async fn record(this: &This, entry: RecordEntry) -> Result<InvoiceStatus, Failure>;
+        async fn strike(
+            this: &This, invoice: &InvoiceId, entry: &Reference, evidence: &Evidence,
+        ) -> Result<InvoiceStatus, Failure>;
+    }
+    ChargeDetails: {
+        fn set(this: &mut This, name: &str, value: &str) -> Result<(), BadDetail>;
+        fn encode(this: &This) -> String;
+    }
+    CheckOptions: {
+        fn new(currency: Currency) -> This;
+    }
+    CheckReport: {
+        fn count(this: &This, verdict: Verdict) -> usize;
+    }
+    Payer: {
+        fn with_mandate(this: This, mandate: &str) -> This;
+    }
+    ProviderCharge: {
+        fn own_returns(this: &This, returns: Vec<ProviderReturn>) -> Vec<ProviderReturn>;
+    }
+    ProviderReturn: {
+        fn is_final(this: &This, kind: ReturnKind) -> bool;
+    }
+    ReadQuery: {
+        fn new(path: String) -> This;
+        fn payment_intent(id: &str) -> This;
+    }
+}
+
+traits! {
+    Closed, NoDefaultMethod, OpenObject, ProviderRead, ProviderReturn, ReadQuery: [Clone + Debug +
+        Eq];
+    ReturnKind, ReturnState, WebhookSender: [Copy + Debug + Eq];
+    BadDetail: [Clone + Eq + Error];
+    ChargeDetails: [Clone + Default + Eq];
+    CheckError: [Error + From<GateError>];
+    CheckOptions, PaymentForm: [Clone + Debug];
+    CheckReport: [Debug + Display + Serialize];
+    CheckRow: [Debug + Serialize];
+    Verdict: [Copy + Debug + Eq + Serialize];
+}
+
+const _: fn(u64, &str) -> Option<u64> = amount_from_stripe;
+const _: fn(&v1::ChargeAttempt) -> bool = is_customer_attempt;
+const _: fn(&str) -> bool = is_obstacle;
+
+async fn check(config: GateConfig, options: CheckOptions) -> Result<CheckReport, CheckError> {
+    urgently(check_assumptions(Env::real(), config, options, || false)).await
 }

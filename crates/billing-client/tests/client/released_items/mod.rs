@@ -26,6 +26,20 @@ macro_rules! enums {
     )*};
 }
 
+/// Reads these fields of each `non_exhaustive` struct.
+macro_rules! growing_structs {
+    ($($name:ident { $($field:ident: $type:ty),* $(,)? })*) => {$(
+        const _: fn($name) = |value| { $(let _: $type = value.$field;)* };
+    )*};
+}
+
+/// Builds these variants of each `non_exhaustive` enum.
+macro_rules! growing_enums {
+    ($($name:ident { $($variant:ident $({ $($field:tt: $type:ty),* })?,)* })*) => {$($(
+        const _: fn() -> $name = || $name::$variant { $($($field: super::any::<$type>()),*)? };
+    )*)*};
+}
+
 /// Calls each function of the types with these parameters and this result. `This` is the type. The
 /// future of an `async fn` must be `Send`.
 macro_rules! functions {

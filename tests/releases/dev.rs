@@ -1,0 +1,170 @@
+//! This version continues from the folder of a released `billingctl dev` that was killed.
+//! `api.tar.xz` has that folder, its backup, a shop's database, and what the release answered.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context, Result, ensure};
+use billing_source::Database;
+use billing_testkit::{
+    books,
+    harness::{Output, Process, Signal, TIMEOUT, binary, is_free, wait_until},
+    http,
+};
+use serde_json::Value;
+
+use crate::{
+    data::{restore, unpack},
+    facts::Facts,
+    output::{Compare, add_csv, add_json},
+    table::{HTTP_API, since},
+};
+
+/// The worker retries or completes these invoices as time passes. The backup shows all their
+/// fields.
+const UNSETTLED: [&str; 5] = ["1", "credited", "debit", "declined", "part"];
+/// The fields of these invoices that stay.
+const TERMS: [&str; 4] = ["invoice_id", "customer", "amount_minor", "currency"];
+
+fn read_json(path: &Path) -> Result<Value> {
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
+}
+
+/// The node's log has its addresses, so the folder must keep its ports. Waits while another test
+/// has this one.
+async fn free_address(port: &Value) -> Result<String> {
+    let port: u16 = port.as_u64().context("no port")?.try_into()?;
+    let what = format!("port {port} is free");
+    wait_until(&what, TIMEOUT, async || is_free(port)).await?;
+    Ok(format!("127.0.0.1:{port}"))
+}
+
+/// Fails unless the API gives the recorded invoices, and its events begin with the recorded ones.
+async fn check_answers(files: &Path, api: &str) -> Result<()> {
+    let (mut released, mut today) = (Facts::default(), Facts::default());
+    let get = async |path: &str| {
+        http::get(&format!("http://{api}{path}"))
+            .await?
+            .ok()?
+            .json()
+    };
+    for file in fs::read_dir(files.join("answers"))? {
+        let mut answer = read_json(&file?.path())?;
+        let id = answer["invoice_id"].as_str().context("no id")?.to_owned();
+        if let Some(fields) = answer.as_object_mut()
+            && UNSETTLED.contains(&id.as_str())
+        {
+            fields.retain(|name, _| TERMS.contains(&name.as_str()));
+        }
+        let path = format!("/v1/invoices/{id}");
+        add_json(&mut released, &path, "", &answer, Compare::Values);
+        add_json(&mut today, &path, "", &get(&path).await?, Compare::Values);
+    }
+    for (facts, page) in [
+        (&mut released, read_json(&files.join("events.json"))?),
+        (&mut today, get("/v1/events?limit=1000").await?),
+    ] {
+        for (number, event) in (1..).zip(page["events"].as_array().context("no events")?) {
+            add_json(
+                facts,
+                &format!("event {number}"),
+                "",
+                event,
+                Compare::Values,
+            );
+        }
+    }
+    today.check_includes(&released)
+}
+
+/// A worker with a settings file charges a new row. It needs no `--yes` if it accepts the state
+/// file, and books no payment again if it reads billingd's tables.
+async fn charge_new_row(files: &Path, endpoint: &str, sandbox: &str) -> Result<()> {
+    // The release stored the database's absolute path, which its copy leaves out.
+    let path = files.canonicalize()?.join("shop.db").display().to_string();
+    let state = files.join("billing.toml.state");
+    fs::write(
+        &state,
+        fs::read_to_string(&state)?.replace("shop.db", &path),
+    )?;
+    let shop = Database::open(&path)?;
+    let insert = "INSERT INTO invoices VALUES (7, 'c7', 1007, 0, 'sent')";
+    shop.query(insert, &[]).await?;
+    let settings = format!(
+        "endpoints = ['{endpoint}']\nprovider_url = 'http://{sandbox}'\n\
+         provider_key_file = 'provider.key'\nsource = 'billing.toml'\nconcurrency = 4\n"
+    );
+    fs::write(files.join("worker.toml"), settings)?;
+    fs::write(files.join("provider.key"), "sk_test_sandbox")?;
+    let mut command = Command::new(binary("billing-worker")?);
+    command.arg("--config").arg(files.join("worker.toml"));
+    let mut worker = Process::start("worker", command, &Output::File(files.join("worker.log")))?;
+    wait_until("the new row is paid", TIMEOUT, async || {
+        worker.check_running()?;
+        let booked = "SELECT * FROM billingd_results WHERE invoice_id = '7' AND booked = 1";
+        Ok(!shop.query(booked, &[]).await?.is_empty())
+    })
+    .await?;
+    worker.signal(Signal::TERM)?;
+    worker.expect_exit(0, &[]).await?;
+
+    let paid_once = "SELECT id FROM invoices JOIN payments ON invoice_id = id \
+        WHERE status = 'paid' AND paid = total GROUP BY id HAVING count(*) = 1";
+    ensure!(shop.query(paid_once, &[]).await?.len() == 6);
+    // The sandbox has also kept the payments of the release.
+    let books = books::ask(sandbox).await?;
+    for id in 2..=7 {
+        let charges = books.invoices.get(&id.to_string()).into_iter().flatten();
+        ensure!(charges.filter(|it| it.succeeded()).count() == 1, "row {id}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() -> Result<()> {
+    for release in since(HTTP_API) {
+        let folder = tempfile::tempdir()?;
+        let files = folder.path();
+        unpack(&release.folder().join("api.tar.xz"), files)?;
+        let setup = read_json(&files.join("dev/dev.json"))?;
+        let ports = &setup["ports"];
+        let node = &ports["nodes"][0];
+        let api = free_address(&ports["api"]).await?;
+        let sandbox = free_address(&ports["sandbox"]).await?;
+        let endpoint = free_address(&node["clients"]).await?;
+        free_address(&node["raft"]).await?;
+        free_address(&node["web_ui"]).await?;
+        let mut command = Command::new(binary("billingctl")?);
+        command.args(["dev", "--data"]).arg(files.join("dev"));
+        let mut dev = Process::start("dev", command, &Output::File(files.join("dev.log")))?;
+        dev.wait_for_words("Ready.").await?;
+
+        check_answers(files, &api).await.context(release.version)?;
+        let charged = charge_new_row(files, &endpoint, &sandbox).await;
+        charged.context(release.version)?;
+        dev.signal(Signal::INT)?;
+        dev.expect_exit(0, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
+    for release in since(HTTP_API) {
+        let folder = tempfile::tempdir()?;
+        let files = folder.path();
+        unpack(&release.folder().join("api.tar.xz"), files)?;
+        let mut cluster = restore(&files.join("ledger.backup"), &files.join("restored")).await?;
+        let listed = cluster
+            .billingctl(&["invoice", "list", "-o", "csv"])
+            .await?;
+        let recorded = fs::read_to_string(files.join("invoices.csv"))?;
+        let [released, today] = [recorded, listed.expect(0, &[])?].map(|csv| {
+            let mut facts = Facts::default();
+            add_csv(&mut facts, "invoices.csv", &csv, Compare::Values);
+            facts
+        });
+        today.check_includes(&released).context(release.version)?;
+        cluster.stop().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! The HTTP API still has every released route, parameter, status and field, and accepts every
+//! request that it accepted. `process/api/manual.rs` checks that the worker follows the same file.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use crate::{
+    facts::Facts,
+    table::{HTTP_API, since},
+};
+
+const TODAY: &str = include_str!("../../docs/reference/openapi.json");
+
+/// Adds what `node` and the nodes below it say. Follows references within `file`.
+fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
+    let add_child = |api: &mut Facts, name: &str, child: &Value| {
+        api.add(subject, format!("has {name}"));
+        if child["required"] == true {
+            api.add(subject, format!("required {name}"));
+        }
+        add_node(api, file, &format!("{subject} {name}"), child);
+    };
+    for (key, value) in node.as_object().into_iter().flatten() {
+        match (key.as_str(), value) {
+            (_, Value::Object(_)) => add_child(api, key, value),
+            ("description" | "summary" | "example" | "deprecated", _) => {}
+            // The parent has this fact.
+            ("required", Value::Bool(_)) => {}
+            ("$ref", Value::String(target)) => {
+                api.add(subject, format!("is {target}"));
+                let target = file.pointer(target.trim_start_matches('#'));
+                add_node(api, file, subject, target.unwrap_or(&Value::Null));
+            }
+            ("allOf", Value::Array(parts)) => {
+                for part in parts {
+                    add_node(api, file, subject, part);
+                }
+            }
+            ("parameters", Value::Array(parameters)) => {
+                for parameter in parameters {
+                    add_child(api, &format!("parameter {}", parameter["name"]), parameter);
+                }
+            }
+            ("enum" | "required", Value::Array(items)) => {
+                for item in items {
+                    api.add(subject, format!("{key} {item}"));
+                }
+            }
+            _ => api.add(subject, format!("{key} {value}")),
+        }
+    }
+}
+
+/// One line for each difference that can break a caller of the released API.
+fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
+    let [released, mut today] = [released, today].map(|file| {
+        let mut api = Facts::default();
+        add_node(&mut api, file, "route", &file["paths"]);
+        api
+    });
+    let gone = released.missing_in(&today);
+    // A released part of a request may gain fields and values. Any other new fact restricts it.
+    today.0.retain(|subject, facts| {
+        facts.retain(|fact| !fact.starts_with("has ") && !fact.starts_with("enum "));
+        released.0.contains_key(subject) && !subject.contains(" responses")
+    });
+    let new = today.missing_in(&released);
+    let gone = gone.iter().map(|fact| format!("gone: {fact}"));
+    gone.chain(new.iter().map(|fact| format!("new: {fact}")))
+        .collect()
+}
+
+#[test]
+fn the_http_api_of_every_release_is_still_there() -> Result<()> {
+    for release in since(HTTP_API) {
+        let released = serde_json::from_slice(&fs::read(release.folder().join("openapi.json"))?)?;
+        let broken = breaking_changes(&released, &serde_json::from_str(TODAY)?);
+        assert!(broken.is_empty(), "{}: {broken:#?}", release.version);
+    }
+    Ok(())
+}
+
+#[test]
+fn only_additions_that_no_caller_notices_are_allowed() -> Result<()> {
+    let released: Value = serde_json::from_str(TODAY)?;
+    let events = "/paths/~1v1~1events/get";
+    let request = "/components/schemas/CreditRequest";
+    let response = "/components/schemas/Entry";
+    let text = json!({ "type": "string" });
+    let required = json!(["kind", "amount_minor", "currency", "id", "test", "note"]);
+    for (is_allowed, object, key, value) in [
+        (true, format!("{request}/properties"), "note", &text),
+        (true, format!("{response}/properties"), "note", &text),
+        (true, response.into(), "required", &required),
+        (false, request.into(), "required", &required),
+        (false, response.into(), "required", &json!(["id"])),
+        (false, format!("{response}/properties"), "test", &text),
+        (false, format!("{request}/properties"), "kind", &json!(null)),
+        (
+            false,
+            format!("{events}/parameters/0"),
+            "required",
+            &json!(true),
+        ),
+        (
+            false,
+            format!("{events}/parameters/0/schema"),
+            "maxLength",
+            &json!(9),
+        ),
+        (false, format!("{events}/responses"), "410", &json!(null)),
+        (false, "/paths".into(), "/v1/events", &json!({ "post": {} })),
+    ] {
+        let mut changed = released.clone();
+        changed.pointer_mut(&object).context("no such object")?[key] = value.clone();
+        let broken = breaking_changes(&released, &changed);
+        assert_eq!(broken.is_empty(), is_allowed, "{object} {key}: {broken:?}");
+    }
+    Ok(())
+}
