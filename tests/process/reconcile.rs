@@ -11,7 +11,6 @@ use billing_testkit::harness::{
 };
 use futures::TryStreamExt;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub struct TestBed {
     pub cluster: Cluster,
@@ -80,22 +79,8 @@ impl TestBed {
 
     /// Returns the id in the provider's response.
     pub async fn post(&self, path: &str, form: &str) -> Result<String> {
-        let body = self.request("POST", path, form).await?;
+        let body = self.provider.call(&format!("POST {path}"), form).await?;
         Ok(body["id"].as_str().unwrap_or_default().to_owned())
-    }
-
-    async fn request(&self, method: &str, path: &str, form: &str) -> Result<Value> {
-        let mut stream = tokio::net::TcpStream::connect(self.provider.address()).await?;
-        let length = form.len();
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {TEST_KEY}\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {length}\r\n\r\n{form}"
-        );
-        stream.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        let (head, body) = response.split_once("\r\n\r\n").context("no response")?;
-        ensure!(head.contains(" 200 "), "{response}");
-        Ok(serde_json::from_str(body)?)
     }
 
     /// Charges without the ledger.
@@ -143,7 +128,7 @@ impl TestBed {
 
     /// The invoices of the PaymentIntents that have this status, in order.
     pub async fn intents(&self, status: &str) -> Result<Vec<String>> {
-        let objects = self.request("GET", "/_config/objects", "").await?;
+        let objects = self.provider.call("GET /_config/objects", "").await?;
         let intents = objects["payment_intents"]
             .as_array()
             .context("no list")?
@@ -470,7 +455,8 @@ async fn consecutive_statements_see_across_their_boundary_and_verify_offline() -
 #[tokio::test]
 async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> {
     let test = TestBed::start(&["--reply-delay-ms", "50..150", "--lose-reply-every", "9"]).await?;
-    test.cluster.submit(invoices(330)).await?;
+    // More than one page of the provider's lists.
+    test.cluster.submit(invoices(110)).await?;
     let mut worker = test
         .provider
         .worker("w", &test.cluster.endpoints(), &["--until-empty"])?;
@@ -480,7 +466,7 @@ async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> 
     })
     .await?;
     test.post("/_config/faults", "rate=3").await?;
-    let all = "330 charged, 0 twice, 0 missing, 0 with another amount\n";
+    let all = "110 charged, 0 twice, 0 missing, 0 with another amount\n";
     test.worker("reconcile --since yesterday")?
         .expect(0, &[all])?;
     Ok(())

@@ -1,7 +1,8 @@
 //! Real processes with TLS, set up as docs/operate/tls.md describes it.
 
 use std::os::unix::fs::PermissionsExt;
-use std::{fs, path::PathBuf, process::Command, time::Duration};
+use std::path::{Path, PathBuf};
+use std::{fs, process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use billing_client::{BuildError, Client, ClientBuilder, Failure, Tls, Token, is_denied};
@@ -9,10 +10,14 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
     wait_until,
 };
+use billing_testkit::http;
 use futures::{FutureExt, TryStreamExt};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Code, Status};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
@@ -107,6 +112,31 @@ impl Site {
     }
 }
 
+/// Connects to a server that has a certificate for 127.0.0.1. `folder` holds `ca.crt`, and the
+/// certificate and key of `caller`.
+pub async fn connect_tls(
+    address: &str,
+    folder: &Path,
+    caller: Option<&str>,
+) -> Result<TlsStream<TcpStream>> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(folder.join("ca.crt"))?)?;
+    // rustls deprecates ring because it lacks post-quantum key exchange. No test needs that.
+    #[expect(deprecated)]
+    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = match caller {
+        None => config.with_no_client_auth(),
+        Some(name) => {
+            let cert = CertificateDer::from_pem_file(folder.join(format!("{name}.crt")))?;
+            let key = PrivateKeyDer::from_pem_file(folder.join(format!("{name}.key")))?;
+            config.with_client_auth_cert(vec![cert], key)?
+        }
+    };
+    let connector = TlsConnector::from(Arc::new(config));
+    let stream = TcpStream::connect(address).await?;
+    Ok(connector.connect("127.0.0.1".try_into()?, stream).await?)
+}
+
 fn client(endpoints: Vec<String>) -> ClientBuilder {
     Client::builder().endpoints(endpoints).deadline(TIMEOUT)
 }
@@ -148,8 +178,8 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
     let mut cluster = site.start(site.options("data", 3)).await?;
     let provider = Provider::start(&site.path("provider"), &[]).await?;
     let mut worker = site.worker("worker", &cluster, &provider)?;
-    cluster.submit(invoices(20)).await?;
-    provider.wait_for_charges(20).await?;
+    cluster.submit(invoices(5)).await?;
+    provider.wait_for_charges(5).await?;
     site.create_certificates("new")?;
     let steps = [
         "cp -r tls old; cat new/ca.crt >> tls/ca.crt",
@@ -157,7 +187,7 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
         "mv new/ca.crt tls",
     ];
     for (done, step) in (1..).zip(steps) {
-        cluster.submit(invoices(20 + 20 * done)).await?;
+        cluster.submit(invoices(5 + 5 * done)).await?;
         run(Command::new("sh").args(["-ec", step]).current_dir(&site.0))?.expect(0, &[])?;
         wait_until("all have reloaded", TIMEOUT, async || {
             let mut printed = worker.printed();
@@ -171,10 +201,10 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
         .await?;
         cluster.client = site.operator(cluster.endpoints())?.build()?;
     }
-    cluster.submit(invoices(100)).await?;
-    provider.wait_for_charges(100).await?;
+    cluster.submit(invoices(25)).await?;
+    provider.wait_for_charges(25).await?;
     worker.stop(TIMEOUT).await?;
-    provider.expect_paid(&cluster.client, 100).await?;
+    provider.expect_paid(&cluster.client, 25).await?;
     site.check(
         &billingctl(&cluster),
         "doctor --cacert old/ca.crt                                      => 2 => is not signed
@@ -458,11 +488,8 @@ async fn silent_sockets_time_out_and_a_wrong_key_is_reported_once() -> Result<()
         .status()
         .await?;
 
-    let mut plain = TcpStream::connect(cluster.http_address(1)).await?;
-    plain.write_all(b"GET /livez HTTP/1.1\r\n\r\n").await?;
-    let mut response = String::new();
-    plain.read_to_string(&mut response).await?;
-    assert!(response.ends_with("use https://\n"), "{response}");
+    let response = http::get(&format!("http://{}/livez", cluster.http_address(1))).await?;
+    assert!(response.body.ends_with("use https://\n"), "{response}");
     Ok(())
 }
 

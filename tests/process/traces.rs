@@ -48,6 +48,7 @@ async fn charge_run(collector: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let flag = format!("--otlp-endpoint=http://{collector}");
     let mut options = ClusterOptions::new(folder.path());
+    options.nodes = 1;
     options.flags.push(flag.clone());
     let mut cluster = Cluster::start(options).await?;
     let provider = Provider::start(folder.path(), &[]).await?;

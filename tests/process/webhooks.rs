@@ -9,9 +9,10 @@ use billing_client::AcquireOptions;
 use billing_client::v1::{GetInvoiceResponse, InvoiceStatus as Status};
 use billing_core::{Outcome, WallTime};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, Signal, TEST_KEY, TIMEOUT, free_ports, invoice,
-    run, wait_for, wait_until,
+    Cluster, ClusterOptions, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run,
+    wait_for, wait_until,
 };
+use billing_testkit::http::Request;
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -74,12 +75,7 @@ impl TestBed {
     }
 
     async fn stripe(&self, path: &str, form: &str) -> Result<Value> {
-        let key = format!("Authorization: Bearer {TEST_KEY}");
-        let answer = post(self.provider.address(), path, &key, form).await?;
-        let body = answer
-            .strip_prefix("200 ")
-            .with_context(|| answer.clone())?;
-        Ok(serde_json::from_str(body)?)
+        self.provider.call(&format!("POST {path}"), form).await
     }
 
     async fn pay_with(&self, method: &str) -> Result<()> {
@@ -137,9 +133,10 @@ impl TestBed {
         self.event("charge.dispute.closed").await
     }
 
+    /// Returns the status, a space and the body.
     async fn send(&self, event: &Value, signature: &str) -> Result<String> {
-        let header = format!("Stripe-Signature: {signature}");
-        post(&self.address, "/stripe", &header, &event.to_string()).await
+        let response = delivery(event, signature).send(&self.address).await?;
+        Ok(response.to_string())
     }
 
     /// Delivers the event. Checks how the answer begins, and the invoice's status right after it.
@@ -171,26 +168,19 @@ fn sign(secret: &str, event: &Value, age_s: u64) -> Result<String> {
     Ok(format!("t={time},v1={}", hex::encode(signature)))
 }
 
-async fn post(address: &str, path: &str, header: &str, body: &str) -> Result<String> {
-    let head = format!("POST {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{header}");
-    let length = body.len();
-    exchange(
-        address,
-        &format!("{head}\r\nContent-Length: {length}\r\n\r\n{body}"),
-    )
-    .await
+fn delivery(event: &Value, signature: &str) -> Request {
+    let request = Request::new("POST /stripe").json(event);
+    request.header("Stripe-Signature", signature)
 }
 
-/// Returns the status and the body, or an empty text if the server only closes the connection.
-async fn exchange(address: &str, request: &str) -> Result<String> {
+/// Sends only the start of a request. Returns all that the server sends before it closes the
+/// connection.
+async fn send_unfinished(address: &str, start: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(request.as_bytes()).await?;
+    stream.write_all(start.as_bytes()).await?;
     let mut response = String::new();
     tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;
-    let parts = response.split_once("\r\n\r\n");
-    Ok(parts.map_or(String::new(), |(head, body)| {
-        format!("{} {body}", &head[9..12])
-    }))
+    Ok(response)
 }
 
 fn object_id(event: &Value) -> &str {
@@ -473,19 +463,19 @@ async fn forged_and_foreign_events_pay_nothing() -> Result<()> {
 async fn limits_and_outages_lose_no_event() -> Result<()> {
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
-    let long_header = format!("X: {}", "x".repeat(32 * 1024));
-    assert_eq!(post(&test.address, "/", &long_header, "").await?, "431 ");
+    let long = Request::new("POST /").header("X", &"x".repeat(32 * 1024));
+    assert_eq!(long.send(&test.address).await?.status, 431);
     test.cluster.kill(1)?;
     let (address, signature) = (&test.address, sign(SECRET, &success, 0)?);
     let (large, slow_head, slow_body, unrecorded) = tokio::try_join!(
-        exchange(address, "POST / HTTP/1.1\r\nContent-Length: 524289\r\n\r\n"),
-        exchange(address, "POST / HT"),
-        exchange(address, "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"),
+        send_unfinished(address, "POST / HTTP/1.1\r\nContent-Length: 524289\r\n\r\n"),
+        send_unfinished(address, "POST / HT"),
+        send_unfinished(address, "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"),
         test.send(&success, &signature),
     )?;
     assert_eq!(
-        [&large[..3], &slow_head, &slow_body, &unrecorded[..3]],
-        ["413", "", "", "503"]
+        [&large[..12], &slow_head, &slow_body, &unrecorded[..3]],
+        ["HTTP/1.1 413", "", "", "503"]
     );
     test.cluster.start_node(1)?;
     test.cluster.wait_for_leader().await?;
@@ -504,11 +494,7 @@ async fn slow_senders_do_not_delay_an_event() -> Result<()> {
             .await?;
         slow.push(stream);
     }
-    assert!(
-        post(&test.address, "/", "X: y", "")
-            .await?
-            .starts_with("400")
-    );
+    assert!(test.send(&success, "").await?.starts_with("400"));
     // The newest slow sender can still finish, so that request did not wait for a time-out.
     let newest = slow.last_mut().context("no sender")?;
     newest.write_all(b"}").await?;
@@ -521,16 +507,16 @@ async fn a_stopping_worker_answers_the_event_that_it_is_recording() -> Result<()
     let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
     let failure = test.event(FAILED).await?;
     test.provider.process().signal(Signal::STOP)?;
-    let header = format!("Stripe-Signature: {}", sign(SECRET, &failure, 0)?);
-    let (address, body) = (test.address.clone(), failure.to_string());
-    let (answer, ()) = tokio::try_join!(post(&address, "/", &header, &body), async {
+    let request = delivery(&failure, &sign(SECRET, &failure, 0)?);
+    let address = test.address.clone();
+    let (answer, ()) = tokio::try_join!(request.send(&address), async {
         test.wait_for(Status::Charging).await?;
         test.worker.signal(Signal::TERM)?;
         let closed = async || Ok(TcpStream::connect(&address).await.is_err());
         wait_until("the worker stops listening", TIMEOUT, closed).await?;
         test.provider.process().signal(Signal::CONT)
     })?;
-    assert_eq!(answer, "200 recorded\n");
+    assert_eq!(answer.to_string(), "200 recorded\n");
     test.worker.expect_exit(0, &[]).await
 }
 

@@ -1,19 +1,17 @@
 //! Compares the ledger with the payment provider's own records ("books"): was each invoice charged
 //! exactly once?
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use billing_client::{Client, v1};
-use bytes::Bytes;
 use futures::TryStreamExt;
-use http_body_util::{BodyExt, Empty};
-use hyper_util::{client::legacy::Client as HttpClient, rt::TokioExecutor};
 use serde::Deserialize;
+
+use crate::http;
 
 /// The most invoices or leases that a list call returns at once.
 pub const PAGE_SIZE: u32 = 1_000;
-const ASK_WITHIN: Duration = Duration::from_secs(30);
 /// The sandbox files charges without an invoice in their metadata under this name.
 const NO_INVOICE: &str = "?";
 
@@ -35,20 +33,11 @@ pub struct Books {
 
 /// Reads the books of the sandbox at `address` (`host:port`).
 pub async fn ask(address: &str) -> Result<Books> {
-    let http = HttpClient::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
-    let uri = format!("http://{address}/_config/books").parse()?;
-    let asked = async {
-        let response = http.get(uri).await?;
-        if !response.status().is_success() {
-            bail!("answered {}", response.status());
-        }
-        Ok(response.into_body().collect().await?.to_bytes())
-    };
-    let body = tokio::time::timeout(ASK_WITHIN, asked)
+    let response = http::get(&format!("http://{address}/_config/books"))
         .await
-        .unwrap_or_else(|_| bail!("no answer within {ASK_WITHIN:?}"))
+        .and_then(http::Response::ok)
         .with_context(|| format!("cannot read the provider's books at {address}"))?;
-    serde_json::from_slice(&body).context("cannot parse the provider's books")
+    serde_json::from_str(&response.body).context("cannot parse the provider's books")
 }
 
 /// One invoice as the ledger has it.

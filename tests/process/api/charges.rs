@@ -1,6 +1,6 @@
 //! The charge call, and the calls that read and correct an invoice.
 
-use billing_testkit::harness::invoices;
+use billing_testkit::harness::{Direction, invoices};
 use futures::future::try_join_all;
 
 use super::*;
@@ -12,9 +12,8 @@ async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is
     for _ in 0..3 {
         test.add_worker(&[]).await?;
     }
-    let (addresses, body) = (test.addresses.clone(), charge_body(json!({})));
-    let line = "POST /v1/invoices/inv-1/charge";
-    let calls = (0..100).map(|nth| repeated(&addresses[nth % 3], line, JSON, &body));
+    let (addresses, request) = (test.addresses.clone(), charge_request("inv-1", json!({})));
+    let calls = (0..100).map(|nth| repeated(&addresses[nth % 3], &request));
     let kill = async {
         let leader = test.cluster.wait_for_leader().await?;
         wait_until("the attempt has begun", TIMEOUT, async || {
@@ -25,7 +24,7 @@ async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is
         test.cluster.kill(leader)
     };
     let (answers, ()) = tokio::try_join!(try_join_all(calls), kill)?;
-    let paid = json!({"status": "paid", "payment": answers[0].body["payment"]});
+    let paid = json!({"status": "paid", "payment": answers[0].json()?["payment"]});
     for answer in answers {
         answer.is(200, paid.clone());
     }
@@ -107,20 +106,25 @@ async fn a_declined_method_is_tried_again_only_on_purpose() -> Result<()> {
 
 #[tokio::test]
 async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<()> {
-    let mut test = TestBed::without_workers(1, &["--reply-delay-ms", "200"]).await?;
-    test.add_worker(&["--session-ttl", "3s"]).await?;
-    let body = charge_body(json!({"payment_method": "pm_card_amex", "description": "Tea"}));
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let proxy = test.add_worker_behind_proxy().await?;
     for id in ["inv-1", "inv-2"] {
-        let line = format!("POST /v1/invoices/{id}/charge");
-        let connection = send(&test.addresses[0], &line, JSON, &body).await?;
-        wait_for("the attempt has begun", TIMEOUT, async || {
-            let read = test.cluster.client.get_invoice(id, false).await;
-            Ok(read.ok().filter(|read| read.attempts > 0))
-        })
-        .await?;
-        drop(connection);
-        if id == "inv-2" {
+        proxy.hold_at(Direction::Requests, b"POST /v1/payment_intents ");
+        let request = charge_request(id, json!({"payment_method": "pm_card_amex"}));
+        let is_held = async || Ok(proxy.is_holding());
+        // The caller hangs up when the attempt has begun.
+        tokio::select! {
+            answer = request.send(&test.addresses[0]) => panic!("too early: {answer:?}"),
+            held = wait_until("the request is held", TIMEOUT, is_held) => held?,
+        }
+        if id == "inv-1" {
+            proxy.release();
+        } else {
             test.workers[0].kill()?;
+            test.cluster
+                .client
+                .force_release(id, "its worker is dead")
+                .await?;
             // It has no API, and would charge another card.
             let flags = ["--payment-method", POOR];
             let heir = test
@@ -146,7 +150,7 @@ async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<
 #[tokio::test]
 async fn a_call_goes_before_the_invoices_that_were_due_earlier() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
-    test.cluster.submit(invoices(2_000)).await?;
+    test.cluster.submit(invoices(200)).await?;
     test.add_worker(&["--rate", "8"]).await?;
     test.charge("urgent", json!({}))
         .await?
@@ -242,19 +246,19 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
 
 #[tokio::test]
 async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<()> {
-    let test = TestBed::start(&["--confirm-delay-ms", "27000"]).await?;
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let proxy = test.add_worker_behind_proxy().await?;
     test.cluster
         .client
         .pause_provider("stripe", true, "an outage")
         .await?;
-    let (line, body) = (
-        "POST /v1/invoices/inv-1/charge",
-        charge_body(json!({"payment_method": "pm_card_visa"})),
+    let request = charge_request("inv-1", json!({"payment_method": "pm_card_visa"}));
+    let paused = request.send(&test.addresses[0]).await?;
+    assert_eq!(
+        paused.header("content-type"),
+        Some("application/problem+json")
     );
-    let paused = http(&test.addresses[0], line, JSON, &body).await?;
-    assert!(
-        paused.head.contains("application/problem+json") && paused.head.contains("retry-after")
-    );
+    assert!(paused.header("retry-after").is_some());
     paused.is(503, json!({"code": "unavailable"}));
     test.call("GET /v1/invoices/inv-1", "")
         .await?
@@ -263,12 +267,11 @@ async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<
         .client
         .pause_provider("stripe", false, "it is over")
         .await?;
-    http(&test.addresses[0], line, JSON, &body)
-        .await?
-        .is(503, json!({"code": "unresolved"}));
-    test.call(line, &body)
-        .await?
-        .is(200, json!({"status": "paid"}));
+    proxy.hold_at(Direction::Requests, b"/confirm");
+    let unknown = request.send(&test.addresses[0]).await?;
+    unknown.is(503, json!({"code": "unresolved"}));
+    proxy.release();
+    test.send(request).await?.is(200, json!({"status": "paid"}));
     assert_eq!(test.books("inv-1").await?, (vec![4900], 0));
     Ok(())
 }

@@ -66,13 +66,11 @@ async fn the_examples_charge() -> Result<()> {
 #[tokio::test]
 async fn the_answers_fit_the_openapi_file() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
-    let bearer = format!("Bearer {}", test.token("application,accounting")?);
+    let token = test.token("application,accounting")?;
     let hashes = test.folder.path().join("tokens").display().to_string();
     test.add_worker(&["--api-token-hashes", &hashes]).await?;
-    let header = format!("Authorization: {bearer}");
-    let served = http(&test.addresses[0], "GET /openapi.json", &header, "")
-        .await?
-        .is(200, json!({}));
+    let request = Request::new("GET /openapi.json").bearer(&token);
+    let served = test.send(request).await?.is(200, json!({}));
     let served = serde_json::to_string_pretty(&served)? + "\n";
     let copy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/openapi.json");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -86,7 +84,7 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     if !require_command(&python(), &["-c", "import schemathesis"]) {
         return Ok(());
     }
-    let settings = format!("headers = {{ Authorization = \"{bearer}\" }}");
+    let settings = format!("headers = {{ Authorization = \"Bearer {token}\" }}");
     std::fs::write(test.folder.path().join("schemathesis.toml"), settings)?;
     let mut command = Command::new(python());
     command.current_dir(test.folder.path());

@@ -8,15 +8,12 @@ mod stripe;
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, TEST_KEY, TIMEOUT, binary, free_ports, run,
+    Cluster, ClusterOptions, HoldingProxy, Process, Provider, TIMEOUT, binary, free_ports, run,
     wait_for, wait_until,
 };
+use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-const JSON: &str = "Content-Type: application/json";
-const FORM: &str = "Content-Type: application/x-www-form-urlencoded";
 const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 const SECURE: &str = "pm_card_authenticationRequired";
 
@@ -28,23 +25,21 @@ struct TestBed {
     folder: tempfile::TempDir,
 }
 
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    /// In lower case.
-    head: String,
-    body: Value,
+trait Expect {
+    /// Fails unless the response has this status, and its body has all that `wanted` has. Returns
+    /// the body.
+    fn is(&self, status: u16, wanted: Value) -> Value;
 }
 
-impl Answer {
-    /// Fails unless it has this status, and the body has all that `wanted` has.
+impl Expect for Response {
     #[track_caller]
-    fn is(self, status: u16, wanted: Value) -> Value {
+    fn is(&self, status: u16, wanted: Value) -> Value {
+        let body = self.json().unwrap_or_default();
         assert!(
-            self.status == status && has(&self.body, &wanted),
-            "{self:#?}\nis not {status} {wanted}"
+            self.status == status && has(&body, &wanted),
+            "{self}\nis not {status} {wanted}"
         );
-        self.body
+        body
     }
 }
 
@@ -55,54 +50,22 @@ fn has(found: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// `line`: method and path. `headers` are separated by line breaks.
-async fn send(address: &str, line: &str, headers: &str, body: &str) -> Result<TcpStream> {
-    let host = if headers.contains("Host:") {
-        ""
-    } else {
-        "Host: localhost\r\n"
-    };
-    let headers: String = headers
-        .lines()
-        .flat_map(|header| [header, "\r\n"])
-        .collect();
-    let length = body.len();
-    let head =
-        format!("{line} HTTP/1.1\r\n{host}{headers}Connection: close\r\nContent-Length: {length}");
-    let mut stream = TcpStream::connect(address).await?;
-    stream
-        .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
-        .await?;
-    Ok(stream)
-}
-
-async fn http(address: &str, line: &str, headers: &str, body: &str) -> Result<Answer> {
-    let (mut stream, mut text) = (send(address, line, headers, body).await?, String::new());
-    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut text)).await??;
-    let (head, body) = text.split_once("\r\n\r\n").context("no answer")?;
-    Ok(Answer {
-        status: head[9..12].parse()?,
-        head: head.to_lowercase(),
-        body: serde_json::from_str(body).unwrap_or_default(),
-    })
-}
-
 /// Repeats a call that gets 503, as the manual says.
-async fn repeated(address: &str, line: &str, headers: &str, body: &str) -> Result<Answer> {
-    wait_for(line, TIMEOUT, async || {
-        let answer = http(address, line, headers, body).await?;
-        Ok(Some(answer).filter(|answer| answer.status != 503))
+async fn repeated(address: &str, request: &Request) -> Result<Response> {
+    wait_for("the status is not 503", TIMEOUT, async || {
+        let response = request.send(address).await?;
+        Ok(Some(response).filter(|response| response.status != 503))
     })
     .await
 }
 
 /// A charge of 49 euros with these further fields.
-fn charge_body(more: Value) -> String {
+fn charge_request(id: &str, more: Value) -> Request {
     let mut body = json!({"amount_minor": 4900, "currency": "EUR", "customer": "cus_42"});
     for (name, value) in more.as_object().into_iter().flatten() {
         body[name] = value.clone();
     }
-    body.to_string()
+    Request::new(&format!("POST /v1/invoices/{id}/charge")).json(&body)
 }
 
 impl TestBed {
@@ -127,12 +90,24 @@ impl TestBed {
     }
 
     async fn add_worker(&mut self, flags: &[&str]) -> Result<()> {
+        let provider = self.provider.address().to_owned();
+        self.add_worker_through(&provider, flags).await
+    }
+
+    /// Adds a worker whose requests to the provider the test can hold back.
+    async fn add_worker_behind_proxy(&mut self) -> Result<HoldingProxy> {
+        let proxy = HoldingProxy::in_front_of(&[self.provider.address().to_owned()]).await?;
+        self.add_worker_through(&proxy.addresses()[0], &[]).await?;
+        Ok(proxy)
+    }
+
+    async fn add_worker_through(&mut self, provider: &str, flags: &[&str]) -> Result<()> {
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let name = format!("worker-{}", self.workers.len());
         let flags = [&["--api-listen", &address, "--log", "debug,h2=off"], flags].concat();
-        let mut worker = self
-            .provider
-            .worker(&name, &self.cluster.endpoints(), &flags)?;
+        let mut worker =
+            self.provider
+                .worker_through(provider, &name, &self.cluster.endpoints(), &flags)?;
         worker.wait_for_words("serving the API").await?;
         worker.wait_for_words("session opened").await?;
         self.workers.push(worker);
@@ -158,40 +133,29 @@ impl TestBed {
     }
 
     /// At the newest worker.
-    async fn call(&self, line: &str, body: &str) -> Result<Answer> {
-        repeated(
-            self.addresses.last().context("no worker")?,
-            line,
-            JSON,
-            body,
-        )
-        .await
+    async fn send(&self, request: Request) -> Result<Response> {
+        repeated(self.addresses.last().context("no worker")?, &request).await
     }
 
-    async fn charge(&self, id: &str, more: Value) -> Result<Answer> {
-        self.call(
-            &format!("POST /v1/invoices/{id}/charge"),
-            &charge_body(more),
-        )
-        .await
+    async fn call(&self, line: &str, body: &str) -> Result<Response> {
+        self.send(Request::new(line).body("application/json", body))
+            .await
+    }
+
+    async fn charge(&self, id: &str, more: Value) -> Result<Response> {
+        self.send(charge_request(id, more)).await
     }
 
     async fn wait_for_status(&self, id: &str, status: &str) -> Result<()> {
         let line = format!("GET /v1/invoices/{id}");
-        let has_it = async || Ok(self.call(&line, "").await?.body["status"] == status);
+        let has_it = async || Ok(self.call(&line, "").await?.json()?["status"] == status);
         wait_until(status, TIMEOUT, has_it).await
-    }
-
-    async fn stripe(&self, line: &str, form: &str) -> Result<Value> {
-        let headers = format!("{FORM}\nAuthorization: Bearer {TEST_KEY}");
-        let answer = http(self.provider.address(), line, &headers, form).await?;
-        ensure!(answer.status == 200, "{answer:?}");
-        Ok(answer.body)
     }
 
     async fn intent(&self, id: &Value) -> Result<Value> {
         let id = id.as_str().context("no PaymentIntent")?;
-        self.stripe(&format!("GET /v1/payment_intents/{id}"), "")
+        self.provider
+            .call(&format!("GET /v1/payment_intents/{id}"), "")
             .await
     }
 

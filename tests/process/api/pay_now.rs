@@ -7,7 +7,7 @@ use super::*;
 const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 
 /// Confirms as Stripe.js does.
-async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Answer> {
+async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Response> {
     let text = |name| form[name].as_str().context(name);
     let line = format!(
         "POST /v1/payment_intents/{}/confirm",
@@ -17,8 +17,8 @@ async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Answer> {
         "client_secret={}&payment_method={method}",
         text("client_secret")?
     );
-    let headers = format!("{FORM}\nAuthorization: Bearer pk_test_shop");
-    http(test.provider.address(), &line, &headers, &body).await
+    let request = Request::new(&line).bearer("pk_test_shop").form(&body);
+    request.send(test.provider.address()).await
 }
 
 #[tokio::test]
@@ -37,19 +37,20 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
 
     let offered = json!({"status": "awaiting_customer", "payment_intent": object});
     let form = test.call(PAY_NOW, "").await?.is(200, offered.clone());
-    let line = "POST /v1/invoices/inv-1/charge";
-    let charge = http(&test.addresses[0], line, JSON, &charge_body(json!({}))).await?;
+    let charge = charge_request("inv-1", json!({}));
+    let charge = charge.send(&test.addresses[0]).await?;
     charge.is(503, json!({"code": "unresolved"}));
     confirm(&test, &form, POOR).await?.is(402, json!({}));
     confirm(&test, &form, SECURE)
         .await?
         .is(200, json!({"status": "requires_action"}));
     test.call(PAY_NOW, "").await?.is(200, offered);
-    test.stripe(
-        &format!("POST /_config/authenticate/{id}"),
-        "outcome=success",
-    )
-    .await?;
+    test.provider
+        .call(
+            &format!("POST /_config/authenticate/{id}"),
+            "outcome=success",
+        )
+        .await?;
 
     test.call(PAY_NOW, "")
         .await?

@@ -8,12 +8,12 @@ const CHARGE: &str = "amount=4900&currency=eur&customer=cus_42&confirm=true&off_
 #[tokio::test]
 async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let create = async |form: String| repeated(&test.addresses[0], CREATE, FORM, &form).await;
+    let create = async |form: String| test.send(Request::new(CREATE).form(&form)).await;
     let declined = create(format!(
         "{CHARGE}&payment_method={POOR}&metadata[plan]=gold"
     ))
     .await?;
-    assert!(declined.head.contains("stripe-should-retry: false"));
+    assert_eq!(declined.header("stripe-should-retry"), Some("false"));
     let intent = json!({"status": "requires_payment_method", "client_secret": null});
     let error = json!({"type": "card_error", "decline_code": "insufficient_funds", "payment_intent": intent});
     declined.is(402, json!({"error": error}));
@@ -23,7 +23,7 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let paid = json!({"status": "succeeded", "metadata": {"plan": "gold"}, "latest_charge": {"paid": true}});
     let id = create(form).await?.is(200, paid)["id"].clone();
     let again = create(format!("{CHARGE}&expand[0]=nonsense")).await?;
-    assert!(again.head.contains("idempotent-replayed: true"));
+    assert_eq!(again.header("idempotent-replayed"), Some("true"));
     again.is(200, json!({"id": id}));
     let other = create(CHARGE.replace("4900", "4901")).await?;
     other.is(400, json!({"error": {"type": "idempotency_error"}}));
@@ -44,7 +44,6 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
 #[tokio::test]
 async fn what_billingd_cannot_promise_is_refused_by_name() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let address = &test.addresses[0];
     for (form, param) in [
         (format!("{CHARGE}&capture_method=manual"), "capture_method"),
         (format!("{CHARGE}&amount=1"), "amount"),
@@ -58,25 +57,27 @@ async fn what_billingd_cannot_promise_is_refused_by_name() -> Result<()> {
             "metadata[invoice_id]",
         ),
     ] {
-        http(address, CREATE, FORM, &form)
+        test.send(Request::new(CREATE).form(&form))
             .await?
             .is(400, json!({"error": {"param": param}}));
     }
-    for (line, header, named) in [
-        (CREATE, "Stripe-Account: acct_1", "stripe-account"),
-        ("POST /v1/refunds", "X: y", "POST /v1/refunds"),
+    let cancel = Request::new("POST /v1/invoices/in_1/cancel");
+    for (request, named) in [
         (
-            "GET /v1/customers/../balance",
-            "X: y",
+            Request::new(CREATE).header("Stripe-Account", "acct_1"),
+            "stripe-account",
+        ),
+        (Request::new("POST /v1/refunds"), "POST /v1/refunds"),
+        (
+            Request::new("GET /v1/customers/../balance"),
             "/v1/customers/../balance",
         ),
         (
-            "POST /v1/invoices/in_1/cancel",
-            "X-Stripe-Client-User-Agent: {}",
+            cancel.header("X-Stripe-Client-User-Agent", "{}"),
             "/v1/invoices/in_1",
         ),
     ] {
-        let refused = http(address, line, &format!("{FORM}\n{header}"), CHARGE).await?;
+        let refused = test.send(request.form(CHARGE)).await?;
         let message = refused.is(400, json!({}))["error"]["message"].to_string();
         assert!(message.contains(named), "{message}");
     }

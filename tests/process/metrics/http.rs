@@ -2,33 +2,17 @@
 
 use anyhow::{Context, Result};
 use billing_testkit::harness::{TIMEOUT, wait_until};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use billing_testkit::http::{self, Request};
 
 /// Sends a request such as `GET /livez`. Returns the status, a space and the body.
 pub async fn ask(address: &str, request: &str) -> Result<String> {
-    send(address, request, "").await
-}
-
-/// As [`ask`], with a body.
-pub async fn send(address: &str, request: &str, body: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let length = body.len();
-    let request =
-        format!("{request} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n{body}");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;
-    let (head, body) = response.split_once("\r\n\r\n").context("no response")?;
-    let status = head.split(' ').nth(1).context("no status")?;
-    Ok(format!("{status} {body}"))
+    Ok(Request::new(request).send(address).await?.to_string())
 }
 
 /// The body of a response with status 200.
 pub async fn get(address: &str, path: &str) -> Result<String> {
-    let answer = ask(address, &format!("GET {path}")).await?;
-    let body = answer.strip_prefix("200 ").map(str::to_owned);
-    body.context(answer)
+    let response = http::get(&format!("http://{address}{path}")).await?;
+    Ok(response.ok()?.body)
 }
 
 /// Waits until status and body begin with `expected`.

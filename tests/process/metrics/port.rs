@@ -8,6 +8,7 @@ use billing_client::Client;
 use billing_testkit::harness::{
     HTTP_LISTEN, Output, Process, Signal, TIMEOUT, binary, free_ports, is_free, run, wait_until,
 };
+use billing_testkit::http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -176,15 +177,8 @@ async fn connections_their_silence_and_their_headers_are_bounded() -> Result<()>
         let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await?;
     }
 
-    let mut stream = TcpStream::connect(&setup.http).await?;
-    let long = format!(
-        "GET /livez HTTP/1.1\r\nX: {}\r\n\r\n",
-        "x".repeat(64 * 1024)
-    );
-    stream.write_all(long.as_bytes()).await?;
-    let mut status = [0; 12];
-    stream.read_exact(&mut status).await?;
-    assert_eq!(&status, b"HTTP/1.1 431");
+    let long = Request::new("GET /livez").header("X", &"x".repeat(64 * 1024));
+    assert_eq!(long.send(&setup.http).await?.status, 431);
     Ok(())
 }
 

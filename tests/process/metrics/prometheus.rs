@@ -12,6 +12,7 @@ use billing_testkit::harness::{
     Cluster, Output, Process, Provider, TIMEOUT, binary, free_ports, invoice, invoices, run,
     wait_until,
 };
+use billing_testkit::http::Request;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -19,6 +20,7 @@ use tokio::net::TcpListener;
 use super::http::{ask, get, value, wait_for_answer};
 use super::port::NodeSetup;
 use super::values::cluster;
+use crate::tls::connect_tls;
 
 const MONITORING: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -201,9 +203,6 @@ fn each_alert_passes_its_unit_test() -> Result<()> {
 
 #[tokio::test]
 async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
-    if is_missing("curl") {
-        return Ok(());
-    }
     let setup = NodeSetup::new()?;
     let _node = secure_node(&setup).await?;
     billingctl(
@@ -213,19 +212,17 @@ async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
     // More unfinished handshakes than the port takes connections.
     let silent = (0..300).map(|_| std::net::TcpStream::connect(&setup.http));
     let _silent = silent.collect::<Result<Vec<_>, _>>()?;
-    for (path, flags, status) in [
-        ("livez", "", "200"),
-        ("readyz", "", "200"),
-        ("metrics", "", "401"),
-        ("metrics", "--oauth2-bearer unknown", "401"),
-        ("metrics", "--cert ana.crt --key ana.key", "200"),
+    let metrics = || Request::new("GET /metrics");
+    for (request, caller, status) in [
+        (Request::new("GET /livez"), None, 200),
+        (Request::new("GET /readyz"), None, 200),
+        (metrics(), None, 401),
+        (metrics().bearer("unknown"), None, 401),
+        (metrics(), Some("ana"), 200),
     ] {
-        let flags = format!("--noproxy * --cacert ca.crt -o body -w %{{http_code}} {flags}");
-        let mut curl = Command::new("curl");
-        curl.current_dir(setup.folder())
-            .args(flags.split_whitespace());
-        let found = run(curl.arg(format!("https://{}/{path}", setup.http)))?;
-        assert_eq!(found.expect(0, &[])?, status, "{path} {flags}");
+        let stream = connect_tls(&setup.http, setup.folder(), caller).await?;
+        let response = request.send_over(stream).await?;
+        assert_eq!(response.status, status, "{request:?} {caller:?}");
     }
     assert!(get(&setup.http, "/livez").await.is_err(), "plain text");
     Ok(())

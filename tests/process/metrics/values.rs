@@ -9,7 +9,7 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, Provider, TIMEOUT, free_ports, invoice, invoices,
 };
 
-use super::http::{get, send, value, wait_for_answer, wait_for_value};
+use super::http::{get, value, wait_for_answer, wait_for_value};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -135,8 +135,7 @@ async fn a_worker_reports_its_troubles_with_provider_and_cluster() -> Result<()>
     wait_for_value(&http, &answers("no_response"), 1.0).await?;
     // A shorter `Retry-After` may only lower the gate's rate.
     let refusing = "refuse_all=429&retry_after_s=2";
-    let set = send(provider.address(), "POST /_config/faults", refusing).await?;
-    ensure!(set.starts_with("200 "), "{set}");
+    provider.call("POST /_config/faults", refusing).await?;
     wait_for_value(&http, "gate_pause_seconds", 0.1).await?;
     provider.process().kill()?;
     wait_for_value(&http, &answers("not_connected"), 1.0).await?;

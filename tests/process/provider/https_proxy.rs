@@ -3,15 +3,13 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Output, Process, Provider, binary, invoice,
-};
+use billing_testkit::harness::{Output, Process, Provider, binary, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
-use super::front::TlsProxy;
+use super::{front::TlsProxy, one_node};
 
 /// Only the test's proxy knows this name.
 const PROVIDER_HOST: &str = "provider.invalid";
@@ -51,7 +49,7 @@ async fn start_proxy(front: &TlsProxy) -> Result<String> {
 #[tokio::test]
 async fn a_worker_charges_through_the_proxy_and_never_shows_its_password() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+    let mut cluster = one_node(folder.path()).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let right = TlsProxy::start(provider.address(), folder.path(), PROVIDER_HOST, false).await?;
@@ -68,7 +66,7 @@ async fn a_worker_charges_through_the_proxy_and_never_shows_its_password() -> Re
             .args(["--endpoints", &cluster.endpoints().join(",")])
             .args(["--provider-url", &format!("https://{PROVIDER_HOST}")])
             .args(["--provider-ca", &front.authority])
-            .args(["--until-empty", "--patience", "1s", "--log", "trace"])
+            .args(["--until-empty", "--patience", "0s", "--log", "trace"])
             .env("BILLING_PROVIDER_KEY", "sk_test_hidden")
             .env("HTTPS_PROXY", format!("http://ana:{password}@{proxy}"))
             .env("NO_PROXY", "other.invalid");

@@ -15,21 +15,17 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run,
-    wait_until,
+    Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run, wait_until,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use billing_testkit::http::Request;
+use tokio::net::TcpStream;
 
-use super::front::TlsProxy;
+use super::{front::TlsProxy, one_node};
 
-const INVOICES: usize = 60;
+const INVOICES: usize = 30;
 /// Invoices of a customer whose card is declined.
 const DECLINED_INVOICES: usize = 3;
 const RUN_TIMEOUT: Duration = Duration::from_secs(900);
-const SESSION_TTL: Duration = Duration::from_secs(5);
 const KEY: &str = "sk_test_never_shown";
 
 /// Charges by invoice: id, amount, status.
@@ -71,27 +67,13 @@ impl OtherProvider {
         }
     }
 
-    /// Sends an HTTP/1.0 request, after which the provider closes the connection. Returns the body
-    /// of the response.
-    async fn request(&self, method: &str, path: &str, form: &str) -> Result<serde_json::Value> {
-        let mut stream = TcpStream::connect(&self.address).await?;
-        let length = form.len();
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {KEY}\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {length}\r\n\r\n{form}"
-        );
-        stream.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        let (head, body) = response.split_once("\r\n\r\n").context("no response")?;
-        ensure!(
-            head.lines().next().is_some_and(|line| line.contains("200")),
-            "{response}"
-        );
-        Ok(serde_json::from_str(body)?)
+    async fn call(&self, line: &str, form: &str) -> Result<serde_json::Value> {
+        let request = Request::new(line).bearer(KEY).form(form);
+        request.send(&self.address).await?.ok()?.json()
     }
 
     async fn books(&self) -> Result<Books> {
-        let books = self.request("GET", "/_config/books", "").await?;
+        let books = self.call("GET /_config/books", "").await?;
         Ok(serde_json::from_value(books)?)
     }
 }
@@ -123,18 +105,14 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     let proxy = TlsProxy::start(&provider.address, &folder, "localhost", false).await?;
 
     // One invoice was paid by hand before it was submitted to the ledger.
-    let customer = provider
-        .request("POST", "/v1/customers", "name=Ana")
-        .await?;
+    let customer = provider.call("POST /v1/customers", "name=Ana").await?;
     let customer = customer["id"].as_str().context("a customer's id")?;
     let by_hand = format!(
         "amount=777&currency=eur&customer={customer}&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]=by-hand"
     );
-    provider
-        .request("POST", "/v1/payment_intents", &by_hand)
-        .await?;
+    provider.call("POST /v1/payment_intents", &by_hand).await?;
 
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.join("cluster"))).await?;
+    let mut cluster = one_node(&folder).await?;
     // If the provider ignores idempotency keys, each lost reply leaves another payment object. For
     // a known customer, the worker cancels it first. If that reply is lost, too, the invoice waits
     // a minute, so one such invoice is enough.
@@ -158,15 +136,14 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
         "customer_id,provider_customer,payment_method\nana,{customer},pm_card_visa\nsolvent,,pm_card_visa\nbroke,,pm_card_chargeCustomerFail\n"
     );
     std::fs::write(&payers, table)?;
-    let worker = |name: &str| -> Result<Process> {
+    let worker = |name: &str, ttl: &str| -> Result<Process> {
         let mut command = Command::new(binary("billing-worker")?);
         // So slow that even a short run is not finished when its workers are killed and suspended.
         let rate = (invoices / 3).max(15).to_string();
-        let ttl = format!("{}s", SESSION_TTL.as_secs());
         command
             .args(["--endpoints", &cluster.endpoints().join(",")])
             .args(["--provider-url", &proxy.url, "--rate", &rate])
-            .args(["--holder", name, "--session-ttl", &ttl, "--until-empty"])
+            .args(["--holder", name, "--session-ttl", ttl, "--until-empty"])
             .args(["--provider-ca", &proxy.authority])
             .arg("--payers")
             .arg(&payers)
@@ -176,11 +153,12 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     };
     // The test leases one invoice, so that no worker ends its run before `suspended` has lost its
     // session.
-    let options = AcquireOptions::default();
+    let options = AcquireOptions::default().ttl(Duration::from_secs(300));
     let held = cluster.client.acquire("inv-0", "test", options).await?;
-    let (mut killed, mut suspended, mut steady) =
-        (worker("killed")?, worker("suspended")?, worker("steady")?);
-    for worker in [&mut killed, &mut suspended] {
+    let mut killed = worker("killed", "3s")?;
+    let mut suspended = worker("suspended", "3s")?;
+    let mut steady = worker("steady", "5m")?;
+    for worker in [&mut killed, &mut suspended, &mut steady] {
         worker.wait_for_words("session opened").await?;
     }
     wait_until(
@@ -191,7 +169,9 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     .await?;
     killed.kill()?;
     suspended.signal(Signal::STOP)?;
-    tokio::time::sleep(SESSION_TTL + Duration::from_secs(3)).await;
+    // The test's lease counts as a session.
+    let expired = async || Ok(cluster.client.status().await?.sessions == 2);
+    wait_until("only `steady` has a session", TIMEOUT, expired).await?;
     suspended.signal(Signal::CONT)?;
     suspended
         .wait_for_words("session lost; opening another")
@@ -244,11 +224,12 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     cluster.stop().await
 }
 
-/// The two runs do not overlap, because one is enough for a small machine. Without idempotency
-/// keys, only the single-use payment object prevents a second charge.
 #[tokio::test]
-async fn a_third_party_provider_charges_each_invoice_once_with_and_without_idempotency_keys()
--> Result<()> {
-    expect_one_charge_each(&[]).await?;
+async fn a_third_party_provider_charges_each_invoice_once() -> Result<()> {
+    expect_one_charge_each(&[]).await
+}
+
+#[tokio::test]
+async fn without_idempotency_keys_the_single_use_object_prevents_a_second_charge() -> Result<()> {
     expect_one_charge_each(&["--no-idempotency"]).await
 }

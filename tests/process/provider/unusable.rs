@@ -5,15 +5,13 @@ use std::{path::Path, process::Command};
 
 use anyhow::{Result, bail, ensure};
 use billing_client::v1;
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Output, Process, Provider, binary, invoice,
-};
+use billing_testkit::harness::{Output, Process, Provider, binary, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket},
 };
 
-use super::front::TlsProxy;
+use super::{front::TlsProxy, one_node};
 
 /// Starts a server that gives the same response to every request. Returns its URL.
 async fn start_server(head: &str, body: &str) -> Result<String> {
@@ -51,7 +49,7 @@ async fn check(folder: &Path, endpoints: &str, case: &str) -> Result<()> {
     let mut command = Command::new(binary("billing-worker")?);
     command
         .args(["--endpoints", endpoints, "--provider-url", url])
-        .args(["--until-empty", "--patience", "1s"])
+        .args(["--until-empty", "--patience", "0s"])
         .args(flags.split_whitespace())
         .env_remove("BILLING_PROVIDER_KEY")
         .envs(key.map(|key| ("BILLING_PROVIDER_KEY", key)));
@@ -73,7 +71,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
         std::fs::write(&path, text)?;
         Ok(path.display().to_string())
     };
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+    let mut cluster = one_node(folder.path()).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let plain = format!("http://{}", provider.address());
@@ -164,7 +162,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
 #[tokio::test]
 async fn an_account_that_cannot_charge_ends_the_run_and_fails_no_invoice() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+    let mut cluster = one_node(folder.path()).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let error = r#"{"error":{"type":"invalid_request_error","code":"testmode_charges_only"}}"#;
     let url = start_server("400 Bad Request\r\nConnection: close", error).await?;

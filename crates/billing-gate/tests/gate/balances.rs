@@ -208,6 +208,7 @@ async fn a_returned_debit_pays_nothing_if_the_holder_dies_or_cannot_read_the_dis
     world.clock.advance(4 * DAY);
     let debit = world.intents("id").await.remove(0);
     lose_dispute(&world, debit.as_str().expect("an id"), 1500).await;
+    world.clock.skip_pauses();
     let proxy = Proxy::start(&world, Script::Reject("/disputes", 500, "down".into())).await;
     let blind = world.gate_with("pm_usBankAccount", |config| {
         config.endpoint = Endpoint::plain(&proxy.address).expect("an address");

@@ -2,24 +2,20 @@
 
 use std::time::Duration;
 
-use crate::world::{World, post};
+use crate::world::World;
 
 #[tokio::test]
 async fn concurrent_listings_find_each_charge_of_the_range_once() {
     let world = World::new().await;
-    let address = world.sandbox.local_addr().to_string();
+    let provider = world.sandbox.witness();
     let mut made = Vec::new();
     // Every second has charges, so each division of the range falls between two of them.
     for number in 0..600 {
         if number % 7 == 0 {
             world.clock.advance(Duration::from_secs(1));
         }
-        let charge = post(
-            &address,
-            "/v1/charges",
-            "amount=500&currency=eur&source=tok_visa",
-        )
-        .await;
+        let form = "amount=500&currency=eur&source=tok_visa";
+        let charge = provider.execute("POST", "/v1/charges", form).expect("paid");
         let id = charge["id"].as_str().expect("an id").to_owned();
         made.push((charge["created"].as_u64().expect("a time"), id));
     }

@@ -3,14 +3,16 @@
 //! charged once. Without single-use objects this holds while the provider keeps its keys, and an
 //! invoice whose outcome cannot be looked up ends in REVIEW.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::InvoiceStatus;
-use billing_gate::{Gate, Outcome};
+use billing_gate::Gate;
 use billing_sandbox::{Faults, Settings};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use tokio::sync::Notify;
 
 use crate::keys::{KEY_RETENTION, Promises};
 use crate::world::{QUIET, World};
@@ -117,6 +119,7 @@ async fn charge_all(
     forget_keys: bool,
     gate: impl Fn() -> Gate,
 ) -> Vec<String> {
+    world.clock.skip_pauses();
     let mut random = StdRng::seed_from_u64(seed);
     let invoices: Vec<String> = (0..INVOICES)
         .map(|number| format!("inv-{number}"))
@@ -124,6 +127,7 @@ async fn charge_all(
     for invoice in &invoices {
         world.submit(invoice);
     }
+    let died = Arc::new(Notify::new());
     for round in 0..ROUNDS_MAX {
         let mut open = 0;
         for invoice in &invoices {
@@ -131,13 +135,14 @@ async fn charge_all(
                 continue;
             };
             open += 1;
-            disturb(world, &mut random);
+            disturb(world, &mut random, died.clone());
             let gate = gate();
-            // A gate that stalls forever counts as dead. Its future is dropped, and the provider
-            // still carries out its requests.
-            let charge = world.charge(&gate, &held);
-            let outcome = tokio::time::timeout(Duration::from_millis(600), charge).await;
-            if !outcome.as_ref().is_ok_and(Outcome::ended_the_lease) {
+            // The provider still carries out the requests of a dead gate.
+            let ended_the_lease = tokio::select! {
+                outcome = world.charge(&gate, &held) => outcome.ended_the_lease(),
+                () = died.notified() => false,
+            };
+            if !ended_the_lease {
                 world.release(&held);
             }
         }
@@ -156,11 +161,14 @@ async fn charge_all(
     invoices
 }
 
-/// Disturbs some of the charges, at a random pause point.
-fn disturb(world: &World, random: &mut StdRng) {
+/// Disturbs some of the charges, at a random pause point. `died` reports a dead gate.
+fn disturb(world: &World, random: &mut StdRng, died: Arc<Notify>) {
     let place = PLACES[random.random_range(0..PLACES.len())];
     match random.random_range(0..10) {
-        0 => world.places.once(place, std::future::pending()),
+        0 => world.places.once(place, async move {
+            died.notify_one();
+            std::future::pending().await
+        }),
         1 => world.advance_at(place, Duration::from_secs(31 * 60)),
         2 => {
             let lost = random.random_range(1..=3);

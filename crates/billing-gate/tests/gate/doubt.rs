@@ -243,6 +243,7 @@ async fn lost_answers_of_the_ledger_are_asked_for_again() {
             println!("{lost} lost {place}");
             let world = World::new().await;
             world.submit("inv-1");
+            world.clock.skip_pauses();
             world.lose_answers_at(place, lost);
             world.run(&world.gate(VISA), "inv-1").await;
             world.desk.lost_answers.store(0, Ordering::SeqCst);

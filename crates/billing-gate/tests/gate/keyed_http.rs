@@ -7,10 +7,11 @@ use billing_env::Env;
 use billing_gate::{
     Endpoint, Gate, GateConfig, HeldLease, LedgerPort, Outcome, Profile, SecretKey,
 };
+use billing_testkit::http::Request;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};
-use crate::world::{World, id, request};
+use crate::world::{World, id};
 
 /// The sandbox's JSON API, with the fields of the first release.
 const RELEASED_PROFILE: &str = r#"
@@ -139,9 +140,10 @@ async fn an_attempt_of_the_first_release_continues() {
         let begun = world.desk.begin(&id("inv-1"), held.token(), &terms).await;
         begun.expect("begun");
         if was_sent {
-            let address = world.sandbox.local_addr().to_string();
-            let key = "Idempotency-Key: test.1.inv-1\r\n";
-            request(&address, "POST /json/payments", key, &body).await;
+            let request = Request::new("POST /json/payments").body("application/json", &body);
+            world
+                .call(request.header("Idempotency-Key", "test.1.inv-1"))
+                .await;
         }
         world.release(&held);
         let gate = gate(&world, &proxy, more);

@@ -15,7 +15,7 @@ const VISA: &str = "pm_card_visa";
 
 #[tokio::test]
 async fn a_rate_limit_slows_the_whole_gate_and_leaves_no_doubt() {
-    let world = World::faulty("refuse_all=429&retry_after_s=30").await;
+    let world = World::faulty("refuse_all=429&retry_after_s=3000").await;
     world.submit("inv-1");
     let gate = world.gate(VISA);
     let limited = world.run(&gate, "inv-1").await;
@@ -27,7 +27,7 @@ async fn a_rate_limit_slows_the_whole_gate_and_leaves_no_doubt() {
     let Some(Slowed::Paused { left, .. }) = gate.slowed() else {
         panic!("{:?}", gate.slowed())
     };
-    assert!(left > Duration::from_secs(28), "{left:?}");
+    assert!(left > Duration::from_secs(2_900), "{left:?}");
 }
 
 #[tokio::test]
@@ -188,6 +188,7 @@ async fn an_error_of_the_merchants_account_stops_the_run_and_uses_up_no_attempt(
     ] {
         println!("{code}");
         let world = World::new().await;
+        world.clock.skip_pauses();
         let customer = world.customer("").await;
         let error = json!({ "type": kind, "code": code });
         let proxy = Proxy::start(&world, Script::Reject(path, status, error)).await;

@@ -3,8 +3,9 @@
 
 use billing_core::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};
 use billing_gate::{HeldLease, LedgerPort};
+use billing_testkit::http::Request;
 
-use crate::world::{World, id, request};
+use crate::world::{World, id};
 
 const CREATE: &str = "amount=1500&currency=eur&automatic_payment_methods%5Benabled%5D=true\
     &automatic_payment_methods%5Ballow_redirects%5D=never\
@@ -41,8 +42,10 @@ async fn released_worker_dies_after(last: Step, method: &str) -> World {
     world.create("/_config/customers", "id=cus_ana").await;
     world.submit("inv-1");
     let (invoice, held) = (id("inv-1"), world.lease("inv-1"));
-    let address = world.sandbox.local_addr().to_string();
-    let key = |suffix| format!("Idempotency-Key: test.1.inv-1:{suffix}\r\n");
+    let post = |path: &str, step: &str, form: &str| {
+        let request = Request::new(&format!("POST {path}")).form(form);
+        world.call(request.header("Idempotency-Key", &format!("test.1.inv-1:{step}")))
+    };
     let confirm = format!("payment_method={method}&off_session=true");
     let begun = world
         .desk
@@ -51,15 +54,15 @@ async fn released_worker_dies_after(last: Step, method: &str) -> World {
     begun.expect("begun");
     if last >= Step::Create {
         let body = format!("{CREATE}&metadata%5Bidempotency_key%5D=test.1.inv-1");
-        let made = request(&address, "POST /v1/payment_intents", &key("create"), &body).await;
+        let made = post("/v1/payment_intents", "create", &body).await;
         let object = ObjectId::new(made["id"].as_str().expect("created")).expect("an id");
         if last >= Step::Attach {
             let attached = world.desk.attach(&invoice, held.token(), &object).await;
             attached.expect("attached");
         }
         if last >= Step::Confirm {
-            let call = format!("POST /v1/payment_intents/{object}/confirm");
-            request(&address, &call, &key("confirm"), &confirm).await;
+            let path = format!("/v1/payment_intents/{object}/confirm");
+            post(&path, "confirm", &confirm).await;
         }
     }
     world.release(&held);

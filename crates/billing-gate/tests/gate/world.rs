@@ -20,18 +20,29 @@ use billing_gate::{
 };
 use billing_proto::Failure;
 use billing_sandbox::{Faults, Sandbox, Settings, Witness};
+use billing_testkit::http::Request;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tonic::Status;
+
+/// The gate's back-offs are at most this long, and its time-outs are longer.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The real clock plus the time by which a test has advanced it. Sleeps take real time.
 #[derive(Default)]
 pub struct MovedClock {
     real: RealClock,
-    ahead_ms: AtomicU64,
+    ahead_ms: Arc<AtomicU64>,
+    skips_pauses: AtomicBool,
 }
 
 impl MovedClock {
+    /// From now on, a sleep of at most `PAUSE_MAX` advances the clock instead. Only for tests that
+    /// run one charge at a time.
+    pub fn skip_pauses(&self) {
+        self.skips_pauses.store(true, Ordering::SeqCst);
+    }
+
     pub fn advance(&self, by: Duration) {
         self.ahead_ms
             .fetch_add(by.as_millis() as u64, Ordering::SeqCst);
@@ -56,7 +67,13 @@ impl Clock for MovedClock {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.real.sleep(duration)
+        if duration > PAUSE_MAX || !self.skips_pauses.load(Ordering::SeqCst) {
+            return self.real.sleep(duration);
+        }
+        let ahead_ms = self.ahead_ms.clone();
+        Box::pin(async move {
+            ahead_ms.fetch_add(duration.as_millis() as u64, Ordering::SeqCst);
+        })
     }
 }
 
@@ -288,9 +305,20 @@ impl World {
         self.create("/v1/customers", more).await
     }
 
+    /// Sends a request to the provider, without a gate.
+    pub async fn call(&self, request: Request) -> Value {
+        let address = self.sandbox.local_addr().to_string();
+        let response = request.bearer("sk_test_gate").send(&address).await;
+        response
+            .and_then(|it| it.json())
+            .expect("a response in JSON")
+    }
+
     /// Creates an object at the provider, as another program would. Returns its id.
     pub async fn create(&self, path: &str, form: &str) -> String {
-        let made = post(&self.sandbox.local_addr().to_string(), path, form).await;
+        let made = self
+            .call(Request::new(&format!("POST {path}")).form(form))
+            .await;
         assert!(made["id"].is_string(), "{made}");
         made["id"].as_str().expect("an id").to_owned()
     }
@@ -323,8 +351,8 @@ impl World {
 
     /// One field of every PaymentIntent, the oldest first.
     pub async fn intents(&self, field: &str) -> Vec<Value> {
-        let address = self.sandbox.local_addr().to_string();
-        let list = request(&address, "GET /v1/payment_intents?limit=100", "", "").await;
+        let list = Request::new("GET /v1/payment_intents?limit=100");
+        let list = self.call(list).await;
         let intents = list["data"].as_array().expect("a list").iter().rev();
         intents.map(|intent| intent[field].clone()).collect()
     }
@@ -658,26 +686,3 @@ pub fn id(invoice: &str) -> InvoiceId {
 
 /// Past `not_after` + `in_flight_max` of the shipped profile.
 pub const QUIET: Duration = Duration::from_secs(41 * 60);
-
-/// Sends one POST to the test provider, without a gate.
-pub async fn post(address: &str, path: &str, body: &str) -> Value {
-    request(address, &format!("POST {path}"), "", body).await
-}
-
-/// `call` is the method and the path. Each line of `headers` ends with CRLF.
-pub async fn request(address: &str, call: &str, headers: &str, body: &str) -> Value {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let mut stream = tokio::net::TcpStream::connect(address)
-        .await
-        .expect("the sandbox listens");
-    let request = format!(
-        "{call} HTTP/1.1\r\n{headers}Host: {address}\r\nAuthorization: Bearer sk_test_gate\r\nConnection: close\r\n\
-         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes()).await.expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("answered");
-    let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
-    serde_json::from_str(body).expect("JSON")
-}

@@ -19,7 +19,7 @@ async fn successes_and_declines_are_replayed_under_their_key() {
     for replayed in [false, true] {
         let declined = "payment_method=pm_card_chargeDeclined";
         let no = client.confirm(&intent, Some("k2"), declined).await;
-        assert_eq!((no.status.as_u16(), no.replayed), (402, replayed));
+        assert_eq!((no.status, no.replayed), (402, replayed));
     }
     assert_eq!(
         client.charge_statuses("inv-2").await,
@@ -57,7 +57,7 @@ async fn a_key_does_not_store_validation_errors() {
     let refused = client.post(PAYMENT_INTENTS, Some("k"), invalid).await;
     assert_eq!(refused.status, 400);
     let mended = client.charge(Some("k"), "inv-1").await;
-    assert_eq!((mended.status.as_u16(), mended.replayed), (200, false));
+    assert_eq!((mended.status, mended.replayed), (200, false));
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn a_charge_with_a_lost_response_is_replayed_under_its_key() {
     assert!(first.is_some() && second.is_none());
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
     let replay = client.charge(Some("k"), "inv-1").await;
-    assert_eq!((replay.status.as_u16(), replay.replayed), (200, true));
+    assert_eq!((replay.status, replay.replayed), (200, true));
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
 }
 
@@ -130,11 +130,11 @@ async fn a_500_is_replayed_whether_or_not_the_request_was_executed() {
     ] {
         let client = TestClient::with_faults(faults).await;
         let first = client.charge(Some("k"), "inv-1").await;
-        assert_eq!((first.status.as_u16(), first.replayed), (500, false));
+        assert_eq!((first.status, first.replayed), (500, false));
         assert_eq!(first.text("/error/type"), "api_error");
         client.set_faults("");
         let again = client.charge(Some("k"), "inv-1").await;
-        assert_eq!((again.status.as_u16(), again.replayed), (500, true));
+        assert_eq!((again.status, again.replayed), (500, true));
         assert_eq!(client.charge_statuses("inv-1").await, booked);
     }
 }
@@ -160,7 +160,7 @@ async fn a_request_may_be_executed_after_a_500_and_its_key_still_replays_the_500
     let list = client.get(PAYMENT_INTENTS).await;
     assert_eq!(list.text("/data/0/status"), "succeeded");
     let again = client.charge(Some("k"), "inv-1").await;
-    assert_eq!((again.status.as_u16(), again.replayed), (500, true));
+    assert_eq!((again.status, again.replayed), (500, true));
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
 }
 
@@ -249,7 +249,7 @@ async fn the_same_seed_injects_the_same_faults() {
         client.set_faults("error_before_share=0.3&decline_share=0.3");
         let mut statuses = Vec::new();
         for _ in 0..40 {
-            statuses.push(client.charge(None, "inv-1").await.status.as_u16());
+            statuses.push(client.charge(None, "inv-1").await.status);
         }
         runs.push(statuses);
     }

@@ -42,7 +42,7 @@ async fn a_rate_limited_request_is_not_executed_and_its_key_can_be_used_again() 
     client.auth = ours;
     tokio::time::sleep(Duration::from_secs(1)).await; // The time in Retry-After.
     let paid = client.charge(Some("inv-3"), "inv-3").await;
-    assert_eq!((paid.status.as_u16(), paid.replayed), (200, false));
+    assert_eq!((paid.status, paid.replayed), (200, false));
     assert_eq!(client.charge_statuses("inv-3").await, ["succeeded"]);
 }
 
@@ -73,7 +73,7 @@ async fn refuse_all_refuses_every_request_until_it_is_switched_off() {
     assert!(client.charge_statuses("inv-1").await.is_empty());
     set("refuse_all=0").await;
     let paid = client.charge(Some("k"), "inv-1").await;
-    assert_eq!((paid.status.as_u16(), paid.replayed), (200, false));
+    assert_eq!((paid.status, paid.replayed), (200, false));
 
     let unknown = client.post("/_config/faults", None, "refuse_all=418").await;
     assert_eq!(unknown.text("/error/param"), "refuse_all");

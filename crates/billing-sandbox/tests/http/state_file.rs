@@ -35,7 +35,7 @@ async fn payments_declines_and_ended_debits_outlast_a_kill() -> anyhow::Result<(
     let paid = post(&confirm, "payment_method=pm_card_visa").await;
     assert_eq!(paid.text("/status"), "succeeded");
     let json = r#"{"amount": 700, "currency": "usd", "source": "tok_visa", "invoice": "inv-3"}"#;
-    assert!(post("/json/payments", json).await.status.is_success());
+    assert_eq!(post("/json/payments", json).await.status, 200);
     client.set_faults("decline_share=1");
     let declined = post(PAYMENT_INTENTS, &charge_form("inv-4")).await;
     assert_eq!(declined.status, 402);

@@ -33,10 +33,7 @@ async fn a_customers_card_is_charged_once_and_the_charge_carries_the_metadata() 
     let paid = client
         .post("/v1/payment_intents", Some("inv-1"), &body)
         .await;
-    assert_eq!(
-        (paid.status.as_u16(), paid.text("/status")),
-        (200, "succeeded")
-    );
+    assert_eq!((paid.status, paid.text("/status")), (200, "succeeded"));
     let charge = client
         .get(&format!("/v1/charges/{}", paid.text("/latest_charge")))
         .await;
@@ -297,11 +294,7 @@ async fn a_search_joins_up_to_ten_clauses_by_or_and_never_mixes_it_with_and() {
         let response = client.get(&path).await;
         let found = response.body["data"].as_array().map(Vec::len);
         let status = expected.map_or(400, |_| 200);
-        assert_eq!(
-            (response.status.as_u16(), found),
-            (status, expected),
-            "{query}"
-        );
+        assert_eq!((response.status, found), (status, expected), "{query}");
     }
 }
 

@@ -1,15 +1,13 @@
-//! A client that uses a new connection for each request and never retries.
+//! A sandbox in the test's thread, and the requests that most tests send to it.
 
 use std::time::Duration;
 
-use billing_env::BoxIo;
 use billing_sandbox::{Faults, Sandbox, Settings};
 use billing_testkit::clock::IdleClock;
-use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode};
-use http_body_util::{BodyExt, Full};
-use hyper_util::rt::TokioIo;
+use billing_testkit::http::Request;
+use http::HeaderMap;
 use serde_json::Value;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 pub const PAYMENT_INTENTS: &str = "/v1/payment_intents";
@@ -24,7 +22,7 @@ pub struct TestClient {
 
 #[derive(Debug)]
 pub struct HttpResponse {
-    pub status: StatusCode,
+    pub status: u16,
     pub replayed: bool,
     pub headers: HeaderMap,
     pub body: Value,
@@ -45,7 +43,7 @@ impl HttpResponse {
 
     /// The HTTP status and the code of the error.
     pub fn refusal(&self) -> (u16, &str) {
-        (self.status.as_u16(), self.text("/error/code"))
+        (self.status, self.text("/error/code"))
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -93,47 +91,27 @@ impl TestClient {
         key: Option<&str>,
         body: &str,
     ) -> Option<HttpResponse> {
-        let stream = tokio::net::TcpStream::connect(self.sandbox.local_addr())
-            .await
-            .ok()?;
-        let io: BoxIo = match &self.tls {
-            None => Box::new(stream),
-            Some(connector) => {
-                let name = "localhost".try_into().expect("a server name");
-                Box::new(connector.connect(name, stream).await.ok()?)
-            }
-        };
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(io))
-            .await
-            .ok()?;
-        let driver = tokio::spawn(connection);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header("host", "sandbox")
-            .header("content-type", "application/x-www-form-urlencoded");
+        let mut request = Request::new(&format!("{method} {path}")).form(body);
         if let Some(auth) = &self.auth {
-            request = request.header("authorization", auth);
+            request = request.header("Authorization", auth);
         }
         if let Some(key) = key {
-            request = request.header("idempotency-key", key);
+            request = request.header("Idempotency-Key", key);
         }
-        let request = request
-            .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))
-            .expect("a request");
-        let response = sender.send_request(request).await.ok()?;
-        let status = response.status();
-        let headers = response.headers().clone();
-        let replayed = headers
-            .get("idempotent-replayed")
-            .is_some_and(|value| value == "true");
-        let body = response.into_body().collect().await.ok()?.to_bytes();
-        driver.abort();
+        let stream = TcpStream::connect(self.sandbox.local_addr()).await.ok()?;
+        let response = match &self.tls {
+            None => request.send_over(stream).await.ok()?,
+            Some(connector) => {
+                let name = "localhost".try_into().expect("a server name");
+                let stream = connector.connect(name, stream).await.ok()?;
+                request.send_over(stream).await.ok()?
+            }
+        };
         Some(HttpResponse {
-            status,
-            replayed,
-            headers,
-            body: serde_json::from_slice(&body).unwrap_or(Value::Null),
+            status: response.status,
+            replayed: response.header("idempotent-replayed") == Some("true"),
+            body: response.json().unwrap_or_default(),
+            headers: response.headers,
         })
     }
 

@@ -7,9 +7,11 @@ use std::{
 
 use anyhow::{Result, ensure};
 use billing_client::Client;
+use serde_json::Value;
 
 use super::{Output, Process, TIMEOUT, binary, wait_for, wait_until};
 use crate::books::{self, Books};
+use crate::http::Request;
 
 /// The workers' API key. The sandbox accepts any test key.
 pub const TEST_KEY: &str = "sk_test_demo";
@@ -55,6 +57,13 @@ impl Provider {
 
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
+    }
+
+    /// Sends a request such as `POST /v1/refunds` with the workers' key. Fails unless the status is
+    /// 200.
+    pub async fn call(&self, line: &str, form: &str) -> Result<Value> {
+        let request = Request::new(line).bearer(TEST_KEY).form(form);
+        request.send(&self.address).await?.ok()?.json()
     }
 
     pub async fn books(&self) -> Result<Books> {
