@@ -22,7 +22,7 @@ const LIST_LAG_S: u64 = 60;
 pub enum Defect {
     /// A paid PaymentIntent can be paid again.
     SecondSuccess,
-    /// A confirmation checks the status before its delay, and not after it.
+    /// A confirmation checks the status when it arrives, and not when it is executed.
     ConfirmRace,
     /// A cancelled PaymentIntent can be paid.
     PayCancelled,
@@ -38,7 +38,7 @@ pub enum Defect {
     IgnoreOffSession,
     /// An idempotency key is replayed for other parameters, too.
     AnyParameters,
-    /// An idempotency key protects nothing during the delay of its first request.
+    /// An idempotency key protects nothing until its first request is executed.
     KeyRace,
     /// A paid PaymentIntent reads as unpaid.
     StaleReads,

@@ -25,6 +25,7 @@ mod objects;
 mod operations;
 mod provider;
 mod query;
+mod races;
 mod rate;
 mod request;
 mod routes;

@@ -118,8 +118,7 @@ struct Args {
     /// Seed of ids and random faults.
     #[arg(long, value_name = "N", help_heading = "Faults")]
     seed: Option<u64>,
-    /// Break a promise that Stripe keeps, to see `billing-worker check-provider` fail. A race
-    /// needs a delay.
+    /// Break a promise that Stripe keeps, to see `billing-worker check-provider` fail.
     #[arg(long, value_name = "NAME", help_heading = "Faults")]
     defect: Option<Defect>,
 }

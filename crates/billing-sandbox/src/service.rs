@@ -31,8 +31,9 @@ use crate::limits::{IN_FLIGHT_MAX, KEY_LENGTH_MAX};
 use crate::objects::IntentStatus;
 use crate::operations::{Answer, Call, Context};
 use crate::provider::{Moment, Provider};
+use crate::races::{Racer, Races};
 use crate::rate::{RateLimiter, RateLimits};
-use crate::request::ReceivedRequest;
+use crate::request::{CONFIRM_INTENT, ReceivedRequest};
 use crate::settings::Settings;
 use crate::state_file::StateFile;
 
@@ -60,6 +61,7 @@ pub struct State {
     generator: FaultGenerator,
     pub faults: Faults,
     pub rate: RateLimiter,
+    races: Races,
     late: LateQueue,
     journal: Option<Journal>,
     file: Option<StateFile>,
@@ -86,6 +88,7 @@ impl Service {
             generator: FaultGenerator::new(settings.seed),
             faults: settings.faults.clone(),
             rate: RateLimiter::default(),
+            races: Races::default(),
             late: LateQueue::default(),
             journal,
             file: None,
@@ -149,7 +152,12 @@ impl Service {
             );
         };
         let task = tokio::spawn(async move {
-            let response = self.serve(request).await;
+            let mut racer = self.state().races.join(&request.headers);
+            let response = self.serve(request, &mut racer).await;
+            // A request that was refused or replayed has not waited yet.
+            if let Some(racer) = racer {
+                racer.wait_for_others(&*self.env.clock).await;
+            }
             drop(permit);
             response
         });
@@ -158,7 +166,11 @@ impl Service {
         response.unwrap_or_else(|lost| Extension(lost).into_response())
     }
 
-    async fn serve(&self, request: ReceivedRequest) -> Result<Response, ResponseLost> {
+    async fn serve(
+        &self,
+        request: ReceivedRequest,
+        racer: &mut Option<Racer>,
+    ) -> Result<Response, ResponseLost> {
         let response_headers = ResponseHeaders {
             request_id: format!("req_{}", self.state().generator.random_id()),
             ..ResponseHeaders::default()
@@ -177,7 +189,8 @@ impl Service {
             let result = self.execute(&mut self.state(), &request, params, &key, None);
             return Ok(reply(&answer_to(&result), &response_headers));
         }
-        self.post(request, key, params, response_headers).await
+        self.post(request, key, params, response_headers, racer)
+            .await
     }
 
     async fn post(
@@ -186,6 +199,7 @@ impl Service {
         caller: ApiKey,
         params: Params,
         mut response_headers: ResponseHeaders,
+        racer: &mut Option<Racer>,
     ) -> Result<Response, ResponseLost> {
         let key = match idempotency_key(&request.headers) {
             Ok(key) => key,
@@ -237,6 +251,13 @@ impl Service {
         let on_arrival = self.state().provider.status(&request.call.id);
         let pause = self.delay_before_execution(&request);
         self.env.clock.sleep(pause).await;
+        if let Some(racer) = racer.take() {
+            racer.wait_for_others(&*self.env.clock).await;
+            // A confirmation waits for the bank, so a cancellation overtakes it.
+            if request.endpoint() == CONFIRM_INTENT {
+                tokio::task::yield_now().await;
+            }
+        }
         let answer = {
             let mut state = self.state();
             let result = if faults_of_post.error_before {

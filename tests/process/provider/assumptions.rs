@@ -2,17 +2,12 @@
 
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use billing_testkit::harness::{
     Output, Process, Provider, Signal, TEST_KEY, TIMEOUT, binary, free_ports, run, wait_until,
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-
-/// How often the check may run until its concurrent requests overlap in the sandbox.
-const RACE_RUNS_MAX: usize = 10;
 
 /// The sandbox's JSON API.
 const ACME: &str = r#"
@@ -65,13 +60,7 @@ impl Sandbox {
     }
 
     async fn get(&self, path: &str) -> Result<Value> {
-        let mut stream = TcpStream::connect(self.provider.address()).await?;
-        let request = format!("GET /_config{path} HTTP/1.0\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
-        let (_, body) = response.split_once("\r\n\r\n").context("no response")?;
-        Ok(serde_json::from_str(body)?)
+        self.provider.call(&format!("GET /_config{path}"), "").await
     }
 
     /// Fails unless each object is cancelled or refunded, and its customer is deleted.
@@ -102,44 +91,17 @@ fn check_at(address: &str, flags: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// Checks a sandbox with these flags. Returns the names of the failed rows, and the report.
-async fn failed_rows(sandbox: &str, check: &str) -> Result<(Vec<String>, String)> {
+/// Fails unless a sandbox with these flags fails exactly the named rows.
+async fn expect_failures(sandbox: &str, check: &str, names: &str) -> Result<()> {
     let started = Sandbox::start(sandbox).await?;
     let finished = run(started.check(check)?.args(["-o", "json"]))?;
     let report: Value =
         serde_json::from_str(&finished.stdout).with_context(|| format!("{finished:?}"))?;
     let rows = report["assumptions"].as_array().context("no rows")?;
     let failed = rows.iter().filter(|row| row["verdict"] == "fail");
-    let failed = Vec::from_iter(failed.filter_map(|row| row["name"].as_str().map(str::to_owned)));
-    let code = if failed.is_empty() { 0 } else { 1 };
-    Ok((failed, finished.expect(code, &[])?))
-}
-
-/// Fails unless a sandbox with these flags fails exactly the named rows.
-async fn expect_failures(sandbox: &str, check: &str, names: &str) -> Result<()> {
-    let (mut failed, printed) = failed_rows(sandbox, check).await?;
-    // With these defects, the race fails only if one of its two requests comes first.
-    if sandbox.ends_with("pay-cancelled") || sandbox.ends_with("cancel-paid") {
-        failed.retain(|name| *name != "cancel-race");
-    }
-    assert_eq!(failed.join(" "), names, "{sandbox}: {printed}");
-    Ok(())
-}
-
-/// The check sees a missing lock only if its requests overlap, and a busy machine may keep them
-/// apart. So one run must fail all the named rows, and no run may fail another row.
-async fn expect_race_failures(sandbox: &str, check: &str, names: &[&str]) -> Result<()> {
-    let mut misses = Vec::new();
-    for _ in 0..RACE_RUNS_MAX {
-        let (failed, printed) = failed_rows(sandbox, check).await?;
-        if failed == names {
-            return Ok(());
-        }
-        let only_named = failed.iter().all(|name| names.contains(&name.as_str()));
-        assert!(only_named, "{sandbox}: {printed}");
-        misses.push(failed);
-    }
-    bail!("{sandbox}: no run failed all of {names:?}: {misses:?}")
+    let failed = Vec::from_iter(failed.filter_map(|row| row["name"].as_str()));
+    assert_eq!(failed.join(" "), names, "{sandbox}: {report}");
+    finished.expect(1, &[]).map(drop)
 }
 
 #[tokio::test]
@@ -157,7 +119,12 @@ async fn every_assumption_holds_at_the_sandbox_and_nothing_is_left_behind() -> R
 async fn each_broken_promise_fails_its_row() -> Result<()> {
     for (sandbox, names) in [
         ("--defect second-success", "one-success confirm-race"),
-        ("--defect pay-cancelled", "cancel cancel-challenge"),
+        ("--defect confirm-race", "confirm-race cancel-race"),
+        ("--defect key-race", "key-race"),
+        (
+            "--defect pay-cancelled",
+            "cancel cancel-race cancel-challenge",
+        ),
         ("--defect cancel-paid", "cancel-paid"),
         ("--defect keep-challenge", "cancel-challenge"),
         ("--defect decline-cancels", "retry decline authentication"),
@@ -180,18 +147,6 @@ async fn each_broken_promise_fails_its_row() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_provider_that_does_not_lock_its_objects_fails_the_races() -> Result<()> {
-    let sandbox = "--defect confirm-race --confirm-delay-ms 500";
-    expect_race_failures(sandbox, "", &["confirm-race", "cancel-race"]).await
-}
-
-#[tokio::test]
-async fn a_provider_that_does_not_lock_its_keys_fails_the_race() -> Result<()> {
-    let sandbox = "--defect key-race --delay-ms 300";
-    expect_race_failures(sandbox, "--provider stripe-charges", &["key-race"]).await
-}
-
-#[tokio::test]
 async fn a_profile_without_objects_is_checked_for_what_it_assumes() -> Result<()> {
     let acme = "--profiles acme.toml --provider acme";
     let methods = format!("{acme} --good-method tok_visa --declined-method tok_chargeDeclined");
@@ -204,6 +159,7 @@ async fn a_profile_without_objects_is_checked_for_what_it_assumes() -> Result<()
     ] {
         run(&mut sandbox.check(flags)?)?.expect(code, &[words])?;
     }
+    expect_failures("--defect key-race", &methods, "key-race").await?;
     expect_failures("--search-lag-ms 600000", &methods, "look-up").await?;
     expect_failures(
         "--ignore-keys",

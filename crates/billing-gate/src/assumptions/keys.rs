@@ -1,10 +1,12 @@
 //! Experiments with idempotency keys.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use billing_core::{AmountMinor, Bill};
 
 use super::probe::{Probe, Reply, Shortfall, TestAttempt, Tested, needs};
+use super::race::Race;
 use crate::provider::ProviderAnswer;
 use crate::provider::test_mode::Card;
 
@@ -44,17 +46,18 @@ pub async fn other_parameters(probe: &Probe) -> Tested {
 
 pub async fn race(probe: &Probe) -> Tested {
     needs_keys(probe)?;
-    let attempts = vec![probe.begin(Card::Good)?; CONCURRENT_REQUESTS];
-    let replies = probe.send_together(&attempts).await?;
-    let ids = BTreeSet::from_iter(replies.iter().filter_map(Reply::id));
-    match ids.len() {
-        0 => Err(replies[0].unknown("each request")),
+    let attempt = probe.begin(Card::Good)?;
+    let calls = vec![(&attempt, probe.next_call(&attempt)); CONCURRENT_REQUESTS];
+    let race = Race::run(probe, calls, Duration::ZERO).await?;
+    let ids = BTreeSet::from_iter(race.replies.iter().filter_map(Reply::id));
+    race.judge(match ids.len() {
+        0 => Err(race.replies[0].unknown("each request")),
         1 => Ok(()),
         _ => Err(Shortfall::Broken(format!(
             "one key has created {}",
             Vec::from_iter(ids).join(", ")
         ))),
-    }
+    })
 }
 
 pub async fn sticky_decline(probe: &Probe) -> Tested {
@@ -67,7 +70,7 @@ pub async fn sticky_decline(probe: &Probe) -> Tested {
     }
     let second = probe.send(&attempt).await?;
     // The bank would decline again for the same reason, but under another id.
-    let stored = second.replayed || second.response.body == first.response.body;
+    let stored = second.hints.replayed || second.response.body == first.response.body;
     match stored && second.answer == first.answer {
         true => Ok(()),
         false => Err(second.broken("the repeated request was carried out again")),

@@ -1,13 +1,14 @@
 //! Tests what the guarantee assumes of a provider, with test payments and without a ledger. The
 //! gate's own code builds the requests for a charge and reads the responses.
 //!
-//! `probe.rs` sends the requests, and refuses live keys. The experiments are in `answers.rs`,
-//! `keys.rs` and `objects.rs`.
+//! `probe.rs` sends the requests, and refuses live keys. `race.rs` makes requests overlap. The
+//! experiments are in `answers.rs`, `keys.rs` and `objects.rs`.
 
 mod answers;
 mod keys;
 mod objects;
 mod probe;
+mod race;
 mod report;
 
 use billing_env::Env;

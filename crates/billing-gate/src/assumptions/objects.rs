@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use super::probe::{NO_OBJECTS, Probe, Shortfall, TestAttempt, Tested, needs};
-use crate::provider::ProviderAnswer;
+use super::race::Race;
 use crate::provider::test_mode::Card;
+use crate::provider::{ProviderAnswer, ProviderCall, SafeCall};
 
 const CONCURRENT_CONFIRMATIONS: u32 = 4;
 /// Lets the cancellation arrive while the provider asks the bank.
@@ -23,8 +24,9 @@ pub async fn confirm_race(probe: &Probe) -> Tested {
     let first = probe.prepare(Card::Good).await?;
     let attempts = (1..=CONCURRENT_CONFIRMATIONS).map(|n| probe.again(&first, n, Card::Good));
     let attempts = attempts.collect::<Tested<Vec<_>>>()?;
-    probe.send_together(&attempts).await?;
-    expect_charges(probe, &first, 1).await
+    let calls = Vec::from_iter(attempts.iter().map(|it| (it, probe.next_call(it))));
+    let race = Race::run(probe, calls, Duration::ZERO).await?;
+    race.judge(expect_charges(probe, &first, 1).await)
 }
 
 pub async fn cancel(probe: &Probe) -> Tested {
@@ -45,15 +47,14 @@ pub async fn cancel_paid(probe: &Probe) -> Tested {
 pub async fn cancel_race(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
     let attempt = probe.prepare(Card::Good).await?;
-    let (confirmed, cancelled) = futures::join!(probe.send(&attempt), async {
-        probe.env.clock.sleep(CANCELLATION_DELAY).await;
-        probe.cancel(&attempt).await
-    });
-    confirmed?;
-    match cancelled?.answer {
-        ProviderAnswer::Cancelled(_) => expect_charges(probe, &attempt, 0).await,
-        _ => expect_charges(probe, &attempt, 1).await,
-    }
+    let cancel = ProviderCall::Safe(SafeCall::CancelObject(attempt.object()?));
+    let calls = vec![(&attempt, probe.next_call(&attempt)), (&attempt, cancel)];
+    let race = Race::run(probe, calls, CANCELLATION_DELAY).await?;
+    let expected = match race.replies[1].answer {
+        ProviderAnswer::Cancelled(_) => 0,
+        _ => 1,
+    };
+    race.judge(expect_charges(probe, &attempt, expected).await)
 }
 
 pub async fn cancel_challenge(probe: &Probe) -> Tested {

@@ -7,7 +7,6 @@ use billing_core::{
     AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, OutOfBounds, Priority, WallTime,
 };
 use billing_env::Env;
-use futures::future::{join_all, try_join_all};
 use http::StatusCode;
 use http::header::HeaderMap;
 use parking_lot::Mutex;
@@ -22,7 +21,8 @@ use crate::profile::{Api, Profile};
 use crate::provider::ProviderCall::{Money, Safe};
 use crate::provider::test_mode::{self, Card};
 use crate::provider::{
-    self, CallContext, ChargeParams, MoneyCall, Provider, ProviderAnswer, ProviderCall, SafeCall,
+    self, CallContext, ChargeParams, MoneyCall, Provider, ProviderAnswer, ProviderCall,
+    ResponseHints, SafeCall,
 };
 use crate::secret::KeyMode;
 
@@ -129,7 +129,7 @@ pub const NO_OBJECTS: &str = "this check needs single-use objects";
 /// A response, and what the gate concludes from it.
 pub struct Reply {
     pub answer: ProviderAnswer,
-    pub replayed: bool,
+    pub hints: ResponseHints,
     pub response: HttpResponse,
 }
 
@@ -341,21 +341,11 @@ impl Probe {
 
     /// Sends the attempt's next request: it creates the object, confirms it, or charges by key.
     pub async fn send(&self, attempt: &TestAttempt) -> Tested<Reply> {
-        self.call(self.connect().await?, attempt, self.next_call(attempt))
-            .await
-    }
-
-    /// Like `send`, for all attempts at the same moment.
-    pub async fn send_together(&self, attempts: &[TestAttempt]) -> Tested<Vec<Reply>> {
-        let connections = try_join_all(attempts.iter().map(|_| self.connect())).await?;
-        let calls = (connections.into_iter().zip(attempts))
-            .map(|(connection, attempt)| self.call(connection, attempt, self.next_call(attempt)));
-        // Waits for all responses, so that `clean_up` knows of each payment.
-        join_all(calls).await.into_iter().collect()
+        self.call(attempt, self.next_call(attempt)).await
     }
 
     pub async fn ask(&self, attempt: &TestAttempt, call: SafeCall<'_>) -> Tested<Reply> {
-        self.call(self.connect().await?, attempt, Safe(call)).await
+        self.call(attempt, Safe(call)).await
     }
 
     pub async fn cancel(&self, attempt: &TestAttempt) -> Tested<Reply> {
@@ -385,7 +375,7 @@ impl Probe {
 
     /// Sends a request that the gate has no call for. Returns the id in the response.
     pub async fn arrange(&self, request: HttpRequest) -> Tested<String> {
-        let response = self.exchange(self.connect().await?, request).await?;
+        let response = self.exchange(request).await?;
         test_mode::id_in(&response).ok_or_else(|| self.failed(&response))
     }
 
@@ -416,7 +406,8 @@ impl Probe {
         left
     }
 
-    fn next_call<'a>(&self, attempt: &'a TestAttempt) -> ProviderCall<'a> {
+    /// The request that [`Probe::send`] sends.
+    pub fn next_call<'a>(&self, attempt: &'a TestAttempt) -> ProviderCall<'a> {
         Money(match &attempt.object {
             Some(object) => MoneyCall::ConfirmObject(object),
             None if self.profile().single_use_object => MoneyCall::CreateObject,
@@ -424,21 +415,30 @@ impl Probe {
         })
     }
 
-    async fn call(
-        &self,
-        connection: ReadyConnection<'_>,
-        attempt: &TestAttempt,
-        call: ProviderCall<'_>,
-    ) -> Tested<Reply> {
+    async fn call(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<Reply> {
+        let response = self.exchange(self.request(attempt, call)?).await?;
+        Ok(self.record(attempt, call, response))
+    }
+
+    pub fn request(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<HttpRequest> {
         let request = self.provider.request(call, attempt.context());
         let mut request = request.ok_or(Shortfall::Skipped("the provider has no such request"))?;
         if let (Safe(SafeCall::ReadBooks(BooksQuery::Page(_))), Some(id)) = (call, &self.customer) {
             request = test_mode::of_customer(request, id);
         }
-        let response = self.exchange(connection, request).await?;
+        Ok(request)
+    }
+
+    /// Interprets a response, and notes what `clean_up` has to remove.
+    pub fn record(
+        &self,
+        attempt: &TestAttempt,
+        call: ProviderCall<'_>,
+        response: HttpResponse,
+    ) -> Reply {
         let reply = Reply {
             answer: self.provider.interpret(call, attempt.context(), &response),
-            replayed: self.provider.hints(&response).replayed,
+            hints: self.provider.hints(&response),
             response,
         };
         let mut created = self.created.lock();
@@ -457,42 +457,45 @@ impl Probe {
             (_, ProviderAnswer::Cancelled(object)) => drop(created.open.remove(object)),
             _ => {}
         }
-        Ok(reply)
+        reply
     }
 
-    async fn connect(&self) -> Tested<ReadyConnection<'_>> {
+    pub async fn connect(&self) -> Tested<ReadyConnection<'_>> {
         // All requests wait in one queue, at the rate of a single operation.
         self.pace.wait(0).await;
         let connection = self.connections.connect().await;
         connection.map_err(|error| Shortfall::Unknown(error.to_string()))
     }
 
-    /// Fails for a response that says nothing about the request.
-    async fn exchange<'a>(
-        &'a self,
-        mut connection: ReadyConnection<'a>,
-        mut request: HttpRequest,
-    ) -> Tested<HttpResponse> {
-        request.headers.extend(self.headers.clone());
+    /// Repeats the request after a 429. Fails for a response that says nothing about the request.
+    async fn exchange(&self, request: HttpRequest) -> Tested<HttpResponse> {
         let mut repeats = 0;
         loop {
-            let sent = connection.send(request.clone(), self.profile().request_timeout);
-            let mut response =
-                (sent.await).map_err(|error| Shortfall::Unknown(error.to_string()))?;
-            response.body = self.config.key.hidden_in(response.body);
+            let connection = self.connect().await?;
+            let response = self.send_once(connection, request.clone()).await?;
             match response.status {
-                // Stripe also answers so while another request changes the same object.
                 StatusCode::TOO_MANY_REQUESTS if repeats < REPEATS_MAX => repeats += 1,
-                StatusCode::TOO_MANY_REQUESTS
-                | StatusCode::UNAUTHORIZED
-                | StatusCode::FORBIDDEN => {
-                    return Err(self.failed(&response));
-                }
-                status if status.is_server_error() => return Err(self.failed(&response)),
+                StatusCode::TOO_MANY_REQUESTS => return Err(self.failed(&response)),
                 _ => return Ok(response),
             }
             self.env.clock.sleep(WINDOW).await;
-            connection = self.connect().await?;
+        }
+    }
+
+    /// Fails if the provider does not answer, refuses the key, or has an internal error.
+    pub async fn send_once(
+        &self,
+        connection: ReadyConnection<'_>,
+        mut request: HttpRequest,
+    ) -> Tested<HttpResponse> {
+        request.headers.extend(self.headers.clone());
+        let sent = connection.send(request, self.profile().request_timeout);
+        let mut response = (sent.await).map_err(|error| Shortfall::Unknown(error.to_string()))?;
+        response.body = self.config.key.hidden_in(response.body);
+        match response.status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(self.failed(&response)),
+            status if status.is_server_error() => Err(self.failed(&response)),
+            _ => Ok(response),
         }
     }
 

@@ -38,7 +38,7 @@ pub enum Verdict {
     Ok,
     /// The provider did the opposite.
     Fail,
-    /// The experiment did not get far enough to tell.
+    /// The experiment did not get far enough to tell, or the requests of a race did not overlap.
     Unknown,
     /// The profile does not assume it, or the check cannot test it with this API.
     Skipped,

@@ -13,6 +13,7 @@ mod keyed_http;
 mod keys;
 mod methods;
 mod proxy;
+mod races;
 mod refusals;
 mod released;
 mod searches;

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use billing_gate::{Endpoint, Gate, GateConfig, Profile, SHIPPED};
 use billing_sandbox::Witness;
@@ -26,6 +27,8 @@ pub enum Script {
     RejectSharedSearches,
     /// Never answers the first search for several invoices.
     StallSharedSearch,
+    /// Answers each request of a race but the first with 429 and this code.
+    RefuseRivals(&'static str),
 }
 
 pub struct Proxy {
@@ -86,14 +89,28 @@ impl Proxy {
         self: Arc<Self>,
         request: Request<Incoming>,
     ) -> Result<Response<String>, Infallible> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        // Without this header the sandbox holds back no request, like any other provider.
+        let race = head.headers.remove("sandbox-race");
+        let race = race.as_ref().and_then(|it| it.to_str().ok());
         let body = body.collect().await.expect("a body").to_bytes();
         self.requests.lock().expect("the requests").push(json!({
             "method": head.method.as_str(),
             "url": head.uri.to_string(),
             "body": String::from_utf8_lossy(&body),
             "version": head.headers.get("stripe-version").and_then(|it| it.to_str().ok()),
+            "race": race,
         }));
+        if let (Script::RefuseRivals(code), Some(race)) = (&self.script, race) {
+            let requests = self.requests();
+            if requests.iter().filter(|it| it["race"] == race).count() > 1 {
+                let error = json!({ "error": { "type": "invalid_request_error", "code": code } });
+                let response = Response::builder().status(429).body(error.to_string());
+                return Ok(response.expect("a status"));
+            }
+            // The first request is still at work when the others arrive.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         if head.uri.to_string().contains("+OR+") {
             match self.script {
                 Script::RejectSharedSearches => {
