@@ -7,14 +7,3 @@ mod https_proxy;
 mod other_provider;
 mod rehearsal;
 mod unusable;
-
-use std::path::Path;
-
-use anyhow::Result;
-use billing_testkit::harness::{Cluster, ClusterOptions};
-
-async fn one_node(folder: &Path) -> Result<Cluster> {
-    let mut options = ClusterOptions::new(folder.join("cluster"));
-    options.nodes = 1;
-    Cluster::start(options).await
-}

@@ -15,12 +15,13 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
 use billing_testkit::harness::{
-    Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run, wait_until,
+    Cluster, Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run, wait_until,
 };
 use billing_testkit::http::Request;
 use tokio::net::TcpStream;
 
-use super::{front::TlsProxy, one_node};
+use super::front::TlsProxy;
+use crate::common::one_node;
 
 const INVOICES: usize = 30;
 /// Invoices of a customer whose card is declined.
@@ -112,7 +113,7 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     );
     provider.call("POST /v1/payment_intents", &by_hand).await?;
 
-    let mut cluster = one_node(&folder).await?;
+    let mut cluster = Cluster::start(one_node(folder.join("cluster"))).await?;
     // If the provider ignores idempotency keys, each lost reply leaves another payment object. For
     // a known customer, the worker cancels it first. If that reply is lost, too, the invoice waits
     // a minute, so one such invoice is enough.

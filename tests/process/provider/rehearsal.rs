@@ -1,14 +1,14 @@
 //! Runs against the sandbox as the manual describes them.
 
 use anyhow::Result;
-use billing_testkit::harness::{Provider, invoice};
+use billing_testkit::harness::{Cluster, Provider, invoice};
 
-use super::one_node;
+use crate::common::one_node;
 
 #[tokio::test]
 async fn a_rehearsal_charges_payers_with_real_ids_and_not_one_with_a_typing_error() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = one_node(folder.path()).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     let customers = ["ana", "ben", "cleo"];
     cluster
         .submit(customers.map(|name| invoice(format!("inv-{name}"), name, 1_500)))
@@ -41,7 +41,7 @@ async fn a_rehearsal_charges_payers_with_real_ids_and_not_one_with_a_typing_erro
 #[tokio::test]
 async fn a_worker_below_its_limit_says_that_it_waits_or_ends_with_until_empty() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = one_node(folder.path()).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let endpoints = cluster.endpoints();

@@ -5,13 +5,14 @@ use std::{path::Path, process::Command};
 
 use anyhow::{Result, bail, ensure};
 use billing_client::v1;
-use billing_testkit::harness::{Output, Process, Provider, binary, invoice};
+use billing_testkit::harness::{Cluster, Output, Process, Provider, binary, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket},
 };
 
-use super::{front::TlsProxy, one_node};
+use super::front::TlsProxy;
+use crate::common::one_node;
 
 /// Starts a server that gives the same response to every request. Returns its URL.
 async fn start_server(head: &str, body: &str) -> Result<String> {
@@ -71,7 +72,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
         std::fs::write(&path, text)?;
         Ok(path.display().to_string())
     };
-    let mut cluster = one_node(folder.path()).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let plain = format!("http://{}", provider.address());
@@ -162,7 +163,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
 #[tokio::test]
 async fn an_account_that_cannot_charge_ends_the_run_and_fails_no_invoice() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = one_node(folder.path()).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let error = r#"{"error":{"type":"invalid_request_error","code":"testmode_charges_only"}}"#;
     let url = start_server("400 Bad Request\r\nConnection: close", error).await?;
