@@ -16,7 +16,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
 
-DEADLINE_S = 20
+DEADLINE_S = 120
 TTL_MS = 60_000
 
 

@@ -2,15 +2,18 @@
 
 use std::{io::Cursor, time::Duration};
 
-use crate::common::{
-    Cluster, acquire, assert_matches, get_invoice, invoice, refused, submit, until,
-};
 use anyhow::{Context, Result, ensure};
-use billing_core::{Archived, AuditRecord, CHAIN_START, Rejection, verify_chain};
+use billing_core::{
+    Actor, Archived, AuditRecord, CHAIN_START, CancelInvoice, Command, InvoiceId, Rejection,
+    verify_chain,
+};
 use billing_proto::{Failure, backup, v1};
-use billing_server::server::ClientLimits;
-use futures::{TryStreamExt, future::try_join_all, stream};
+use billing_testkit::harness::{TIMEOUT, wait_until};
+use futures::{TryStreamExt, future::try_join_all};
 use tonic::Code;
+
+use super::calls::{acquire, add_learner, assert_matches, get_invoice, invoice, refused, submit};
+use crate::harness::Cluster;
 
 const INVOICES: [&str; 5] = ["inv-1", "inv-2", "inv-3", "inv-4", "inv-5"];
 
@@ -29,22 +32,23 @@ async fn five_paid(nodes: u64) -> Result<Cluster> {
             invoice_id: id.into(),
             reference: format!("transfer of {id}"),
         };
-        cluster.invoices(0).mark_invoice_paid(paid).await?;
+        cluster.invoices(1).mark_invoice_paid(paid).await?;
     }
     Ok(cluster)
 }
 
-async fn archived(cluster: &Cluster, at: usize) -> Result<u64> {
-    let node = cluster.nodes.get(at).context("no such node")?.node();
+async fn archived(cluster: &Cluster, at: u64) -> Result<u64> {
     let stale = billing_server::node::Consistency::Stale;
-    let count = node.read(stale, |ledger| ledger.archived_count());
+    let count = cluster
+        .node(at)
+        .read(stale, |ledger| ledger.archived_count());
     Ok(count.await?.0)
 }
 
 #[tokio::test]
 async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
     let cluster = five_paid(3).await?;
-    for at in 0..3 {
+    for at in 1..=3 {
         for id in INVOICES {
             let view = cluster.view(at, id).await?;
             assert_eq!(view.status(), v1::InvoiceStatus::Paid, "{id}");
@@ -53,18 +57,18 @@ async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
         assert_eq!(archived(&cluster, at).await?, 4, "they are not in memory");
     }
     for id in INVOICES {
-        let again = cluster.leases(1).acquire_lease(acquire(id, "ana")).await;
+        let again = cluster.leases(2).acquire_lease(acquire(id, "ana")).await;
         assert_matches!(
             refused(again, Code::AlreadyExists),
             Rejection::AlreadyPaid { .. }
         );
     }
     submit(&cluster, vec![invoice("inv-1", 500)]).await?;
-    let status = cluster.status(0).await?;
+    let status = cluster.status(1).await?;
     let paid = status.invoices.iter();
     let mut paid = paid.filter(|count| count.status() == v1::InvoiceStatus::Paid);
     assert_eq!(paid.next().map(|paid| paid.count), Some(5));
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -89,7 +93,7 @@ async fn a_list_has_archived_invoices_in_order() -> Result<()> {
                 page_token,
                 ..Default::default()
             };
-            let page = cluster.invoices(0).list_invoices(request).await?;
+            let page = cluster.invoices(1).list_invoices(request).await?;
             let page = page.into_inner();
             ensure!(page.invoices.len() <= 2, "a page has two rows at most");
             found.extend(page.invoices.into_iter().filter_map(|row| row.invoice));
@@ -101,7 +105,7 @@ async fn a_list_has_archived_invoices_in_order() -> Result<()> {
         let found: Vec<&str> = found.iter().map(|row| &*row.invoice_id).collect();
         assert_eq!(found, wanted, "{status:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -112,41 +116,44 @@ async fn a_struck_payment_of_an_archived_invoice_can_be_charged_again() -> Resul
         reference: "transfer of inv-1".into(),
         evidence: "refunded".into(),
     };
-    cluster.charges(0).strike_payment(strike).await?;
+    cluster.charges(1).strike_payment(strike).await?;
     let requeue = v1::RequeueInvoiceRequest {
         invoice_id: "inv-1".into(),
         ..Default::default()
     };
-    cluster.invoices(0).requeue_invoice(requeue).await?;
-    cluster.leased(0, "inv-1", "ana").await?;
-    let view = cluster.view(0, "inv-1").await?;
+    cluster.invoices(1).requeue_invoice(requeue).await?;
+    cluster.leased(1, "inv-1", "ana").await?;
+    let view = cluster.view(1, "inv-1").await?;
     assert_eq!(view.status(), v1::InvoiceStatus::Processing);
-    assert_eq!(archived(&cluster, 0).await?, 3);
-    cluster.stop().await
+    assert_eq!(archived(&cluster, 1).await?, 3);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     let mut cluster = five_paid(1).await?;
-    let mut operators = cluster.operators(0);
-    cluster.purge_log(0).await?;
-    let comes = cluster.launch(2).await?;
+    let mut operators = cluster.operators(1);
+    cluster.purge_log(1).await?;
+    cluster.launch_empty(2).await?;
     // A client repeats this call, so a node that is behind does not fail a backup.
     let early = cluster
-        .operators(1)
+        .operators(2)
         .backup(v1::BackupRequest::default())
         .await;
     assert_matches!(
         early.err().map(Failure::from),
         Some(Failure::NotApplied(why)) if why.code() == Code::Unavailable && why.message().contains("no ledger")
     );
-    operators.add_learner(comes).await?;
-    until(async || Ok(archived(&cluster, 1).await? == 4)).await?;
+    operators.add_learner(add_learner(2)).await?;
+    wait_until("node 2 has the archive", TIMEOUT, async || {
+        Ok(archived(&cluster, 2).await? == 4)
+    })
+    .await?;
     let stale = v1::GetInvoiceRequest {
         stale_ok: true,
         ..get_invoice("inv-1")
     };
-    let view = cluster.invoices(1).get_invoice(stale).await?.into_inner();
+    let view = cluster.invoices(2).get_invoice(stale).await?.into_inner();
     assert_eq!(view.status(), v1::InvoiceStatus::Paid);
 
     let parts = operators.backup(v1::BackupRequest::default()).await?;
@@ -164,22 +171,22 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     });
     assert_eq!(verified?.1.archived_count(), 4);
     assert_eq!(ids, INVOICES[..4]);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn archived_audit_records_are_read_and_verified() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
-    cluster.leased(0, "first", "ana").await?;
+    cluster.leased(1, "first", "ana").await?;
     for batch in 0..5 {
         let items = (0..1_000).map(|nth| acquire(&format!("id-{batch}-{nth}"), "ana"));
         let request = v1::AcquireLeasesRequest {
             items: items.collect(),
         };
-        cluster.leases(0).acquire_leases(request).await?;
+        cluster.leases(1).acquire_leases(request).await?;
     }
     let request = v1::ReadAuditLogRequest::default();
-    let mut log = cluster.operators(0).read_audit_log(request).await?;
+    let mut log = cluster.operators(1).read_audit_log(request).await?;
     let mut records = Vec::new();
     while let Some(response) = log.get_mut().message().await? {
         let record = response.record.context("a record")?;
@@ -193,7 +200,7 @@ async fn archived_audit_records_are_read_and_verified() -> Result<()> {
         invoice_id: "first".into(),
         ..Default::default()
     };
-    let history = cluster.invoices(0).get_invoice_history(history).await?;
+    let history = cluster.invoices(1).get_invoice_history(history).await?;
     let history = history.into_inner().records;
     assert_eq!(history.len(), 1, "{history:?}");
     let same = records
@@ -203,28 +210,27 @@ async fn archived_audit_records_are_read_and_verified() -> Result<()> {
         same.map(|same| same.hash.to_vec()),
         Some(history[0].hash.clone())
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<()> {
-    let limits = ClientLimits {
-        search_time_max: Duration::ZERO,
-        ..ClientLimits::default()
-    };
-    let cluster = Cluster::found(1, limits, |config| config.settled_kept = 1).await?;
+    let mut cluster = Cluster::new(1)?;
+    cluster.limits.search_time_max = Duration::ZERO;
+    cluster.tune = |config| config.settled_kept = 1;
+    let cluster = cluster.bootstrap().await?;
     // A search reads 1,000 archived records at a time. inv-1500 stays in memory.
     let wanted = ["inv-1000", "inv-1500", "inv-2000", "inv-2001", "inv-2099"];
     let ids = (0..2_100).map(|nth| format!("inv-{nth:04}"));
     submit(&cluster, ids.clone().map(|id| invoice(&id, 500)).collect()).await?;
     for id in wanted {
-        let token = cluster.leased(0, id, "ana").await?.token;
+        let token = cluster.leased(1, id, "ana").await?.token;
         let begin = v1::BeginChargeRequest {
             invoice_id: id.into(),
             token,
             terms: None,
         };
-        let begun = cluster.charges(0).begin_charge(begin).await?.into_inner();
+        let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
         let charged = v1::settle_charge_request::Charged {
             reference: format!("payment of {id}"),
             ..Default::default()
@@ -236,19 +242,27 @@ async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<(
             outcome: Some(v1::settle_charge_request::Outcome::Charged(charged)),
         };
         if id != "inv-1500" {
-            cluster.charges(0).settle_charge(settle).await?;
+            cluster.charges(1).settle_charge(settle).await?;
         }
     }
-    let client = &cluster.invoices(0);
-    let cancel = |invoice_id| async move {
-        let request = v1::CancelInvoiceRequest {
-            invoice_id,
-            ..Default::default()
-        };
-        client.clone().cancel_invoice(request).await.map(drop)
+    let cancel = |id: String| {
+        let (invoice, reason) = (InvoiceId::new(&id)?, None);
+        let cancel = Command::CancelInvoice(CancelInvoice { invoice, reason });
+        Ok((Actor::ledger(), cancel))
     };
-    let settled = stream::iter(ids.filter(|id| !wanted.contains(&&**id)).map(Ok));
-    settled.try_for_each_concurrent(100, cancel).await?;
+    let others = ids.filter(|id| !wanted.contains(&&**id));
+    let cancels = others.map(cancel).collect::<Result<_>>()?;
+    for answer in cluster.node(1).propose_many(cancels).await {
+        answer??;
+    }
+    // Each log entry archives a limited number of invoices.
+    wait_until("the invoices are archived", TIMEOUT, async || {
+        let tick = cluster.node(1).propose(Actor::ledger(), Command::Tick);
+        tick.await??;
+        Ok(archived(&cluster, 1).await? == 2_098)
+    })
+    .await?;
+    let client = &cluster.invoices(1);
 
     // A customer has an index, so one call is enough.
     let request = v1::ListInvoicesRequest {
@@ -282,19 +296,20 @@ async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<(
         let found = pages.into_iter().flatten().filter_map(|row| row.invoice);
         assert_eq!(found.map(|row| row.invoice_id).collect::<Vec<_>>(), wanted);
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn an_audit_log_that_a_shutdown_cuts_short_ends_with_an_error() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     // More bytes than the connection buffers.
-    let invoices = (0..15_000).map(|nth| invoice(&format!("{nth:0128}"), 500));
+    let invoices = (0..1_000).map(|nth| invoice(&format!("{nth:0128}"), 500));
     submit(&cluster, invoices.collect()).await?;
     let request = v1::ReadAuditLogRequest::default();
-    let log = cluster.operators(0).read_audit_log(request).await?;
-    let (stopped, read) = tokio::join!(cluster.stop(), log.into_inner().try_collect::<Vec<_>>());
+    let log = cluster.operators(1).read_audit_log(request).await?;
+    let (stopped, read) =
+        tokio::join!(cluster.stop_all(), log.into_inner().try_collect::<Vec<_>>());
     let count = read.map(|records| records.len());
-    assert_matches!(count, Err(_) | Ok(15_001..));
+    assert_matches!(count, Err(_));
     stopped
 }

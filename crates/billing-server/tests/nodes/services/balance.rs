@@ -3,26 +3,21 @@
 
 use anyhow::{Context, Result};
 use billing_core::{Rejection, Terms};
-use billing_proto::v1::balance_service_client::BalanceServiceClient;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use prost_types::Timestamp;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
-use crate::common::{
-    Cluster, assert_matches, check_bounds, invoice, out_of_bounds, refused, submit, until,
-};
+use super::calls::{assert_matches, check_bounds, invoice, out_of_bounds, refused, submit};
+use crate::harness::Cluster;
 
 impl Cluster {
-    fn balances(&self, at: usize) -> BalanceServiceClient<Channel> {
-        BalanceServiceClient::new(self.channel(at))
-    }
-
     async fn record(&self, entry: RecordEntryRequest) -> Result<InvoiceStatus, Status> {
-        let response = self.balances(0).record_entry(entry).await?;
+        let response = self.balances(1).record_entry(entry).await?;
         Ok(response.get_ref().status())
     }
 
-    async fn shown(&self, at: usize, ids: &[&str]) -> Result<Vec<v1::InvoiceBalance>, Status> {
+    async fn shown(&self, at: u64, ids: &[&str]) -> Result<Vec<v1::InvoiceBalance>, Status> {
         let mut request = v1::GetBalancesRequest::default();
         request.invoice_ids = ids.iter().map(ToString::to_string).collect();
         let response = self.balances(at).get_balances(request).await?;
@@ -30,7 +25,7 @@ impl Cluster {
     }
 
     async fn note(&self, id: &str) -> Result<String> {
-        Ok(self.view(0, id).await?.note)
+        Ok(self.view(1, id).await?.note)
     }
 
     /// The first claim of a new session.
@@ -40,7 +35,7 @@ impl Cluster {
             holder: "ana".into(),
             ttl_ms: 300_000,
         };
-        let opened = self.leases(0).open_session(open).await?.into_inner();
+        let opened = self.leases(1).open_session(open).await?.into_inner();
         let mut request = v1::ClaimWorkRequest::default();
         request.claim = Some(v1::ClaimInvoicesRequest {
             session_id: opened.session.context("a session")?.session_id,
@@ -89,7 +84,7 @@ fn ids(shown: &[v1::InvoiceBalance]) -> Vec<&str> {
 #[tokio::test]
 async fn the_remainder_of_a_part_payment_is_charged_through_a_follower() -> Result<()> {
     let cluster = Cluster::start(3).await?;
-    let follower = cluster.leader_and_followers().await?.1[0];
+    let follower = cluster.follower().await?;
     let mut balances = cluster.balances(follower);
     submit(&cluster, vec![invoice("inv-1", 8_000)]).await?;
     let mut transfer = entry("inv-1", "bank transfer 4711", EntryKind::Transfer, 3_000);
@@ -172,7 +167,7 @@ async fn the_remainder_of_a_part_payment_is_charged_through_a_follower() -> Resu
         ("tests", billing_core::release::RELEASE)
     );
     assert!(ledger.charges_allowed && ledger.live && !ledger.has_test_attempts);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -185,11 +180,14 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
             .record(entry(id, &format!("pi_{id}"), EntryKind::Payment, 8_000))
             .await?;
     }
-    let node = cluster.nodes[0].node();
+    let node = cluster.node(1);
     let stale = billing_server::node::Consistency::Stale;
-    until(async || Ok(node.read(stale, |it| it.archived_count()).await?.0 == 3)).await?;
+    wait_until("three invoices are archived", TIMEOUT, async || {
+        Ok(node.read(stale, |it| it.archived_count()).await?.0 == 3)
+    })
+    .await?;
     let shown = cluster
-        .shown(0, &["inv-4", "inv-2", "unknown", "inv-1", "inv-2"])
+        .shown(1, &["inv-4", "inv-2", "unknown", "inv-1", "inv-2"])
         .await?;
     assert_eq!(ids(&shown), ["inv-4", "inv-2", "inv-1", "inv-2"]);
     let mut balances = shown
@@ -199,7 +197,7 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
 
     let mut list = v1::ListBalancesRequest::default();
     list.reference = "pi_inv-2".into();
-    let page = cluster.balances(0).list_balances(list).await?.into_inner();
+    let page = cluster.balances(1).list_balances(list).await?.into_inner();
     assert_eq!(ids(&page.invoices), ["inv-2"]);
 
     let mut dispute = entry("inv-1", "du_1", EntryKind::Dispute, 1_000);
@@ -215,13 +213,13 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
     refund.payment_id = "pi_again".into();
     assert_eq!(cluster.record(refund).await?, InvoiceStatus::Paid);
     assert_eq!(cluster.note("inv-2").await?, "");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut balances = cluster.balances(0);
+    let mut balances = cluster.balances(1);
     let mut report = v1::ReportRowsRequest::default();
     report.source = "shop".into();
     let rows = [
@@ -242,7 +240,7 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
         .map(|it| (&*it.invoice_id, it.position));
     assert_eq!(Vec::from_iter(refused), [("inv-2", 1), ("inv-3", 2)]);
     assert_eq!(balances.report_rows(report).await?.get_ref().unchanged, 2);
-    assert_eq!(cluster.shown(0, &["inv-1"]).await?[0].source, "shop");
+    assert_eq!(cluster.shown(1, &["inv-1"]).await?[0].source, "shop");
 
     let part = entry("inv-4", "pi_4", EntryKind::Payment, 3_000);
     assert_eq!(cluster.record(part).await?, InvoiceStatus::Review);
@@ -255,18 +253,18 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
             .await?;
         assert_eq!(claimed.get_ref().claimed.len(), count, "{source:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() -> Result<()> {
     use v1::settle_charge_request::{Cancelled, Declined, Outcome};
     let cluster = Cluster::start(1).await?;
-    let (mut balances, mut charges) = (cluster.balances(0), cluster.charges(0));
+    let (mut balances, mut charges) = (cluster.balances(1), cluster.charges(1));
     let all = ["inv-1", "inv-2", "inv-3"];
     submit(&cluster, all.map(|id| invoice(id, 8_000)).into()).await?;
     for id in all {
-        let token = cluster.leased(0, id, "ana").await?.token;
+        let token = cluster.leased(1, id, "ana").await?.token;
         let begun = balances.begin_payment(payment(id, token, 8_000)).await?;
         let attach = v1::AttachProviderObjectRequest {
             invoice_id: id.into(),
@@ -322,13 +320,13 @@ async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() ->
         assert_eq!(settled.get_ref().status(), InvoiceStatus::Paid);
     }
     assert_eq!(list(None, "").await?.objects, []);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut balances = cluster.balances(0);
+    let mut balances = cluster.balances(1);
     submit(&cluster, vec![invoice("inv-1", 8_000)]).await?;
     check_bounds(
         &entry("inv-1", "cash", EntryKind::Transfer, 100),
@@ -387,14 +385,14 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
         async |request| balances.begin_payment(request).await,
     )
     .await;
-    out_of_bounds(cluster.shown(0, &[]).await, "invoice_ids");
-    out_of_bounds(cluster.shown(0, &["inv-1"; 257]).await, "invoice_ids");
-    out_of_bounds(cluster.shown(0, &["inv 1"]).await, "invoice_id");
-    let balance = cluster.shown(0, &["inv-1"]).await?.remove(0).balance;
+    out_of_bounds(cluster.shown(1, &[]).await, "invoice_ids");
+    out_of_bounds(cluster.shown(1, &["inv-1"; 257]).await, "invoice_ids");
+    out_of_bounds(cluster.shown(1, &["inv 1"]).await, "invoice_id");
+    let balance = cluster.shown(1, &["inv-1"]).await?.remove(0).balance;
     assert_eq!(
         balance.context("a balance")?.entries,
         [],
         "nothing was recorded"
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -13,9 +13,11 @@ use billing_server::cli::{Cli, CliCommand};
 use billing_server::config::Config;
 use billing_server::node::Role;
 use billing_server::restore;
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use clap::Parser;
 
-use crate::harness::*;
+use super::commands::*;
+use crate::harness::Cluster;
 
 /// A node that may stand for election would do so several times within this.
 const QUIET: Duration = Duration::from_secs(4);
@@ -23,17 +25,15 @@ const QUIET: Duration = Duration::from_secs(4);
 const FIRST: &str = "00000000000000f1";
 const SECOND: &str = "00000000000000f2";
 
-/// Addresses for three nodes and a backup. No node exists yet.
+/// Machines for three nodes, and a backup. No node exists yet.
 struct Site {
     cluster: Cluster,
     folder: tempfile::TempDir,
 }
 
 impl Site {
-    async fn new(tune: Tune) -> Result<Site> {
-        // The listeners are dropped, so that nodes which do not run refuse connections.
-        let (cluster, _) = Cluster::prepare(tune).await?;
-        let folder = tempfile::tempdir()?;
+    fn new() -> Result<Site> {
+        let (cluster, folder) = (Cluster::new(3)?, tempfile::tempdir()?);
         let site = Site { cluster, folder };
         write_backup(&site.backup())?;
         Ok(site)
@@ -96,10 +96,11 @@ impl Site {
 
     /// Waits until `node` gives this reason for having no leader.
     async fn says(&self, node: u64, said: &str) -> Result<()> {
-        eventually(&format!("node {node} says: {said}"), async || {
+        wait_until(&format!("node {node} says: {said}"), TIMEOUT, async || {
             let tick = self.cluster.node(node).propose(actor(), Command::Tick);
-            tick.await
-                .is_err_and(|error| error.to_string().contains(said))
+            Ok(tick
+                .await
+                .is_err_and(|error| error.to_string().contains(said)))
         })
         .await
     }
@@ -121,7 +122,7 @@ impl Site {
     /// Checks that the cluster has a leader and a restored ledger.
     async fn serves(&self) -> Result<()> {
         let leader = self.cluster.leader().await?;
-        insist(self.cluster.node(leader), open_session(1, 60_000)?).await??;
+        open_session(self.cluster.node(leader)).await?;
         self.cluster.same_state().await?;
         self.nobody_ended()
     }
@@ -161,7 +162,7 @@ fn write_backup(path: &std::path::Path) -> Result<()> {
 
 #[tokio::test]
 async fn restored_nodes_take_part_once_all_have_met() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.restore_all(FIRST)?;
     site.start(&[1, 2]).await?;
     site.says(1, "node 1 has not met node 3 yet").await?;
@@ -178,7 +179,7 @@ async fn restored_nodes_take_part_once_all_have_met() -> Result<()> {
 
 #[tokio::test]
 async fn a_cluster_restored_as_a_single_node_starts_at_once() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.cluster.members.retain(|&id, _| id == 2);
     let made = site.restore(2, &[])?;
     ensure!(made.next.is_none(), "nobody else needs the id: {made:?}");
@@ -188,7 +189,7 @@ async fn a_cluster_restored_as_a_single_node_starts_at_once() -> Result<()> {
 
 #[tokio::test]
 async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.restore_all(FIRST)?;
     site.start(&[1, 2]).await?;
     site.says(1, "has not met node 3 yet").await?;
@@ -215,7 +216,7 @@ async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Resu
 
 #[tokio::test]
 async fn a_folder_that_no_node_has_met_may_be_restored_again() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.restore_all(FIRST)?;
     site.start(&[1, 2]).await?;
     site.says(1, "has not met node 3 yet").await?;
@@ -227,7 +228,7 @@ async fn a_folder_that_no_node_has_met_may_be_restored_again() -> Result<()> {
 
 #[tokio::test]
 async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     let first = site.restore(1, &[])?;
     let id = (first
         .summary
@@ -255,7 +256,7 @@ async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<
 
 #[tokio::test]
 async fn a_node_of_an_earlier_restore_ends_no_node() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.restore_all(FIRST)?;
     site.start(&[1, 2, 3]).await?;
     site.serves().await?;
@@ -279,7 +280,7 @@ async fn a_node_of_an_earlier_restore_ends_no_node() -> Result<()> {
 
 #[tokio::test]
 async fn an_outdated_folder_under_the_same_id_ends_only_itself() -> Result<()> {
-    let mut site = Site::new(plain).await?;
+    let mut site = Site::new()?;
     site.restore_all(FIRST)?;
     site.start(&[1, 2, 3]).await?;
     site.serves().await?;
@@ -305,7 +306,8 @@ async fn an_outdated_folder_under_the_same_id_ends_only_itself() -> Result<()> {
 
 #[tokio::test]
 async fn a_member_that_is_lost_after_the_meeting_holds_up_no_node() -> Result<()> {
-    let mut site = Site::new(patient).await?;
+    let mut site = Site::new()?;
+    site.cluster.tune = patient;
     site.restore_all(FIRST)?;
     site.start(&[1, 2, 3]).await?;
     for node in 1..=3 {
@@ -317,7 +319,7 @@ async fn a_member_that_is_lost_after_the_meeting_holds_up_no_node() -> Result<()
     for node in [1, 2] {
         site.cluster.kill(node).await?;
     }
-    site.cluster.retune_later(plain);
+    site.cluster.tune = |_| {};
     site.start(&[1, 2]).await?;
     site.serves().await
 }

@@ -1,14 +1,16 @@
 //! InvoiceService over gRPC: each method, and its refusals with their details.
 
-use crate::common::{
-    Cluster, WrongFields, acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused,
-    send, submit,
-};
 use anyhow::{Context, Result};
 use billing_core::{Actor, CancelInvoice, Command, Evidence, InvoiceId, Rejection, RequeueInvoice};
 use billing_proto::v1;
 use billing_server::services::REFUSALS_LISTED_MAX;
 use tonic::Code;
+
+use super::calls::{
+    WrongFields, acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused, send,
+    submit,
+};
+use crate::harness::Cluster;
 
 #[tokio::test]
 async fn one_bad_invoice_is_refused_by_itself_and_the_stream_goes_on() -> Result<()> {
@@ -38,7 +40,7 @@ async fn one_bad_invoice_is_refused_by_itself_and_the_stream_goes_on() -> Result
         assert!(refused.rejection.is_some(), "{refused:?}");
         assert!(refused.reason.contains(field), "{refused:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -46,7 +48,7 @@ async fn a_stream_of_thousands_keeps_its_order_and_is_listed_in_pages() -> Resul
     let cluster = Cluster::start(1).await?;
     let ids: Vec<String> = (0..2_500).map(|n| format!("inv-{n:04}")).collect();
     submit(&cluster, ids.iter().map(|id| invoice(id, 100)).collect()).await?;
-    let mut invoices = cluster.invoices(0);
+    let mut invoices = cluster.invoices(1);
     let mut seen = Vec::new();
     let mut ask = v1::ListInvoicesRequest {
         page_size: 1_000,
@@ -76,7 +78,7 @@ async fn a_stream_of_thousands_keeps_its_order_and_is_listed_in_pages() -> Resul
         let none = invoices.list_invoices(filter).await?.into_inner();
         assert!(none.invoices.is_empty(), "{none:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -88,13 +90,13 @@ async fn a_stream_with_too_many_refused_invoices_ends() -> Result<()> {
     let status = send(&cluster, bad).await.err().context("it was taken")?;
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().contains("4096"), "{}", status.message());
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut leases, mut invoices) = (cluster.leases(0), cluster.invoices(0));
+    let (mut leases, mut invoices) = (cluster.leases(1), cluster.invoices(1));
     let due = Some(prost_types::Timestamp {
         seconds: 1_700_000_000,
         nanos: 0,
@@ -133,7 +135,7 @@ async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same
         let ids: Vec<String> = leases.map(|lease| lease.invoice_id).collect();
         assert_eq!(ids, expected);
     }
-    let held = cluster.view(0, "mid").await?;
+    let held = cluster.view(1, "mid").await?;
     assert_eq!(held.status(), v1::InvoiceStatus::Processing);
     assert_eq!(held.lease.context("leased")?.holder, "ana");
     check_bounds(
@@ -146,13 +148,13 @@ async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same
         async |request| invoices.claim_invoices(request).await,
     )
     .await;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut leases, mut invoices) = (cluster.leases(0), cluster.invoices(0));
+    let (mut leases, mut invoices) = (cluster.leases(1), cluster.invoices(1));
     submit(&cluster, vec![invoice("inv-7", 4_200)]).await?;
     let cancel = v1::CancelInvoiceRequest {
         invoice_id: "inv-7".into(),
@@ -178,9 +180,9 @@ async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Resul
     let words: Vec<&str> = records.iter().map(|record| record.what.as_str()).collect();
     assert_eq!(words, ["submitted", "cancelled", "requeued"]);
     assert_eq!(records[1].detail, "sent twice");
-    assert_eq!(records[1].actor, "operator@127.0.0.1");
+    assert_eq!(records[1].actor, "operator@127.0.0.100");
 
-    let unknown = refused(cluster.view(0, "inv-8").await, Code::NotFound);
+    let unknown = refused(cluster.view(1, "inv-8").await, Code::NotFound);
     assert_matches!(unknown, Rejection::NotFound { .. });
     let unknown = invoices.get_invoice_history(history("inv-8")).await;
     refused(unknown, Code::NotFound);
@@ -189,7 +191,7 @@ async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Resul
         reason: "x".repeat(1_025),
     };
     out_of_bounds(invoices.cancel_invoice(long).await, "reason");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -223,7 +225,7 @@ async fn every_bound_of_an_invoice_is_refused_by_field() -> Result<()> {
     for ((field, _), refused) in changes.iter().zip(&answer.refused) {
         assert!(refused.reason.starts_with(field), "{field}: {refused:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 fn history(id: &str) -> v1::GetInvoiceHistoryRequest {
@@ -244,11 +246,7 @@ async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<
     let requeue = Command::RequeueInvoice(RequeueInvoice { invoice, reason });
     let commands = std::iter::repeat_n([cancel, requeue], times).flatten();
     let commands = commands.map(|command| (Actor::ledger(), command));
-    for answer in cluster.nodes[0]
-        .node()
-        .propose_many(commands.collect())
-        .await
-    {
+    for answer in cluster.node(1).propose_many(commands.collect()).await {
         answer??;
     }
     Ok(())
@@ -259,7 +257,7 @@ async fn history_pages(
     cluster: &Cluster,
     mut request: v1::GetInvoiceHistoryRequest,
 ) -> Result<Vec<Vec<v1::AuditRecord>>> {
-    let mut invoices = cluster.invoices(0);
+    let mut invoices = cluster.invoices(1);
     let mut pages = Vec::new();
     loop {
         let page = invoices.get_invoice_history(request.clone()).await?;
@@ -282,7 +280,7 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
     fill_history(&cluster, "inv-8", 1).await?;
 
     // A client of the first release knows no pages and reads only this response.
-    let mut invoices = cluster.invoices(0);
+    let mut invoices = cluster.invoices(1);
     let first = invoices.get_invoice_history(history("inv-7")).await?;
     let first = first.into_inner().records;
     assert!(first.len() > 1_000, "only {} records", first.len());
@@ -310,5 +308,5 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
         async |request| invoices.get_invoice_history(request).await,
     )
     .await;
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -1,15 +1,19 @@
 //! A node whose state differs from the other nodes' ends, and no other node does.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use billing_server::node::NodeConfig;
+use billing_testkit::harness::{TIMEOUT, wait_until};
 
-use crate::forge::forge;
-use crate::harness::*;
+use super::commands::*;
+use super::forge::forge;
+use crate::harness::Cluster;
 
 /// Frequent snapshots, and nothing purged: a node that was away gets the missed entries one by one,
 /// and applies them to its own state.
 fn snapshots_early(config: &mut NodeConfig) {
-    config.snapshot_every = 100;
+    config.snapshot_every = 20;
     config.log_kept = 100_000;
 }
 
@@ -24,12 +28,12 @@ async fn go_on(cluster: &Cluster, commands: usize) -> Result<()> {
 
 /// A cluster in which every node has a snapshot.
 async fn with_snapshots() -> Result<Cluster> {
-    let cluster = Cluster::start(snapshots_early).await?;
+    let cluster = Cluster::tuned(3, snapshots_early).await?;
     let leader = cluster.leader().await?;
-    insist(cluster.node(leader), open_session(1, 300_000)?).await??;
-    go_on(&cluster, 110).await?;
-    eventually("every node has a snapshot", async || {
-        cluster.statuses().all(|status| status.snapshot.is_some())
+    open_session(cluster.node(leader)).await?;
+    go_on(&cluster, 20).await?;
+    wait_until("every node has a snapshot", TIMEOUT, async || {
+        Ok(cluster.statuses().all(|status| status.snapshot.is_some()))
     })
     .await?;
     Ok(cluster)
@@ -71,6 +75,8 @@ async fn two_that_differ_end_nobody_until_the_third_is_back() -> Result<()> {
     cluster.restart(odd).await?;
     // Two of three nodes are a majority, but their states differ. They go on, past several samples.
     go_on(&cluster, 50).await?;
+    // They compare once a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.none_ended(&cluster.ids())?;
     cluster.restart(away).await?;
     ends_for_its_state(&cluster, odd).await?;

@@ -1,12 +1,9 @@
 //! ClusterService, health, reflection and the bounds of the client listener, over gRPC.
 
-use crate::common::{
-    self, Cluster, PATIENCE, acquire, assert_matches, get_invoice, invoice, out_of_bounds, refused,
-    renew, submit,
-};
 use anyhow::{Context, Result};
 use billing_core::Rejection;
 use billing_proto::v1;
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use tonic::Code;
 use tonic::codec::CompressionEncoding;
 use tonic_health::pb::HealthCheckRequest;
@@ -16,14 +13,19 @@ use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
+use super::calls::{
+    self, acquire, assert_matches, get_invoice, invoice, out_of_bounds, refused, renew, submit,
+};
+use crate::harness::{Cluster, peer};
+
 #[tokio::test]
 async fn the_status_counts_invoices_leases_and_sessions() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("a", 100), invoice("b", 100)]).await?;
-    cluster.leased(0, "a", "ana").await?;
-    let status = cluster.status(0).await?;
+    cluster.leased(1, "a", "ana").await?;
+    let status = cluster.status(1).await?;
     assert_eq!((status.node_id, status.leader_id), (1, 1));
-    assert_eq!(status.leader_address, cluster.addresses[0]);
+    assert_eq!(status.leader_address, peer(1).client);
     assert_eq!(status.role(), v1::NodeRole::Leader);
     assert_eq!(status.ledger_id, "tests");
     assert!(status.charges_allowed);
@@ -39,36 +41,36 @@ async fn the_status_counts_invoices_leases_and_sessions() -> Result<()> {
         let found = counts.find(|count| count.status() == wanted);
         assert_eq!(found.map(|found| found.count), Some(count), "{wanted:?}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_forced_release_ends_the_lease_and_its_token() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut operators = cluster.operators(0);
-    let held = cluster.leased(0, "inv-7", "ana").await?;
+    let mut operators = cluster.operators(1);
+    let held = cluster.leased(1, "inv-7", "ana").await?;
     let force = v1::ForceReleaseRequest {
         invoice_id: "inv-7".into(),
         reason: "ana is on leave".into(),
     };
     let forced = operators.force_release(force.clone()).await?;
     assert!(forced.get_ref().was_leased);
-    let renewed = cluster.leases(0).renew_lease(renew(&held, 5_000)).await;
+    let renewed = cluster.leases(1).renew_lease(renew(&held, 5_000)).await;
     refused(renewed, Code::FailedPrecondition);
     let no_reason = v1::ForceReleaseRequest {
         reason: String::new(),
         ..force
     };
     out_of_bounds(operators.force_release(no_reason).await, "reason");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut charges, mut operators) = (cluster.charges(0), cluster.operators(0));
+    let (mut charges, mut operators) = (cluster.charges(1), cluster.operators(1));
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
-    let held = cluster.leased(0, "inv-7", "ana").await?;
+    let held = cluster.leased(1, "inv-7", "ana").await?;
     let pause = |paused| v1::PauseProviderRequest {
         provider: "manual".into(),
         paused,
@@ -76,7 +78,7 @@ async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
         ..Default::default()
     };
     operators.pause_provider(pause(true)).await?;
-    assert_eq!(cluster.status(0).await?.paused_providers, ["manual"]);
+    assert_eq!(cluster.status(1).await?.paused_providers, ["manual"]);
     let begin = v1::BeginChargeRequest {
         invoice_id: "inv-7".into(),
         token: held.token,
@@ -96,7 +98,7 @@ async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
     };
     operators.allow_charges(allow("compared")).await?;
     out_of_bounds(operators.allow_charges(allow("")).await, "evidence");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -104,7 +106,7 @@ async fn the_audit_log_is_a_chain_that_a_reader_can_check() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let invoices = (0..600).map(|n| invoice(&format!("inv-{n}"), 100));
     submit(&cluster, invoices.collect()).await?;
-    let mut operators = cluster.operators(0);
+    let mut operators = cluster.operators(1);
     let mut ask = async |from_index, limit| -> Result<Vec<v1::AuditRecord>> {
         let request = v1::ReadAuditLogRequest { from_index, limit };
         let mut answers = operators.read_audit_log(request).await?.into_inner();
@@ -128,7 +130,7 @@ async fn the_audit_log_is_a_chain_that_a_reader_can_check() -> Result<()> {
     assert_eq!(some.len(), 5);
     assert_eq!((some[0].index, &some[0].hash), (300, &all[299].hash));
     assert!(ask(1_000_000, 0).await?.is_empty());
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -147,7 +149,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         ($version:ident) => {{
             use tonic_reflection::pb::$version as pb;
             let mut client =
-                pb::server_reflection_client::ServerReflectionClient::new(cluster.channel(0));
+                pb::server_reflection_client::ServerReflectionClient::new(cluster.channel(1));
             let ask = |message_request| pb::ServerReflectionRequest {
                 host: String::new(),
                 message_request: Some(message_request),
@@ -179,23 +181,22 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
     }
     listed!(v1);
     listed!(v1alpha);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_stopping_node_is_not_serving_and_ends_the_calls_that_wait() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
-    cluster.leased(0, "inv-7", "ana").await?;
-    let mut health = HealthClient::new(cluster.channel(0));
+    cluster.leased(1, "inv-7", "ana").await?;
+    let mut health = HealthClient::new(cluster.channel(1));
     let said = health.watch(HealthCheckRequest::default()).await?;
     let mut said = said.into_inner();
     assert_eq!(
         said.message().await?.context("first word")?.status(),
         ServingStatus::Serving
     );
-    let waiting = cluster.queued(0, "inv-7", "ben").await?;
-    let node = cluster.nodes.remove(0);
-    let ends = tokio::spawn(node.finish(PATIENCE));
+    let waiting = cluster.queued(1, "inv-7", "ben").await?;
+    let ends = cluster.stop(1);
     assert_eq!(
         said.message().await?.context("last word")?.status(),
         ServingStatus::NotServing
@@ -207,17 +208,17 @@ async fn a_stopping_node_is_not_serving_and_ends_the_calls_that_wait() -> Result
         Code::Unknown,
         "nobody may believe that nothing happened: {status:?}"
     );
-    tokio::time::timeout(PATIENCE, ends).await??;
-    assert!(cluster.leased(0, "inv-8", "ana").await.is_err());
+    ends.await?;
+    assert!(cluster.leased(1, "inv-8", "ana").await.is_err());
     Ok(())
 }
 
 #[tokio::test]
 async fn the_status_has_disk_clock_and_waiters() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let held = cluster.leased(0, "inv-1", "ana").await?;
-    let waiting = cluster.queued(0, "inv-1", "ben").await?;
-    let seen = cluster.status(0).await?;
+    let held = cluster.leased(1, "inv-1", "ana").await?;
+    let waiting = cluster.queued(1, "inv-1", "ben").await?;
+    let seen = cluster.status(1).await?;
     assert_eq!(seen.waiters, 1);
     assert!(seen.fsync_p50_us > 0, "{seen:?}");
     assert!(seen.fsync_p50_us <= seen.fsync_p99_us, "{seen:?}");
@@ -227,18 +228,18 @@ async fn the_status_has_disk_clock_and_waiters() -> Result<()> {
     let here = std::time::UNIX_EPOCH.elapsed()?.as_secs();
     assert!(here.abs_diff(u64::try_from(wall)?) < 30, "{wall} at {here}");
     assert!(!seen.wall_clock_alarm);
-    cluster.released(0, &held).await?;
-    common::granted(waiting).await?;
-    assert_eq!(cluster.status(0).await?.waiters, 0);
-    cluster.stop().await
+    cluster.released(1, &held).await?;
+    calls::granted(waiting).await?;
+    assert_eq!(cluster.status(1).await?.waiters, 0);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.calls_max = 1).await?;
-    // The health watch is not counted. The open stream is the only call that is allowed.
+    // Health checks are not counted. The open stream is the only call that is allowed.
     let (requests, stream) = tokio::sync::mpsc::channel(1);
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let stream = tokio_stream::wrappers::ReceiverStream::new(stream);
     let answers = leases.keep_alive(stream).await?;
     let second = leases.acquire_lease(acquire("inv-7", "ana")).await;
@@ -250,58 +251,60 @@ async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Resu
         status.metadata().contains_key("billing-leader-id"),
         "even a refusal names the leader"
     );
-    cluster.wait_for_health(0, ServingStatus::Serving).await?;
+    let mut health = HealthClient::new(cluster.channel(1));
+    let health = health.check(HealthCheckRequest::default()).await?;
+    assert_eq!(health.get_ref().status(), ServingStatus::Serving);
     drop((requests, answers));
-    common::until(async || Ok(cluster.leased(0, "inv-7", "ana").await.is_ok())).await?;
-    cluster.stop().await
+    wait_until("a call is let in", TIMEOUT, async || {
+        Ok(cluster.leased(1, "inv-7", "ana").await.is_ok())
+    })
+    .await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_call_that_outlasts_the_grace_is_cut_off_and_the_node_ends() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let (requests, stream) = tokio::sync::mpsc::channel(1);
-    let mut invoices = cluster.invoices(0);
+    let mut invoices = cluster.invoices(1);
     let call = tokio::spawn(async move {
         let stream = tokio_stream::wrappers::ReceiverStream::new(stream);
         invoices.submit_invoices(stream).await
     });
     let invoice = Some(invoice("inv-7", 100));
     requests.send(v1::SubmitInvoicesRequest { invoice }).await?;
-    common::until(async || Ok(cluster.view(0, "inv-7").await.is_ok())).await?;
-    let node = cluster.nodes.remove(0);
+    wait_until("the invoice is submitted", TIMEOUT, async || {
+        Ok(cluster.view(1, "inv-7").await.is_ok())
+    })
+    .await?;
     let grace = std::time::Duration::from_millis(200);
-    tokio::time::timeout(PATIENCE, node.finish(grace)).await?;
+    cluster.stop_within(1, grace).await?;
     drop(requests);
     // The call ends, with any result.
-    let _ = tokio::time::timeout(PATIENCE, call).await??;
+    let _ = tokio::time::timeout(TIMEOUT, call).await??;
     Ok(())
 }
 
 #[tokio::test]
 async fn one_connection_too_many_is_closed_and_the_others_continue() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.connections_max = 1).await?;
-    // The connections of the health checks close soon, and make room for this one.
-    let mut first = cluster.leases(0);
-    common::until(async || {
-        let answer = first.clone().acquire_lease(acquire("a", "ana")).await;
-        Ok(answer.is_ok())
-    })
-    .await?;
-    let second = cluster.leases(0).acquire_lease(acquire("b", "ana")).await;
+    let mut first = cluster.leases(1);
+    first.acquire_lease(acquire("a", "ana")).await?;
+    let second = cluster.leases(1).acquire_lease(acquire("b", "ana")).await;
     assert!(second.is_err(), "{second:?}");
     first.acquire_lease(acquire("b", "ana")).await?;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_message_that_is_too_large_is_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let huge = acquire("inv-7", &"x".repeat(5 << 20));
     let status = leases.acquire_lease(huge).await.err().context("taken")?;
     assert_eq!(status.code(), Code::OutOfRange, "{status:?}");
     leases.acquire_lease(acquire("inv-7", "ana")).await?;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -309,44 +312,44 @@ async fn every_service_for_clients_reads_compressed_requests() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
     let gzip = CompressionEncoding::Gzip;
-    let mut leases = cluster.leases(0).send_compressed(gzip);
+    let mut leases = cluster.leases(1).send_compressed(gzip);
     let held = leases.acquire_lease(acquire("inv-7", "ana")).await?;
     let token = held.into_inner().lease.context("a lease")?.token;
-    let mut invoices = cluster.invoices(0).send_compressed(gzip);
+    let mut invoices = cluster.invoices(1).send_compressed(gzip);
     invoices.get_invoice(get_invoice("inv-7")).await?;
     let begin = v1::BeginChargeRequest {
         invoice_id: "inv-7".into(),
         token,
         terms: None,
     };
-    let mut charges = cluster.charges(0).send_compressed(gzip);
+    let mut charges = cluster.charges(1).send_compressed(gzip);
     charges.begin_charge(begin).await?;
-    let mut operators = cluster.operators(0).send_compressed(gzip);
+    let mut operators = cluster.operators(1).send_compressed(gzip);
     operators.get_status(v1::GetStatusRequest {}).await?;
-    let mut health = HealthClient::new(cluster.channel(0)).send_compressed(gzip);
+    let mut health = HealthClient::new(cluster.channel(1)).send_compressed(gzip);
     health.check(HealthCheckRequest::default()).await?;
     let files = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    let mut reflection = ServerReflectionClient::new(cluster.channel(0)).send_compressed(gzip);
+    let mut reflection = ServerReflectionClient::new(cluster.channel(1)).send_compressed(gzip);
     let listed = reflection.server_reflection_info(futures::stream::iter([files]));
     let listed = listed.await?.into_inner().message().await?;
     assert!(listed.is_some());
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_compressed_request_is_refused_when_it_grows_beyond_the_limit() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    // About 64 KiB on the wire.
-    let large = get_invoice(&"x".repeat(64 << 20));
+    // About 1 KiB on the wire.
+    let large = get_invoice(&"x".repeat(1 << 20));
     let mut invoices = cluster
-        .invoices(0)
+        .invoices(1)
         .send_compressed(CompressionEncoding::Gzip);
     let refused = invoices.get_invoice(large).await;
     let status = refused.err().context("it was read")?;
     assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
     assert!(status.message().contains("524288"), "{status:?}");
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::{self, Cluster, PATIENCE, acquire, acquire_waiting, assert_matches, release};
 use anyhow::{Context, Result, bail, ensure};
 use billing_core::Rejection;
 use billing_proto::Failure;
@@ -11,9 +10,13 @@ use billing_proto::v1::{
     self, acquire_leases_response as acquired, pipeline_request::Request as Message,
     pipeline_response::Result as Reply,
 };
+use billing_testkit::harness::TIMEOUT;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
+
+use super::calls::{self, acquire, acquire_waiting, assert_matches, release};
+use crate::harness::{Cluster, peer};
 
 /// A stream to one node.
 struct Pipe {
@@ -22,7 +25,7 @@ struct Pipe {
 }
 
 impl Pipe {
-    async fn open(cluster: &Cluster, at: usize) -> Result<Pipe> {
+    async fn open(cluster: &Cluster, at: u64) -> Result<Pipe> {
         let (requests, sent) = mpsc::channel(16_384);
         let answers = cluster
             .leases(at)
@@ -43,7 +46,7 @@ impl Pipe {
     }
 
     async fn response(&mut self) -> Result<v1::PipelineResponse> {
-        let answer = tokio::time::timeout(PATIENCE, self.answers.message()).await;
+        let answer = tokio::time::timeout(TIMEOUT, self.answers.message()).await;
         answer.context("no answer")??.context("the stream ended")
     }
 
@@ -71,7 +74,7 @@ impl Pipe {
 
     /// The end of the stream, after the last answer.
     async fn end(mut self) -> Result<Result<(), Status>> {
-        match tokio::time::timeout(PATIENCE, self.answers.message()).await? {
+        match tokio::time::timeout(TIMEOUT, self.answers.message()).await? {
             Ok(None) => Ok(Ok(())),
             Ok(Some(answer)) => bail!("another answer: {answer:?}"),
             Err(status) => Ok(Err(status)),
@@ -114,7 +117,7 @@ fn wrong_field(reply: Reply) -> Result<String> {
 }
 
 fn get_lease(invoice: &str) -> Message {
-    Message::GetLease(common::get_lease(invoice))
+    Message::GetLease(calls::get_lease(invoice))
 }
 
 fn waits(invoice: &str, holder: &str) -> Message {
@@ -124,8 +127,8 @@ fn waits(invoice: &str, holder: &str) -> Message {
 #[tokio::test]
 async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    common::submit(&cluster, vec![common::invoice("inv-8", 1_999)]).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
+    calls::submit(&cluster, vec![calls::invoice("inv-8", 1_999)]).await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
     let session_id = vec![1; 16];
     let open = v1::OpenSessionRequest {
         session_id: session_id.clone(),
@@ -138,11 +141,11 @@ async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
         session_id: session_id.clone(),
     };
     assert_eq!(ask!(pipe, 2, KeepAlive(beat)).tag, 77);
-    let lease = pipe.leased(3, "inv-7", "ben").await?;
-    let seen = ask!(pipe, 4, GetLease(common::get_lease("inv-7")));
+    let lease = pipe.leased(4, "inv-7", "ben").await?;
+    let seen = ask!(pipe, 4, GetLease(calls::get_lease("inv-7")));
     assert_eq!(seen.lease.context("held")?.token, lease.token);
     assert!(seen.applied_index > 0);
-    let renewed = ask!(pipe, 5, RenewLease(common::renew(&lease, 60_000)));
+    let renewed = ask!(pipe, 5, RenewLease(calls::renew(&lease, 60_000)));
     assert!(renewed.lease.context("lease")?.expires_in_ms > 30_000);
     // A refusal has the same details as the status of a call.
     let refused = pipe.ask(6, Message::AcquireLease(acquire("inv-7", "eve")));
@@ -187,17 +190,17 @@ async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
     };
     let settled = ask!(pipe, 11, SettleCharge(settle));
     assert_eq!(settled.status(), v1::InvoiceStatus::Paid);
-    let seen = ask!(pipe, 12, GetInvoice(common::get_invoice("inv-8")));
+    let seen = ask!(pipe, 12, GetInvoice(calls::get_invoice("inv-8")));
     assert_eq!(seen.charge_reference, "pi_1");
     let close = v1::CloseSessionRequest { session_id };
     assert!(ask!(pipe, 13, CloseSession(close)).was_open);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn an_invalid_request_is_refused_under_its_tag_and_the_stream_continues() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
     let unknown = v1::PipelineRequest {
         tag: 1,
         request: None,
@@ -211,15 +214,15 @@ async fn an_invalid_request_is_refused_under_its_tag_and_the_stream_continues() 
     ] {
         assert_eq!(wrong_field(pipe.ask(2, wanted).await?)?, "invoice_id");
     }
-    pipe.leased(2, "inv-7", "ana").await?;
-    cluster.stop().await
+    pipe.leased(3, "inv-7", "ana").await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_tag_cannot_be_reused_before_its_answer() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
-    let held = pipe.leased(1, "inv-7", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
+    let held = pipe.leased(2, "inv-7", "ana").await?;
     pipe.send(5, waits("inv-7", "ben")).await?;
     cluster.until_waiters("inv-7", 1).await?;
     assert_eq!(wrong_field(pipe.ask(5, get_lease("inv-7")).await?)?, "tag");
@@ -228,16 +231,16 @@ async fn a_tag_cannot_be_reused_before_its_answer() -> Result<()> {
     assert_matches!(answers.get(&5), Some(Reply::AcquireLease(_)));
     assert_matches!(answers.get(&6), Some(Reply::ReleaseLease(_)));
     // After its answer the tag is free again.
-    ask!(pipe, 5, GetLease(common::get_lease("inv-7")));
-    cluster.stop().await
+    ask!(pipe, 5, GetLease(calls::get_lease("inv-7")));
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn requests_that_wait_for_a_lease_delay_no_others() -> Result<()> {
     const WAITERS: u64 = 1_000;
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
-    let held = pipe.leased(1, "inv-7", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
+    let held = pipe.leased(2, "inv-7", "ana").await?;
     for nth in 0..WAITERS {
         pipe.send(1_000 + nth, waits("inv-7", "ben")).await?;
     }
@@ -254,15 +257,15 @@ async fn requests_that_wait_for_a_lease_delay_no_others() -> Result<()> {
         pipe.send(9_000 + nth, Message::Cancel(cancel)).await?;
     }
     cluster.until_waiters("inv-7", 0).await?;
-    ask!(pipe, 3, GetLease(common::get_lease("inv-7")));
-    cluster.stop().await
+    ask!(pipe, 3, GetLease(calls::get_lease("inv-7")));
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_broken_stream_withdraws_its_waiters_but_keeps_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
-    let held = pipe.leased(1, "inv-7", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
+    let held = pipe.leased(2, "inv-7", "ana").await?;
     pipe.send(2, waits("inv-7", "ben")).await?;
     let items = vec![acquire("inv-8", "ben"), acquire_waiting("inv-7", "ben")];
     let batch = Message::AcquireLeases(v1::AcquireLeasesRequest { items });
@@ -270,32 +273,32 @@ async fn a_broken_stream_withdraws_its_waiters_but_keeps_its_leases() -> Result<
     cluster.until_waiters("inv-7", 2).await?;
     drop(pipe);
     cluster.until_waiters("inv-7", 0).await?;
-    let seen = cluster.lease_of(0, "inv-7").await?;
+    let seen = cluster.lease_of(1, "inv-7").await?;
     assert_eq!(seen.context("held")?.token, held.token);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_client_that_closes_its_side_still_gets_every_answer() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let held = cluster.leased(0, "inv-7", "ana").await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
+    let held = cluster.leased(1, "inv-7", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
     pipe.send(1, waits("inv-7", "ben")).await?;
     let (closed, _) = mpsc::channel(1);
     pipe.requests = closed;
     cluster.until_waiters("inv-7", 1).await?;
-    cluster.released(0, &held).await?;
+    cluster.released(1, &held).await?;
     let (tag, reply) = pipe.next().await?;
     assert_eq!((tag, granted(reply)?.holder.as_str()), (1, "ben"));
     assert!(pipe.end().await?.is_ok());
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_message_that_is_too_large_ends_the_stream_after_earlier_answers() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    cluster.leased(0, "inv-9", "ana").await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
+    cluster.leased(1, "inv-9", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
     pipe.send(1, waits("inv-9", "ben")).await?;
     cluster.until_waiters("inv-9", 1).await?;
     for tag in 2..100 {
@@ -309,14 +312,14 @@ async fn a_message_that_is_too_large_ends_the_stream_after_earlier_answers() -> 
     assert_eq!(status.code(), Code::OutOfRange, "{status:?}");
     assert!(status.message().contains("limit"), "{status:?}");
     cluster.until_waiters("inv-9", 0).await?;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn requests_beyond_the_bound_are_read_later_and_all_answered() -> Result<()> {
     const REQUESTS: u64 = 10_000;
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
     for tag in 0..REQUESTS {
         let wanted = Message::AcquireLease(acquire(&format!("inv-{tag}"), "ana"));
         pipe.send(tag, wanted).await?;
@@ -327,7 +330,7 @@ async fn requests_beyond_the_bound_are_read_later_and_all_answered() -> Result<(
         granted(reply)?;
         assert!(tags.insert(tag), "{tag} twice");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -338,7 +341,7 @@ async fn a_follower_names_the_leader_in_its_answers() -> Result<()> {
     let mut around = Pipe::open(&cluster, followers[0]).await?;
     for (pipe, named, tag) in [
         (&mut direct, "", 1),
-        (&mut around, cluster.addresses[leader].as_str(), 2),
+        (&mut around, peer(leader).client.as_str(), 2),
     ] {
         let wanted = Message::AcquireLease(acquire(&format!("inv-{tag}"), "ana"));
         pipe.send(tag, wanted).await?;
@@ -346,14 +349,14 @@ async fn a_follower_names_the_leader_in_its_answers() -> Result<()> {
         assert_eq!(response.leader_address, named);
         granted(response.result.context("result")?)?;
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
-    let held = pipe.leased(1, "inv-2", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
+    let held = pipe.leased(2, "inv-2", "ana").await?;
     let items = vec![
         acquire("inv-1", "ben"),
         acquire_waiting("inv-2", "ben"),
@@ -399,17 +402,17 @@ async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<
     let refused = pipe.ask(4, Message::ReleaseLeases(releases(1_001))).await?;
     assert_eq!(error(refused)?.0, Code::InvalidArgument);
     assert_eq!(ask!(pipe, 5, ReleaseLeases(releases(2))).items.len(), 2);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_stopping_node_ends_its_streams_and_their_waiting_requests() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut pipe = Pipe::open(&cluster, 0).await?;
-    pipe.leased(1, "inv-7", "ana").await?;
+    let mut pipe = Pipe::open(&cluster, 1).await?;
+    pipe.leased(2, "inv-7", "ana").await?;
     pipe.send(2, waits("inv-7", "ben")).await?;
     cluster.until_waiters("inv-7", 1).await?;
-    let (stopped, ended) = tokio::join!(cluster.stop(), async {
+    let (stopped, ended) = tokio::join!(cluster.stop_all(), async {
         let (tag, reply) = pipe.next().await?;
         let (code, failure) = error(reply)?;
         ensure!((tag, code) == (2, Code::Unknown), "{tag} {failure:?}");

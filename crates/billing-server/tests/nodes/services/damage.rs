@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_core::Rejection;
-use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_proto::{backup, v1};
 use billing_server::node::{Damage, NodeConfig};
 use billing_store::{ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle};
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use futures::{TryStreamExt, future::try_join_all};
 use tonic::{Code, Status};
 
-use crate::common::{Cluster, Tune, acquire, assert_matches, invoice, refused, submit, until};
-use crate::report::fill_audit_log;
+use super::calls::{acquire, add_learner, assert_matches, invoice, refused, submit};
+use super::report::fill_audit_log;
+use crate::harness::{Cluster, Tune};
 
 const INVOICES: usize = 100;
 const BLOCK: usize = 4096;
@@ -31,14 +32,11 @@ fn unchecked(config: &mut NodeConfig) {
     config.audit_kept = 2 * 1_024;
     config.log_kept = 0;
     config.scrub_every = None;
-    // All nodes share one thread, and an election would refuse calls.
-    config.election_timeout_min *= 4;
-    config.election_timeout_max *= 4;
 }
 
 fn checked(config: &mut NodeConfig) {
     unchecked(config);
-    config.scrub_every = Some(Duration::from_millis(50));
+    config.scrub_every = Some(Duration::from_secs(1));
 }
 
 /// Nodes with archived invoices, archived audit records and a snapshot.
@@ -55,12 +53,12 @@ async fn archived(nodes: u64, tune: Tune) -> Result<Cluster> {
             invoice_id: id(nth),
             reference: reference(nth),
         };
-        cluster.invoices(0).mark_invoice_paid(paid).await
+        cluster.invoices(1).mark_invoice_paid(paid).await
     });
     try_join_all(paid).await?;
-    for at in 0..cluster.nodes.len() {
+    for at in cluster.ids() {
         cluster.view(at, &id(0)).await?;
-        cluster.nodes[at].node().take_snapshot().await?;
+        cluster.node(at).take_snapshot().await?;
     }
     Ok(cluster)
 }
@@ -74,7 +72,7 @@ fn customer(nth: usize) -> String {
 }
 
 /// What the node answers from each table of its archive, without asking the leader.
-async fn answers(cluster: &Cluster, at: usize) -> Result<String, Status> {
+async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
     let mut lists = Vec::new();
     for customer_id in [String::new(), customer(7)] {
         let request = v1::ListInvoicesRequest {
@@ -88,7 +86,7 @@ async fn answers(cluster: &Cluster, at: usize) -> Result<String, Status> {
         let rows = page.into_inner().invoices.into_iter();
         lists.push(Vec::from_iter(rows.map(|row| row.invoice)));
     }
-    let mut reports = ReportServiceClient::new(cluster.channel(at));
+    let mut reports = cluster.reports(at);
     let mut request = v1::GetReportRequest::default();
     request.stale_ok = true;
     let report = reports.get_report(request).await?;
@@ -106,7 +104,7 @@ async fn answers(cluster: &Cluster, at: usize) -> Result<String, Status> {
 }
 
 /// The number of records and audit chunks in a verified backup from this node.
-async fn back_up(cluster: &Cluster, at: usize) -> Result<usize> {
+async fn back_up(cluster: &Cluster, at: u64) -> Result<usize> {
     let mut operators = cluster.operators(at);
     let parts = operators.backup(v1::BackupRequest::default()).await?;
     let (mut file, mut count) = (Vec::new(), 0);
@@ -120,25 +118,37 @@ async fn back_up(cluster: &Cluster, at: usize) -> Result<usize> {
     Ok(count)
 }
 
-fn damage(cluster: &Cluster, at: usize) -> Damage {
-    cluster.nodes[at].node().damage()
+fn damage(cluster: &Cluster, at: u64) -> Damage {
+    cluster.node(at).damage()
 }
 
 /// Waits until each node has checked its files as they are now, and has repaired them.
 async fn until_healed(cluster: &Cluster) -> Result<()> {
-    let nodes = 0..cluster.nodes.len();
-    let before = Vec::from_iter(nodes.map(|at| damage(cluster, at).checks));
-    for (at, checks) in before.into_iter().enumerate() {
-        let healed = |now: Damage| now.checks >= checks + 2 && !now.repairing;
-        let healed = until(async || Ok(healed(damage(cluster, at)))).await;
-        healed.with_context(|| format!("{:?}", damage(cluster, at)))?;
+    let before = Vec::from_iter(
+        cluster
+            .ids()
+            .into_iter()
+            .map(|at| (at, damage(cluster, at))),
+    );
+    for (at, before) in before {
+        let healed = |now: &Damage| now.checks >= before.checks + 2 && !now.repairing;
+        until_damage(cluster, at, healed).await?;
     }
     Ok(())
 }
 
-async fn until_obstacle(cluster: &Cluster, at: usize, obstacle: RepairObstacle) -> Result<()> {
-    let met = until(async || Ok(damage(cluster, at).obstacle.as_ref() == Some(&obstacle))).await;
-    met.with_context(|| format!("{:?}", damage(cluster, at)))
+async fn until_repaired(cluster: &Cluster, at: u64) -> Result<()> {
+    until_damage(cluster, at, |now| !now.repairing).await
+}
+
+async fn until_obstacle(cluster: &Cluster, at: u64, obstacle: RepairObstacle) -> Result<()> {
+    until_damage(cluster, at, |now| now.obstacle.as_ref() == Some(&obstacle)).await
+}
+
+async fn until_damage(cluster: &Cluster, at: u64, holds: impl Fn(&Damage) -> bool) -> Result<()> {
+    let holds = async || Ok(holds(&damage(cluster, at)));
+    let seen = wait_until("the repair gets that far", TIMEOUT, holds).await;
+    seen.with_context(|| format!("node {at}: {:?}", damage(cluster, at)))
 }
 
 fn overwrite(path: &Path, at: usize, bytes: &[u8]) -> Result<()> {
@@ -147,7 +157,7 @@ fn overwrite(path: &Path, at: usize, bytes: &[u8]) -> Result<()> {
 }
 
 /// Flips a bit in each copy of the invoice's record.
-fn damage_record(cluster: &Cluster, at: usize, nth: usize) -> Result<()> {
+fn damage_record(cluster: &Cluster, at: u64, nth: usize) -> Result<()> {
     let path = cluster.folder(at).join("archive");
     let (bytes, text) = (fs::read(&path)?, reference(nth));
     let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes()));
@@ -161,16 +171,16 @@ fn damage_record(cluster: &Cluster, at: usize, nth: usize) -> Result<()> {
 #[tokio::test]
 async fn three_nodes_with_different_damaged_records_repair_each_other() -> Result<()> {
     let cluster = archived(3, checked).await?;
-    let (right, records) = (answers(&cluster, 0).await?, back_up(&cluster, 0).await?);
+    let (right, records) = (answers(&cluster, 1).await?, back_up(&cluster, 1).await?);
     ensure!(records > INVOICES, "no audit records are archived");
-    (0..3).try_for_each(|at| damage_record(&cluster, at, 7 + at))?;
+    (1..=3).try_for_each(|at| damage_record(&cluster, at, 6 + at as usize))?;
     until_healed(&cluster).await?;
-    for at in 0..3 {
+    for at in 1..=3 {
         assert_eq!(damage(&cluster, at).found, 1);
         assert_eq!(answers(&cluster, at).await?, right);
         assert_eq!(back_up(&cluster, at).await?, records);
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -185,14 +195,13 @@ async fn nodes_that_all_lose_a_record_name_the_restore_and_serve_the_others() ->
 
 async fn lose_a_record_everywhere(nodes: u64) -> Result<()> {
     let cluster = archived(nodes, unchecked).await?;
-    let all = 0..cluster.nodes.len();
-    for at in all.clone() {
+    for at in cluster.ids() {
         damage_record(&cluster, at, 7)?;
-        cluster.nodes[at].node().archive().forget_cached()?;
+        cluster.node(at).archive().forget_cached()?;
     }
     // The read asks every node, so each one meets its damage.
-    assert!(cluster.view(0, &id(7)).await.is_err());
-    for at in all {
+    assert!(cluster.view(1, &id(7)).await.is_err());
+    for at in cluster.ids() {
         until_obstacle(&cluster, at, RepairObstacle::NoCopy(1)).await?;
         let backup = v1::BackupRequest::default();
         let lease = acquire(&id(7), "ana");
@@ -208,20 +217,20 @@ async fn lose_a_record_everywhere(nodes: u64) -> Result<()> {
         }
     }
     let again = cluster
-        .leases(0)
+        .leases(1)
         .acquire_lease(acquire(&id(8), "ana"))
         .await;
     assert_matches!(
         refused(again, Code::AlreadyExists),
         Rejection::AlreadyPaid { .. }
     );
-    cluster.leased(0, "new", "ana").await?;
-    cluster.stop().await
+    cluster.leased(1, "new", "ana").await?;
+    cluster.stop_all().await
 }
 
 /// Replaces the value of an invoice's record, under a valid checksum. Returns the old value.
-fn replace_record(cluster: &Cluster, at: usize, nth: usize, value: Vec<u8>) -> Result<Vec<u8>> {
-    let (archive, table) = (cluster.nodes[at].node().archive(), ArchiveTable::Invoices);
+fn replace_record(cluster: &Cluster, at: u64, nth: usize, value: Vec<u8>) -> Result<Vec<u8>> {
+    let (archive, table) = (cluster.node(at).archive(), ArchiveTable::Invoices);
     let names = archive.names(None, b"", None, INVOICES)?.found;
     let found = names
         .into_iter()
@@ -241,58 +250,58 @@ fn replace_record(cluster: &Cluster, at: usize, nth: usize, value: Vec<u8>) -> R
 
 #[tokio::test]
 async fn neither_an_undecodable_copy_nor_a_silent_node_holds_up_a_repair() -> Result<()> {
-    let mut cluster = archived(3, unchecked).await?;
-    let right = answers(&cluster, 0).await?;
+    let cluster = archived(3, unchecked).await?;
+    let right = answers(&cluster, 1).await?;
     let lose_record = |cluster: &Cluster| {
-        damage_record(cluster, 0, 7)?;
-        anyhow::Ok(cluster.nodes[0].node().archive().forget_cached()?)
+        damage_record(cluster, 1, 7)?;
+        anyhow::Ok(cluster.node(1).archive().forget_cached()?)
     };
     // The first node asks the second before the third.
-    let good = replace_record(&cluster, 1, 7, vec![0xff])?;
+    let good = replace_record(&cluster, 2, 7, vec![0xff])?;
     lose_record(&cluster)?;
-    let view = cluster.view(0, &id(7)).await?;
+    let view = cluster.view(1, &id(7)).await?;
     assert_eq!(view.status(), v1::InvoiceStatus::Paid);
-    until(async || Ok(!damage(&cluster, 0).repairing)).await?;
+    until_repaired(&cluster, 1).await?;
 
-    let _silent = cluster.silence_last().await?;
+    cluster.freeze(3);
     lose_record(&cluster)?;
-    assert!(answers(&cluster, 0).await.is_err());
-    until_obstacle(&cluster, 0, RepairObstacle::NoAnswer).await?;
-    replace_record(&cluster, 1, 7, good)?;
-    until(async || Ok(!damage(&cluster, 0).repairing)).await?;
-    assert_eq!(answers(&cluster, 0).await?, right);
-    cluster.stop().await
+    assert!(answers(&cluster, 1).await.is_err());
+    until_obstacle(&cluster, 1, RepairObstacle::NoAnswer).await?;
+    replace_record(&cluster, 2, 7, good)?;
+    until_repaired(&cluster, 1).await?;
+    assert_eq!(answers(&cluster, 1).await?, right);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn the_oldest_audit_records_are_given_up_and_their_file_is_kept() -> Result<()> {
     let cluster = Cluster::tuned(1, checked).await?;
     fill_audit_log(&cluster).await?;
-    ensure!(back_up(&cluster, 0).await? > 0, "nothing is archived");
-    let file = |name| cluster.folder(0).join(name);
+    ensure!(back_up(&cluster, 1).await? > 0, "nothing is archived");
+    let file = |name| cluster.folder(1).join(name);
     let zeroes = vec![0; fs::read(file("archive"))?.len()];
     overwrite(&file("archive"), 0, &zeroes)?;
     until_healed(&cluster).await?;
     assert!(file("archive.kept.1").exists() && !file("archive.damaged").exists());
-    assert_eq!(back_up(&cluster, 0).await?, 0);
-    cluster.stop().await
+    assert_eq!(back_up(&cluster, 1).await?, 0);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<()> {
     let mut cluster = archived(2, unchecked).await?;
-    let (leader, _) = cluster.leader_and_followers().await?;
+    let leader = cluster.leader().await?;
     cluster.purge_log(leader).await?;
     let right = answers(&cluster, leader).await?;
     let records = back_up(&cluster, leader).await?;
     let mut found = 0;
     let mut damage_leader = async |cluster: &Cluster| {
-        until(async || Ok(!damage(cluster, leader).repairing)).await?;
+        until_repaired(cluster, leader).await?;
         assert_eq!(damage(cluster, leader).found, found);
         found += 1;
         damage_record(cluster, leader, 7)?;
         // In a debug build redb reads every page when it reopens, so this call finds the damage.
-        anyhow::Ok(cluster.nodes[leader].node().archive().forget_cached()?)
+        anyhow::Ok(cluster.node(leader).archive().forget_cached()?)
     };
     damage_leader(&cluster).await?;
     let view = cluster.view(leader, &id(7)).await?;
@@ -309,13 +318,22 @@ async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<(
     damage_leader(&cluster).await?;
     assert_eq!(back_up(&cluster, leader).await?, records);
     damage_leader(&cluster).await?;
-    let comes = cluster.launch(3).await?;
-    cluster.operators(leader).add_learner(comes).await?;
-    until(async || Ok(cluster.view(2, &id(7)).await.is_ok())).await?;
-    until(async || Ok(answers(&cluster, 2).await.is_ok())).await?;
-    assert_eq!(answers(&cluster, 2).await?, right);
+    cluster.launch_empty(3).await?;
+    cluster
+        .operators(leader)
+        .add_learner(add_learner(3))
+        .await?;
+    wait_until("node 3 has caught up", TIMEOUT, async || {
+        Ok(cluster.view(3, &id(7)).await.is_ok())
+    })
+    .await?;
+    wait_until("node 3 has the archive", TIMEOUT, async || {
+        Ok(answers(&cluster, 3).await.is_ok())
+    })
+    .await?;
+    assert_eq!(answers(&cluster, 3).await?, right);
     assert_eq!(damage(&cluster, leader).found, 4);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 /// Changes a random place of the node's archive, of its checksums or of its newest snapshot.
@@ -353,7 +371,7 @@ fn damage_randomly(folder: &Path, below: &mut impl FnMut(usize) -> usize) -> Res
 /// `DAMAGES=200` makes a longer run.
 #[tokio::test]
 async fn random_damage_changes_no_answer() -> Result<()> {
-    let damages: usize = std::env::var("DAMAGES").map_or(Ok(8), |count| count.parse())?;
+    let damages: u64 = std::env::var("DAMAGES").map_or(Ok(8), |count| count.parse())?;
     let mut drawn = blake3::Hasher::new().finalize_xof();
     let mut below = |end: usize| {
         let mut bytes = [0; 4];
@@ -361,10 +379,10 @@ async fn random_damage_changes_no_answer() -> Result<()> {
         u32::from_le_bytes(bytes) as usize % end
     };
     let cluster = archived(3, checked).await?;
-    let (right, records) = (answers(&cluster, 0).await?, back_up(&cluster, 0).await?);
+    let (right, records) = (answers(&cluster, 1).await?, back_up(&cluster, 1).await?);
     // Two nodes at a time, so that the third has every record.
     for round in 0..damages / 2 {
-        let nodes = [round % 3, (round + 1) % 3];
+        let nodes = [round % 3 + 1, (round + 1) % 3 + 1];
         for at in nodes {
             println!("{}", damage_randomly(&cluster.folder(at), &mut below)?);
         }
@@ -380,8 +398,8 @@ async fn random_damage_changes_no_answer() -> Result<()> {
             assert_eq!(back_up(&cluster, at).await?, records);
         }
     }
-    let found = [0, 1, 2].map(|at| damage(&cluster, at).found);
+    let found = [1, 2, 3].map(|at| damage(&cluster, at).found);
     println!("{damages} damages, found by each node: {found:?}");
     ensure!(found != [0; 3], "only unused bytes were damaged");
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -5,18 +5,17 @@ use std::{collections::BTreeMap, fs, io::Cursor, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use billing_core::Terms;
-use billing_env::Env;
 use billing_proto::backup;
 use billing_proto::restore::RestoreId;
-use billing_proto::v1::balance_service_client::BalanceServiceClient;
-use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_proto::v1::settle_charge_request::{self as settle, Outcome};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest, ReportGroup};
-use billing_server::restore::Source;
-use billing_store::{ArchiveRow, ArchiveTable, Disk};
+use billing_server::{address, raft::Peer, restore::Source};
+use billing_store::{ArchiveRow, ArchiveTable};
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use tonic::{Code, Status};
 
-use crate::common::{Cluster, invoice, out_of_bounds, submit, until};
+use super::calls::{add_learner, invoice, out_of_bounds, submit};
+use crate::harness::{Cluster, peer};
 
 /// The ids and the amount of each group that is not empty.
 type Groups = BTreeMap<(String, ReportGroup), (Vec<String>, i64)>;
@@ -30,22 +29,22 @@ fn ids<'a>(shown: impl IntoIterator<Item = &'a v1::InvoiceBalance>) -> Vec<Strin
     shown.into_iter().map(|it| bill(it).invoice_id).collect()
 }
 
-async fn report(cluster: &Cluster, at: usize, max: u32) -> Result<v1::GetReportResponse, Status> {
+async fn report(cluster: &Cluster, at: u64, max: u32) -> Result<v1::GetReportResponse, Status> {
     let mut request = v1::GetReportRequest::default();
     request.declined_max = max;
-    let mut reports = ReportServiceClient::new(cluster.channel(at));
+    let mut reports = cluster.reports(at);
     Ok(reports.get_report(request).await?.into_inner())
 }
 
 async fn customers(
     cluster: &Cluster,
-    at: usize,
+    at: u64,
     prefix: &str,
     max: u32,
 ) -> Result<(Vec<String>, bool), Status> {
     let mut request = v1::ListCustomersRequest::default();
     (request.prefix, request.max) = (prefix.into(), max);
-    let mut reports = ReportServiceClient::new(cluster.channel(at));
+    let mut reports = cluster.reports(at);
     let found = reports.list_customers(request).await?.into_inner();
     Ok((found.customer_ids, found.more))
 }
@@ -68,7 +67,7 @@ async fn paged(
 
 async fn list(
     cluster: &Cluster,
-    at: usize,
+    at: u64,
     customer: &str,
     reference: &str,
 ) -> Result<Vec<v1::InvoiceBalance>> {
@@ -81,7 +80,7 @@ async fn list(
             page_token,
             ..Default::default()
         });
-        let mut balances = BalanceServiceClient::new(cluster.channel(at));
+        let mut balances = cluster.balances(at);
         Ok(balances.list_balances(request).await?.into_inner())
     })
     .await
@@ -89,7 +88,7 @@ async fn list(
 
 async fn members(
     cluster: &Cluster,
-    at: usize,
+    at: u64,
     currency: &str,
     group: ReportGroup,
 ) -> Result<Vec<String>> {
@@ -98,14 +97,14 @@ async fn members(
         request.set_group(group);
         request.currency = currency.into();
         (request.page_size, request.page_token) = (page_size, page_token);
-        let mut reports = ReportServiceClient::new(cluster.channel(at));
+        let mut reports = cluster.reports(at);
         Ok(reports.list_group(request).await?.into_inner())
     });
     Ok(ids(&rows.await?))
 }
 
 /// The report, with the list behind each count.
-async fn groups(cluster: &Cluster, at: usize) -> Result<Groups> {
+async fn groups(cluster: &Cluster, at: u64) -> Result<Groups> {
     let mut groups = Groups::new();
     for currency in report(cluster, at, 0).await?.currencies {
         ensure!(currency.totals.len() == 6, "{currency:?}");
@@ -129,7 +128,7 @@ fn expected(groups: &[(&str, ReportGroup, &str, i64)]) -> Groups {
     groups.collect()
 }
 
-async fn check_lists(cluster: &Cluster, at: usize) -> Result<()> {
+async fn check_lists(cluster: &Cluster, at: u64) -> Result<()> {
     let all = list(cluster, at, "", "").await?;
     ensure!(all.len() == INVOICES.len(), "{:?}", ids(&all));
     for customer in ["ana", "anabel", "ben", "an"] {
@@ -181,7 +180,7 @@ async fn record(
     if matches!(kind, EntryKind::Refund | EntryKind::Dispute) {
         request.payment_id = format!("pi_{}", &id[2..]);
     }
-    let mut balances = BalanceServiceClient::new(cluster.channel(0));
+    let mut balances = cluster.balances(1);
     balances.record_entry(request).await?;
     Ok(())
 }
@@ -192,7 +191,7 @@ async fn charge(
     live: bool,
     outcome: Outcome,
 ) -> Result<InvoiceStatus> {
-    let token = cluster.leased(0, id, "worker").await?.token;
+    let token = cluster.leased(1, id, "worker").await?.token;
     let terms = v1::ChargeTerms {
         provider: "stripe".into(),
         live,
@@ -203,14 +202,14 @@ async fn charge(
         token,
         terms: Some(terms),
     };
-    let begun = cluster.charges(0).begin_charge(begin).await?.into_inner();
+    let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
     let settle = v1::SettleChargeRequest {
         invoice_id: id.into(),
         token,
         idempotency_key: begun.attempt.context("an attempt")?.idempotency_key,
         outcome: Some(outcome),
     };
-    let settled = cluster.charges(0).settle_charge(settle).await?;
+    let settled = cluster.charges(1).settle_charge(settle).await?;
     Ok(settled.get_ref().status())
 }
 
@@ -221,7 +220,7 @@ pub async fn fill_audit_log(cluster: &Cluster) -> Result<()> {
         holder: "filler".into(),
         ttl_ms: 300_000,
     };
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let session = leases.open_session(open).await?.into_inner().session;
     let session_id = session.context("a session")?.session_id;
     for batch in 0..2 {
@@ -270,7 +269,7 @@ async fn shop() -> Result<Cluster> {
         invoice_id: "f-cancelled".into(),
         ..Default::default()
     };
-    cluster.invoices(0).cancel_invoice(cancel).await?;
+    cluster.invoices(1).cancel_invoice(cancel).await?;
     let charged = |reference: &str| {
         Outcome::Charged(settle::Charged {
             reference: reference.into(),
@@ -305,7 +304,7 @@ async fn correct(cluster: &Cluster) -> Result<()> {
         reference: "wrong".into(),
         evidence: "another customer's transfer".into(),
     };
-    cluster.charges(0).strike_payment(strike).await?;
+    cluster.charges(1).strike_payment(strike).await?;
     record(cluster, "d-struck", "right", EntryKind::Transfer, 0).await?;
     record(cluster, "b-test", "re_1", EntryKind::Refund, 150).await?;
     record(cluster, "c-live", "re_2", EntryKind::Refund, 1).await?;
@@ -313,7 +312,7 @@ async fn correct(cluster: &Cluster) -> Result<()> {
     record(cluster, "c-live", "du_1", EntryKind::Dispute, 15).await
 }
 
-async fn check_corrected(cluster: &Cluster, at: usize) -> Result<()> {
+async fn check_corrected(cluster: &Cluster, at: u64) -> Result<()> {
     let paid = "a-cash b-test c-live d-struck g-part h-over";
     let wanted = expected(&[
         ("EUR", ReportGroup::Collected, paid, 7_699),
@@ -339,7 +338,7 @@ async fn check_corrected(cluster: &Cluster, at: usize) -> Result<()> {
 
 async fn take_snapshot(cluster: &Cluster) -> Result<()> {
     let request = v1::TakeSnapshotRequest::default();
-    cluster.operators(0).take_snapshot(request).await?;
+    cluster.operators(1).take_snapshot(request).await?;
     Ok(())
 }
 
@@ -356,28 +355,28 @@ async fn sums_and_lists_follow_the_invoices_into_the_archive_and_back() -> Resul
         ("EUR", ReportGroup::ToRefund, "h-over", 5),
         ("JPY", ReportGroup::Collected, "e-yen", 500),
     ]);
-    assert_eq!(groups(&cluster, 0).await?, wanted);
-    check_lists(&cluster, 0).await?;
+    assert_eq!(groups(&cluster, 1).await?, wanted);
+    check_lists(&cluster, 1).await?;
     correct(&cluster).await?;
-    check_corrected(&cluster, 0).await?;
+    check_corrected(&cluster, 1).await?;
 
-    let currencies = report(&cluster, 0, 2).await?.currencies;
+    let currencies = report(&cluster, 1, 2).await?.currencies;
     let declined = currencies.iter().map(|it| ids(&it.largest_declined));
     let wanted = [vec!["j-retried", "c-live"], vec![]];
     assert_eq!(Vec::from_iter(declined), wanted, "by the amount due");
     for (max, more) in [(2, true), (3, false)] {
-        let found = customers(&cluster, 0, "a", max).await?;
+        let found = customers(&cluster, 1, "a", max).await?;
         assert_eq!((found.0.len(), found.1), (max as usize, more));
     }
-    out_of_bounds(report(&cluster, 0, 21).await, "declined_max");
-    out_of_bounds(customers(&cluster, 0, "", 0).await, "prefix");
-    out_of_bounds(customers(&cluster, 0, "a", 1_001).await, "max");
-    let mut reports = ReportServiceClient::new(cluster.channel(0));
+    out_of_bounds(report(&cluster, 1, 21).await, "declined_max");
+    out_of_bounds(customers(&cluster, 1, "", 0).await, "prefix");
+    out_of_bounds(customers(&cluster, 1, "a", 1_001).await, "max");
+    let mut reports = cluster.reports(1);
     let mut request = v1::ListGroupRequest::default();
     out_of_bounds(reports.list_group(request.clone()).await, "currency");
     request.currency = "EUR".into();
     out_of_bounds(reports.list_group(request).await, "group");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -385,22 +384,22 @@ async fn a_node_that_applies_its_log_again_counts_no_invoice_twice() -> Result<(
     let mut cluster = shop().await?;
     take_snapshot(&cluster).await?;
     correct(&cluster).await?;
-    check_corrected(&cluster, 0).await?;
-    cluster.restart(async |folder| open(folder)).await?;
-    check_corrected(&cluster, 0).await?;
-    cluster.stop().await
+    check_corrected(&cluster, 1).await?;
+    restart(&mut cluster, |_| Ok(())).await?;
+    check_corrected(&cluster, 1).await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn sums_that_were_read_from_the_disk_follow_later_changes() -> Result<()> {
     let mut cluster = shop().await?;
     take_snapshot(&cluster).await?;
-    let before = groups(&cluster, 0).await?;
-    cluster.restart(async |folder| open(folder)).await?;
-    assert_eq!(groups(&cluster, 0).await?, before);
+    let before = groups(&cluster, 1).await?;
+    restart(&mut cluster, |_| Ok(())).await?;
+    assert_eq!(groups(&cluster, 1).await?, before);
     correct(&cluster).await?;
-    check_corrected(&cluster, 0).await?;
-    cluster.stop().await
+    check_corrected(&cluster, 1).await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -408,42 +407,53 @@ async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<
     let mut cluster = shop().await?;
     correct(&cluster).await?;
     let parts = cluster
-        .operators(0)
+        .operators(1)
         .backup(v1::BackupRequest::default())
         .await?;
     let (mut parts, mut file) = (parts.into_inner(), Vec::new());
     while let Some(part) = parts.message().await? {
         backup::write(&mut file, &part)?;
     }
-    let peers = [cluster.first_peer()?];
-    let restore = async |folder: &Path| {
-        let (env, folder) = (Env::real(), folder.with_file_name("restored"));
-        let id = RestoreId([7; RestoreId::BYTES]);
-        let source = Source::read(Cursor::new(file), id, &env).map_err(anyhow::Error::msg)?;
-        let disk = billing_store::create(&folder, &source.identity(1, &peers, &env))?;
-        source.fill(&disk, 1, &peers, &env).await?;
-        drop(disk);
-        open(&folder)
-    };
-
     take_snapshot(&cluster).await?;
-    let comes = cluster.launch(2).await?;
-    cluster.operators(0).add_learner(comes).await?;
-    until(async || Ok(cluster.view(1, "a-cash").await.is_ok())).await?;
+    cluster.launch_empty(2).await?;
+    cluster.operators(1).add_learner(add_learner(2)).await?;
+    wait_until("node 2 has caught up", TIMEOUT, async || {
+        Ok(cluster.view(2, "a-cash").await.is_ok())
+    })
+    .await?;
+    check_corrected(&cluster, 2).await?;
+
+    cluster.stop(2).await?;
+    cluster.stop(1).await?;
+    fs::remove_dir_all(cluster.folder(1))?;
+    let Peer { client, raft } = peer(1);
+    let peers = [address::Peer {
+        id: 1,
+        client,
+        raft,
+    }];
+    let (env, id) = (cluster.client_env(), RestoreId([7; RestoreId::BYTES]));
+    let source = Source::read(Cursor::new(file), id, &env).map_err(anyhow::Error::msg)?;
+    let disk = billing_store::create(&cluster.folder(1), &source.identity(1, &peers, &env))?;
+    source.fill(&disk, 1, &peers, &env).await?;
+    drop(disk);
+    cluster.restart(1).await?;
+    cluster.until_ready().await?;
     check_corrected(&cluster, 1).await?;
-
-    cluster.restart(restore).await?;
-    check_corrected(&cluster, 0).await?;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
-fn open(folder: &Path) -> Result<Disk> {
-    Ok(billing_store::open(folder, 1, None)?)
+/// Restarts the node. `change` gets its folder in between.
+async fn restart(cluster: &mut Cluster, change: fn(&Path) -> Result<()>) -> Result<()> {
+    cluster.stop(1).await?;
+    change(&cluster.folder(1))?;
+    cluster.restart(1).await?;
+    cluster.until_ready().await
 }
 
-/// Opens the folder with an archive as earlier releases wrote it: the same rows, and no index.
-fn without_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<Disk> {
-    let old = open(folder)?.archive;
+/// Rewrites the archive as earlier releases wrote it: the same rows, and no index.
+fn remove_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<()> {
+    let old = billing_store::open(folder, 1, None)?.archive;
     let (position, mut rows) = (old.position()?, Vec::new());
     for table in ArchiveTable::ALL {
         for (number, value) in old.scan(table, 0, u64::MAX, usize::MAX)? {
@@ -462,13 +472,11 @@ fn without_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<Disk> {
     let kept = |table| rows.iter().filter(|row| row.table == table).count();
     ensure!(kept(ArchiveTable::Audit) > 1, "the audit log is in memory");
     rows.iter_mut().for_each(change);
-    let copy = folder.with_file_name("without index");
-    billing_testkit::harness::copy_folder(folder, &copy)?;
-    fs::remove_file(copy.join("archive"))?;
-    fs::remove_file(copy.join("archive.sums"))?;
-    let disk = open(&copy)?;
-    disk.archive.append(&rows, position)?;
-    Ok(disk)
+    drop(old);
+    fs::remove_file(folder.join("archive"))?;
+    fs::remove_file(folder.join("archive.sums"))?;
+    let disk = billing_store::open(folder, 1, None)?;
+    Ok(disk.archive.append(&rows, position)?)
 }
 
 #[tokio::test]
@@ -476,10 +484,9 @@ async fn an_archive_without_an_index_gets_one() -> Result<()> {
     let mut cluster = shop().await?;
     correct(&cluster).await?;
     take_snapshot(&cluster).await?;
-    let unindexed = async |folder: &Path| without_index(folder, |_| {});
-    cluster.restart(unindexed).await?;
-    check_corrected(&cluster, 0).await?;
-    cluster.stop().await
+    restart(&mut cluster, |folder| remove_index(folder, |_| {})).await?;
+    check_corrected(&cluster, 1).await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -488,21 +495,20 @@ async fn while_the_index_lags_lists_are_complete_and_sums_are_refused() -> Resul
     correct(&cluster).await?;
     take_snapshot(&cluster).await?;
     // The index stops before a record that no list needs: the first one of `d-struck`.
-    let spoil = |row: &mut ArchiveRow| {
+    fn spoil(row: &mut ArchiveRow) {
         if (row.table, row.number) == (ArchiveTable::Invoices, 2) {
             row.value.clear();
         }
-    };
-    let stuck = async |folder: &Path| without_index(folder, spoil);
-    cluster.restart(stuck).await?;
-    check_lists(&cluster, 0).await?;
-    let in_test = members(&cluster, 0, "EUR", ReportGroup::CollectedInTest).await?;
+    }
+    restart(&mut cluster, |folder| remove_index(folder, spoil)).await?;
+    check_lists(&cluster, 1).await?;
+    let in_test = members(&cluster, 1, "EUR", ReportGroup::CollectedInTest).await?;
     assert_eq!(in_test, ["b-test"]);
-    let report = report(&cluster, 0, 0).await.err();
-    for refused in [report, customers(&cluster, 0, "a", 0).await.err()] {
+    let report = report(&cluster, 1, 0).await.err();
+    for refused in [report, customers(&cluster, 1, "a", 0).await.err()] {
         let refused = refused.context("an answer without the whole archive")?;
         assert_eq!(refused.code(), Code::Unavailable);
         assert!(refused.message().contains("1 of 9 records"), "{refused}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -1,14 +1,16 @@
 //! ChargeService over gRPC: a charge from its begin to its settlement, and the refusals on the way.
 
-use crate::common::{
-    Cluster, acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused, submit,
-};
 use anyhow::{Context, Result};
 use billing_core::Rejection;
 use billing_proto::v1::charge_service_client::ChargeServiceClient;
 use billing_proto::v1::{self, settle_charge_request as settle};
 use tonic::Code;
 use tonic::transport::Channel;
+
+use super::calls::{
+    acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused, submit,
+};
+use crate::harness::Cluster;
 
 fn terms(provider: &str) -> v1::ChargeTerms {
     v1::ChargeTerms {
@@ -55,8 +57,8 @@ fn charged(reference: &str) -> settle::Outcome {
 async fn with_leased_invoice() -> Result<(Cluster, ChargeServiceClient<Channel>, v1::Lease)> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 4_200)]).await?;
-    let held = cluster.leased(0, "inv-7", "ana").await?;
-    let charges = cluster.charges(0);
+    let held = cluster.leased(1, "inv-7", "ana").await?;
+    let charges = cluster.charges(1);
     Ok((cluster, charges, held))
 }
 
@@ -99,7 +101,7 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
         other => panic!("{other:?}"),
     }
     let stale = v1::BeginChargeRequest {
-        token: cluster.leased(0, "inv-8", "ben").await?.token,
+        token: cluster.leased(1, "inv-8", "ben").await?.token,
         ..begin(&held)
     };
     let stale = refused(charges.begin_charge(stale).await, Code::FailedPrecondition);
@@ -121,15 +123,15 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
         let settled = charges.settle_charge(settle).await?;
         assert_eq!(settled.get_ref().status(), v1::InvoiceStatus::Paid);
     }
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let late = leases.acquire_lease(acquire("inv-7", "ben")).await;
     match refused(late, Code::AlreadyExists) {
         Rejection::AlreadyPaid { reference, .. } => assert_eq!(reference.as_str(), "pi_1"),
         other => panic!("{other:?}"),
     }
-    let view = cluster.view(0, "inv-7").await?;
+    let view = cluster.view(1, "inv-7").await?;
     assert_eq!((view.charge_reference.as_str(), view.attempts), ("pi_1", 1));
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -144,8 +146,8 @@ async fn a_second_charge_puts_the_invoice_in_review_and_is_counted() -> Result<(
         let settled = charges.settle_charge(settle).await?;
         assert_eq!(settled.get_ref().status(), status);
     }
-    assert_eq!(cluster.status(0).await?.charge_alarms, 1);
-    cluster.stop().await
+    assert_eq!(cluster.status(1).await?.charge_alarms, 1);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -182,14 +184,14 @@ async fn a_charge_without_terms_uses_the_manual_profile_and_an_operator_resolves
     let paid = charges.resolve_charge(resolve(Some(Word::Charged(yes))));
     assert_eq!(paid.await?.get_ref().status(), v1::InvoiceStatus::Paid);
     out_of_bounds(charges.resolve_charge(resolve(None)).await, "word");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn every_bound_of_a_charge_is_refused_by_field() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut charges = cluster.charges(0);
-    let plain = cluster.leased(0, "never-submitted", "ana").await?;
+    let mut charges = cluster.charges(1);
+    let plain = cluster.leased(1, "never-submitted", "ana").await?;
     let not_submitted = charges.begin_charge(begin(&plain)).await;
     assert_matches!(
         refused(not_submitted, Code::FailedPrecondition),
@@ -250,5 +252,5 @@ async fn every_bound_of_a_charge_is_refused_by_field() -> Result<()> {
         refused(foreign, Code::FailedPrecondition),
         Rejection::ForeignKey { .. }
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -2,22 +2,19 @@
 //! reason.
 
 use std::fmt::Debug;
-use std::time::Duration;
 
-use crate::common::{self, Cluster, PATIENCE, out_of_bounds, refused};
 use anyhow::{Context, Result, bail};
 use billing_core::MembershipReason::{
     self, EvenVoters, IdUsed, InProgress, Lags, NoMajority, NotAMember, WrongRole,
 };
 use billing_core::Rejection;
-use billing_env::Env;
 use billing_proto::{Failure, v1};
 use billing_server::join::{self, JoinArgs};
-use billing_server::node::NodeConfig;
+use billing_testkit::harness::{TIMEOUT, wait_for, wait_until};
 use tonic::{Code, Response, Status};
 
-/// Time between two attempts of a request that is refused temporarily.
-const RETRY_AFTER: Duration = Duration::from_millis(20);
+use super::calls::{add_learner, out_of_bounds, refused};
+use crate::harness::{Cluster, peer};
 
 fn promote(node_id: u64, replaces: u64, allow_even: bool) -> v1::PromoteMemberRequest {
     v1::PromoteMemberRequest {
@@ -36,15 +33,6 @@ fn remove(node_id: u64, allow_even: bool) -> v1::RemoveMemberRequest {
 
 fn transfer(node_id: u64) -> v1::TransferLeaderRequest {
     v1::TransferLeaderRequest { node_id }
-}
-
-/// Adds a node that does not run.
-fn add_absent(node_id: u64) -> v1::AddLearnerRequest {
-    v1::AddLearnerRequest {
-        node_id,
-        client_address: "127.0.0.1:9".into(),
-        raft_address: "127.0.0.1:9".into(),
-    }
 }
 
 /// Asserts that a change was refused because of this node and for this reason. Returns the advice
@@ -80,7 +68,7 @@ fn voters(members: &[v1::Member]) -> Vec<u64> {
     voters.map(|member| member.node_id).collect()
 }
 
-async fn members(cluster: &Cluster, at: usize) -> Result<Vec<v1::Member>> {
+async fn members(cluster: &Cluster, at: u64) -> Result<Vec<v1::Member>> {
     Ok(cluster.status(at).await?.members)
 }
 
@@ -90,28 +78,24 @@ async fn retry_until_done<T>(
     temporary: &[MembershipReason],
     mut ask: impl AsyncFnMut() -> Result<Response<T>, Status>,
 ) -> Result<T> {
-    let done = async {
-        loop {
-            let failure = match ask().await {
-                Ok(answer) => return Ok(answer.into_inner()),
-                Err(status) => Failure::from(status),
-            };
-            match failure {
-                Failure::Rejected(Rejection::MembershipRefused { reason, .. })
-                    if temporary.contains(&reason) => {}
-                other => bail!("{other:?}"),
+    wait_for("the change is accepted", TIMEOUT, async || {
+        match ask().await.map_err(Failure::from) {
+            Ok(answer) => Ok(Some(answer.into_inner())),
+            Err(Failure::Rejected(Rejection::MembershipRefused { reason, .. }))
+                if temporary.contains(&reason) =>
+            {
+                Ok(None)
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+            Err(other) => bail!("{other:?}"),
         }
-    };
-    let answered = tokio::time::timeout(PATIENCE, done).await;
-    answered.context("it was refused for too long")?
+    })
+    .await
 }
 
 /// Promotes the node once it has caught up.
 async fn promoted(
     cluster: &Cluster,
-    at: usize,
+    at: u64,
     what: v1::PromoteMemberRequest,
 ) -> Result<Vec<v1::Member>> {
     let mut operators = cluster.operators(at);
@@ -120,7 +104,7 @@ async fn promoted(
 }
 
 /// Transfers the leadership. A new leader refuses this until it has heard from the other nodes.
-async fn transferred(cluster: &Cluster, at: usize, to: u64) -> Result<u64> {
+async fn transferred(cluster: &Cluster, at: u64, to: u64) -> Result<u64> {
     let mut operators = cluster.operators(at);
     let done = retry_until_done(&[Lags, NoMajority], async || {
         operators.transfer_leader(transfer(to)).await
@@ -132,8 +116,9 @@ async fn transferred(cluster: &Cluster, at: usize, to: u64) -> Result<u64> {
 async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
-    let (asked, replaced) = (followers[0], followers[1] as u64 + 1);
-    let comes = cluster.launch(4).await?;
+    let (asked, replaced) = (followers[0], followers[1]);
+    cluster.launch_empty(4).await?;
+    let comes = add_learner(4);
     let mut operators = cluster.operators(asked);
     let added = operators.add_learner(comes.clone()).await?.into_inner();
     assert_eq!(added.cluster, "tests");
@@ -156,7 +141,7 @@ async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     let left = left.into_inner().members;
     assert_eq!(left.len(), 2, "{left:?}");
     assert!(left.iter().all(|member| member.node_id != 4), "{left:?}");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[derive(Clone, Copy)]
@@ -172,12 +157,12 @@ async fn every_node_refuses_a_harmful_change_with_its_reason() -> Result<()> {
     use Change::{Add, Promote, Remove, Transfer};
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let voter = followers[0] as u64 + 1;
+    let voter = followers[0];
     // Node 4 is a learner that does not run. Node 5 was removed, so its id is used up.
     let mut operators = cluster.operators(followers[1]);
-    operators.add_learner(add_absent(5)).await?;
+    operators.add_learner(add_learner(5)).await?;
     operators.remove_member(remove(5, false)).await?;
-    operators.add_learner(add_absent(4)).await?;
+    operators.add_learner(add_learner(4)).await?;
     let refusals = [
         (Promote, 9, NotAMember, "the members are 1, 2, 3, 4"),
         (Remove, 9, NotAMember, "never was a member"),
@@ -195,7 +180,13 @@ async fn every_node_refuses_a_harmful_change_with_its_reason() -> Result<()> {
         let mut operators = cluster.operators(at);
         for (change, id, reason, advice) in refusals {
             let answer = match change {
-                Add => operators.add_learner(add_absent(id)).await.map(drop),
+                Add => {
+                    let at_node_4 = v1::AddLearnerRequest {
+                        node_id: id,
+                        ..add_learner(4)
+                    };
+                    operators.add_learner(at_node_4).await.map(drop)
+                }
                 Promote => {
                     let promote = promote(id, 0, false);
                     operators.promote_member(promote).await.map(drop)
@@ -210,22 +201,22 @@ async fn every_node_refuses_a_harmful_change_with_its_reason() -> Result<()> {
     let now = members(&cluster, leader).await?;
     assert_eq!(voters(&now), [1, 2, 3], "no refused change was made");
     assert_eq!(now.len(), 4, "{now:?}");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_request_outside_its_bounds_is_refused_by_field() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut operators = cluster.operators(0);
-    out_of_bounds(operators.add_learner(add_absent(0)).await, "node_id");
+    let mut operators = cluster.operators(1);
+    out_of_bounds(operators.add_learner(add_learner(0)).await, "node_id");
     let unspecified = v1::AddLearnerRequest {
         raft_address: "0.0.0.0:7201".into(),
-        ..add_absent(2)
+        ..add_learner(2)
     };
     out_of_bounds(operators.add_learner(unspecified).await, "raft_address");
     let no_port = v1::AddLearnerRequest {
         client_address: "10.0.0.4".into(),
-        ..add_absent(2)
+        ..add_learner(2)
     };
     out_of_bounds(operators.add_learner(no_port).await, "client_address");
     for (id, replaces, field) in [(0, 0, "node_id"), (2, 2, "replaces")] {
@@ -233,17 +224,17 @@ async fn a_request_outside_its_bounds_is_refused_by_field() -> Result<()> {
         out_of_bounds(operators.promote_member(promote).await, field);
     }
     out_of_bounds(operators.remove_member(remove(0, false)).await, "node_id");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn an_even_number_of_voters_must_be_allowed_explicitly() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
-    let comes = cluster.launch(2).await?;
-    let mut operators = cluster.operators(0);
-    operators.add_learner(comes).await?;
-    common::until(async || {
-        let mut operators = cluster.operators(0);
+    cluster.launch_empty(2).await?;
+    let mut operators = cluster.operators(1);
+    operators.add_learner(add_learner(2)).await?;
+    wait_until("the learner has caught up", TIMEOUT, async || {
+        let mut operators = cluster.operators(1);
         let answer = operators.promote_member(promote(2, 0, false)).await;
         Ok(reason(answer) != Some(Lags))
     })
@@ -253,17 +244,17 @@ async fn an_even_number_of_voters_must_be_allowed_explicitly() -> Result<()> {
     assert!(even.contains("2 voters (1, 2)"), "{even}");
     let now = operators.promote_member(promote(2, 0, true)).await?;
     assert_eq!(voters(&now.get_ref().members), [1, 2]);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_voter_that_the_majority_needs_cannot_be_removed() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let (dead, needed) = (followers[1] as u64 + 1, followers[0] as u64 + 1);
+    let (dead, needed) = (followers[1], followers[0]);
     let mut operators = cluster.operators(leader);
     let at_follower = cluster.operators(followers[0]);
-    cluster.nodes.remove(followers[1]).finish(PATIENCE).await;
+    cluster.stop(followers[1]).await?;
     // No wait is needed: the leader heard from the dead node a moment ago, but asks it again before
     // it decides.
     for mut operators in [operators.clone(), at_follower] {
@@ -274,20 +265,20 @@ async fn a_voter_that_the_majority_needs_cannot_be_removed() -> Result<()> {
     // The dead node itself can be removed.
     let now = operators.remove_member(remove(dead, true)).await?;
     assert_eq!(now.get_ref().members.len(), 2);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_single_voter_can_neither_leave_nor_hand_over() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut operators = cluster.operators(0);
+    let mut operators = cluster.operators(1);
     let left = operators.remove_member(remove(1, true)).await;
     refused_for(left, 1, NoMajority);
     let handed_over = operators.transfer_leader(transfer(0)).await;
     refused_for(handed_over, 1, NoMajority);
     let leads = operators.transfer_leader(transfer(1)).await?;
     assert_eq!(leads.get_ref().leader_id, 1, "it leads already");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -296,49 +287,43 @@ async fn any_node_transfers_the_leadership_to_the_chosen_node() -> Result<()> {
     let (leader, followers) = cluster.leader_and_followers().await?;
     // Requested at the future leader, then at a node that stays a follower, and at the end at the
     // leader.
-    let mut leads = leader as u64 + 1;
-    for at in [followers[0], leader, followers[1]] {
-        let to = at as u64 + 1;
-        let asked_at = if at == leader { followers[1] } else { at };
-        assert_eq!(transferred(&cluster, asked_at, to).await?, to);
-        leads = to;
+    for (asked, to) in [
+        (followers[0], followers[0]),
+        (followers[1], leader),
+        (followers[1], followers[1]),
+    ] {
+        assert_eq!(transferred(&cluster, asked, to).await?, to);
     }
-    let at = usize::try_from(leads)? - 1;
-    let moved = transferred(&cluster, at, 0).await?;
+    let leads = followers[1];
+    let moved = transferred(&cluster, leads, 0).await?;
     assert_ne!(moved, leads, "without a choice, to a node that is ready");
-    cluster.stop().await
-}
-
-fn patient(config: &mut NodeConfig) {
-    // The first vote must not time out: the candidate would wait minutes before it stands again.
-    // The stopping leader waits half of this for its dead successor.
-    config.election_timeout_min = Duration::from_secs(5);
-    // A node that was heard from once counts as reachable until the test ends.
-    config.election_timeout_max = Duration::from_secs(240);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_second_change_is_refused_while_one_is_in_progress() -> Result<()> {
-    let mut cluster = Cluster::tuned(2, patient).await?;
+    let mut cluster = Cluster::start(2).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let leads = leader as u64 + 1;
     let mut asked = cluster.operators(leader);
     let mut operators = asked.clone();
     // This change cannot end: it needs the vote of a node that has just stopped.
-    cluster.nodes.remove(followers[0]).finish(PATIENCE).await;
-    let stands = tokio::spawn(async move { asked.add_learner(add_absent(3)).await });
+    cluster.stop(followers[0]).await?;
+    let stands = tokio::spawn(async move { asked.add_learner(add_learner(3)).await });
     // The first change must have begun, or the second one would take its place.
-    let node = cluster.nodes[0].node();
-    common::until(async || Ok(node.status().members.len() == 3)).await?;
-    let added = operators.add_learner(add_absent(4)).await;
+    let node = cluster.node(leader);
+    wait_until("the first change has begun", TIMEOUT, async || {
+        Ok(node.status().members.len() == 3)
+    })
+    .await?;
+    let added = operators.add_learner(add_learner(4)).await;
     refused_for(added, 4, InProgress);
-    let removed = operators.remove_member(remove(leads, true)).await;
-    refused_for(removed, leads, InProgress);
+    let removed = operators.remove_member(remove(leader, true)).await;
+    refused_for(removed, leader, InProgress);
     // Without the other change this would succeed, since the node leads already.
-    let transferred = operators.transfer_leader(transfer(leads)).await;
-    refused_for(transferred, leads, InProgress);
+    let transferred = operators.transfer_leader(transfer(leader)).await;
+    refused_for(transferred, leader, InProgress);
     stands.abort();
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -346,19 +331,19 @@ async fn a_joining_node_that_has_a_vote_already_replaces_no_other() -> Result<()
     let cluster = Cluster::start(3).await?;
     let join = JoinArgs {
         token_file: None,
-        cluster: cluster.addresses.clone(),
+        cluster: (1..=3).map(|id| peer(id).client).collect(),
         replaces: Some(2),
         voter: true,
         allow_even: false,
     };
-    let env = Env::real();
-    let finished = join::finish(&join, cluster.nodes[0].node(), &env);
-    let finished = tokio::time::timeout(PATIENCE, finished).await?;
+    let env = cluster.client_env();
+    let finished = join::finish(&join, cluster.node(1), &env);
+    let finished = tokio::time::timeout(TIMEOUT, finished).await?;
     assert!(
         finished.is_ok(),
         "{:?}",
         finished.err().map(|fatal| fatal.to_string())
     );
-    assert_eq!(voters(&members(&cluster, 0).await?), [1, 2, 3]);
-    cluster.stop().await
+    assert_eq!(voters(&members(&cluster, 1).await?), [1, 2, 3]);
+    cluster.stop_all().await
 }

@@ -1,21 +1,23 @@
 //! LeaseService over gRPC: each method, and its refusals with their details.
 
-use crate::common::{
-    Cluster, acquire, acquire_waiting, assert_matches, check_bounds, get_lease, invoice, lease,
-    out_of_bounds, refused, release, renew, submit, until,
-};
 use anyhow::{Context, Result};
 use billing_core::{
     AcquireLease, Actor, Command, HolderId, InvoiceId, Rejection, Reply, RequestId, Requester,
     SessionId, TtlMs, WaitMs,
 };
-use billing_env::Env;
 use billing_proto::v1;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_server::services::{Backend, Watchers};
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::Channel;
+
+use super::calls::{
+    acquire, acquire_waiting, assert_matches, check_bounds, get_lease, invoice, lease,
+    out_of_bounds, refused, release, renew, submit,
+};
+use crate::harness::Cluster;
 
 fn session(id: u8, holder: &str) -> v1::OpenSessionRequest {
     v1::OpenSessionRequest {
@@ -37,8 +39,8 @@ fn in_session(id: u8, seq: u64, invoice: &str) -> v1::AcquireLeaseRequest {
 #[tokio::test]
 async fn a_plain_client_needs_two_calls_and_other_clients_learn_the_holder() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
-    let granted = cluster.leased(0, "inv-7", "ana").await?;
+    let mut leases = cluster.leases(1);
+    let granted = cluster.leased(1, "inv-7", "ana").await?;
     assert_eq!(granted.holder, "ana");
     assert_eq!(granted.session_id.len(), 16, "the server drew an id");
     assert!(granted.expires_in_ms > 0 && granted.expires_in_ms <= 30_000);
@@ -59,17 +61,17 @@ async fn a_plain_client_needs_two_calls_and_other_clients_learn_the_holder() -> 
     assert_eq!(seen.lease.context("held")?.token, granted.token);
     assert!(seen.applied_index > 0);
 
-    assert!(cluster.released(0, &granted).await?);
-    assert!(!cluster.released(0, &granted).await?);
-    let next = cluster.leased(0, "inv-7", "ben").await?;
+    assert!(cluster.released(1, &granted).await?);
+    assert!(!cluster.released(1, &granted).await?);
+    let next = cluster.leased(1, "inv-7", "ben").await?;
     assert!(next.token > granted.token, "tokens only grow");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn the_same_request_id_is_the_same_lease_and_never_a_second_one() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let request = v1::AcquireLeaseRequest {
         request_id: vec![7; 16],
         ..acquire("inv-7", "ana")
@@ -83,13 +85,13 @@ async fn the_same_request_id_is_the_same_lease_and_never_a_second_one() -> Resul
         refused(late, Code::FailedPrecondition),
         Rejection::LeaseEnded { .. }
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let opened = leases.open_session(session(1, "ana")).await?;
     let opened = opened.into_inner().session.context("session")?;
     assert_eq!((opened.holder.as_str(), opened.ttl_ms), ("ana", 30_000));
@@ -119,7 +121,7 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
         "its own ttl is the shorter one"
     );
     let stale = v1::RenewLeaseRequest {
-        token: cluster.leased(0, "inv-9", "ben").await?.token,
+        token: cluster.leased(1, "inv-9", "ben").await?.token,
         ..renew
     };
     let stale = refused(leases.renew_lease(stale).await, Code::FailedPrecondition);
@@ -132,17 +134,17 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
         let closed = leases.close_session(close.clone()).await?;
         assert_eq!(closed.get_ref().was_open, was_open);
     }
-    assert_eq!(cluster.lease_of(0, "inv-1").await?, None);
+    assert_eq!(cluster.lease_of(1, "inv-1").await?, None);
     let ended = leases.open_session(session(1, "ana")).await;
     let ended = refused(ended, Code::FailedPrecondition);
     assert_matches!(ended, Rejection::SessionEnded { .. });
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn many_sessions_share_a_keep_alive_stream_and_answers_name_their_tag() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     for id in [1, 2] {
         leases.open_session(session(id, "ana")).await?;
     }
@@ -173,13 +175,13 @@ async fn many_sessions_share_a_keep_alive_stream_and_answers_name_their_tag() ->
         (14, "InvalidArgument"),
     ];
     assert_eq!(heard, expected.map(|(tag, word)| (tag, word.to_owned())));
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_batch_gives_a_result_per_item_in_order() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let items = vec![
         acquire("a", "ana"),
         acquire("a", "ben"),
@@ -227,13 +229,13 @@ async fn a_batch_gives_a_result_per_item_in_order() -> Result<()> {
         items: vec![acquire("a", "ana"); 1_001],
     };
     out_of_bounds(leases.acquire_leases(many).await, "items");
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn leases_are_listed_in_pages_and_filtered_by_holder() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let invoices: Vec<String> = (0..25).map(|n| format!("inv-{n:02}")).collect();
     let holders = ["ana", "ben", "ben", "ben", "ben"].into_iter().cycle();
     let items = invoices.iter().zip(holders);
@@ -276,13 +278,13 @@ async fn leases_are_listed_in_pages_and_filtered_by_holder() -> Result<()> {
     let rest = leases.list_leases(rest).await?.into_inner();
     assert_eq!(ids(rest.leases), ["inv-15", "inv-20"]);
     assert!(rest.next_page_token.is_empty());
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn every_bound_is_refused_by_field_and_bound() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     check_bounds(
         &acquire("inv-1", "ana"),
         &[
@@ -328,7 +330,7 @@ async fn every_bound_is_refused_by_field_and_bound() -> Result<()> {
         async |request| leases.list_leases(request).await,
     )
     .await;
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 /// As a JavaScript number rounds it.
@@ -348,19 +350,19 @@ async fn a_follower_passes_on_no_token_that_was_never_granted() -> Result<()> {
     let mut leases = cluster.leases(followers[0]);
     out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
     assert!(cluster.released(followers[1], &held).await?);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
-    let held = cluster.leased(0, "inv-7", "ana").await?;
+    let held = cluster.leased(1, "inv-7", "ana").await?;
     let wrong = v1::Lease {
         token: rounded_up(held.token + 1),
         ..held.clone()
     };
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
     out_of_bounds(leases.renew_lease(renew(&wrong, 5_000)).await, "token");
     let begin = v1::BeginChargeRequest {
@@ -368,7 +370,7 @@ async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
         token: wrong.token,
         terms: None,
     };
-    let begun = cluster.charges(0).begin_charge(begin.clone()).await;
+    let begun = cluster.charges(1).begin_charge(begin.clone()).await;
     out_of_bounds(begun, "token");
 
     let items = vec![release(&wrong), release(&held)];
@@ -382,12 +384,12 @@ async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
     assert_matches!(&released[1].result, Some(Released::Released(r)) if r.was_current);
 
     // A payment needs no lease, so no token may keep it out of the ledger.
-    let held = cluster.leased(0, "inv-7", "ana").await?;
+    let held = cluster.leased(1, "inv-7", "ana").await?;
     let begin = v1::BeginChargeRequest {
         token: held.token,
         ..begin
     };
-    let begun = cluster.charges(0).begin_charge(begin).await?.into_inner();
+    let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
     let settle = |outcome| v1::SettleChargeRequest {
         invoice_id: "inv-7".into(),
         token: rounded_up(held.token + 1),
@@ -396,25 +398,26 @@ async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
     };
     use v1::settle_charge_request::{Charged, Outcome, Unknown};
     let unknown = settle(Outcome::Unknown(Unknown::default()));
-    out_of_bounds(cluster.charges(0).settle_charge(unknown).await, "token");
+    out_of_bounds(cluster.charges(1).settle_charge(unknown).await, "token");
     let charged = settle(Outcome::Charged(Charged {
         reference: "ch_1".into(),
         ..Default::default()
     }));
-    let settled = cluster.charges(0).settle_charge(charged).await?;
+    let settled = cluster.charges(1).settle_charge(charged).await?;
     assert_eq!(settled.get_ref().status(), v1::InvoiceStatus::Paid);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_node_that_lags_behind_a_grant_accepts_its_token() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    for nth in 0..100 {
+    for follower in followers {
         let held = cluster.leased(leader, "inv-7", "ana").await?;
-        assert!(cluster.released(followers[nth % 2], &held).await?);
+        assert!(cluster.node(follower).status().applied < cluster.node(leader).status().applied);
+        assert!(cluster.released(follower, &held).await?);
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 /// Calls AcquireLease and cancels the call after `turns` turns of the scheduler, wherever it is by
@@ -437,15 +440,15 @@ async fn lease_count(cluster: &Cluster) -> Result<usize> {
         page_size: 1_000,
         ..Default::default()
     };
-    let listed = cluster.leases(0).list_leases(all).await?;
+    let listed = cluster.leases(1).list_leases(all).await?;
     Ok(listed.into_inner().leases.len())
 }
 
 #[tokio::test]
 async fn a_lease_ends_with_its_call_if_the_client_cannot_name_it() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let node = cluster.nodes[0].node();
-    let env = Env::real();
+    let node = cluster.node(1);
+    let env = cluster.client_env();
     let watchers = Watchers::new(env.clock.clone(), 1, 1);
     let stop = CancellationToken::new();
     let backend = Backend::new(node.clone(), env.random, stop, watchers);
@@ -462,12 +465,12 @@ async fn a_lease_ends_with_its_call_if_the_client_cannot_name_it() -> Result<()>
         });
         anyhow::Ok(Box::pin(backend.propose(Actor::ledger(), command, drawn)))
     };
-    let is_leased = async || Ok(cluster.lease_of(0, "inv-7").await?.is_some());
+    let is_leased = async || Ok(cluster.lease_of(1, "inv-7").await?.is_some());
 
     // The client chose the id, and repeats the request after its connection broke.
     let mut call = acquire(None)?;
     assert!(futures::poll!(&mut call).is_pending());
-    until(is_leased).await?;
+    wait_until("the lease is granted", TIMEOUT, is_leased).await?;
     drop(call);
     assert_matches!(acquire(None)?.await, Ok(Reply::Leased(_)));
 
@@ -475,14 +478,15 @@ async fn a_lease_ends_with_its_call_if_the_client_cannot_name_it() -> Result<()>
     let mut call = acquire(Some(SessionId::new(id)))?;
     assert!(futures::poll!(&mut call).is_pending());
     drop(call);
-    until(async || Ok(!is_leased().await?)).await?;
-    cluster.stop().await
+    wait_until("the lease ends", TIMEOUT, async || Ok(!is_leased().await?)).await?;
+    drop(backend);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_batch_whose_caller_has_left_keeps_only_leases_that_a_repeat_can_get() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    cluster.leased(0, "held", "ben").await?;
+    cluster.leased(1, "held", "ben").await?;
     let named = v1::AcquireLeaseRequest {
         request_id: vec![7; 16],
         ..acquire("named", "ana")
@@ -492,22 +496,28 @@ async fn a_batch_whose_caller_has_left_keeps_only_leases_that_a_repeat_can_get()
         acquire("unnamed", "ana"),
         acquire_waiting("held", "ana"),
     ];
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     let request = v1::AcquireLeasesRequest { items };
     let call = tokio::spawn(async move { leases.acquire_leases(request).await });
-    until(async || Ok(lease_count(&cluster).await? == 3)).await?;
+    wait_until("two leases are granted", TIMEOUT, async || {
+        Ok(lease_count(&cluster).await? == 3)
+    })
+    .await?;
     cluster.until_waiters("held", 1).await?;
     call.abort();
     cluster.until_waiters("held", 0).await?;
-    until(async || Ok(cluster.lease_of(0, "unnamed").await?.is_none())).await?;
-    assert!(cluster.lease_of(0, "named").await?.is_some());
-    cluster.stop().await
+    wait_until("the unnamed lease ends", TIMEOUT, async || {
+        Ok(cluster.lease_of(1, "unnamed").await?.is_none())
+    })
+    .await?;
+    assert!(cluster.lease_of(1, "named").await?.is_some());
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_repeat_gets_its_lease_although_the_first_caller_has_left() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let leases = cluster.leases(0);
+    let leases = cluster.leases(1);
     for turns in 0..200 {
         let request = v1::AcquireLeaseRequest {
             request_id: vec![u8::try_from(turns)?; 16],
@@ -516,7 +526,7 @@ async fn a_repeat_gets_its_lease_although_the_first_caller_has_left() -> Result<
         acquire_and_leave(&leases, request.clone(), turns).await;
         lease(leases.clone().acquire_lease(request).await?)?;
     }
-    cluster.leased(0, "last", "ben").await?;
+    cluster.leased(1, "last", "ben").await?;
     assert_eq!(lease_count(&cluster).await?, 201);
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -1,22 +1,19 @@
 //! Which data folder may use which node id.
 
 use anyhow::Result;
-use billing_env::{Net, RealNet};
 
-use crate::harness::*;
+use super::commands::*;
+use crate::harness::{Cluster, peer};
 
 #[tokio::test]
 async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
-    let mut cluster = Cluster::start(plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     let lost = cluster.follower().await?;
     cluster.same_state().await?;
     cluster.kill(lost).await?;
     std::fs::remove_dir_all(cluster.folder(lost))?;
-    let listener = RealNet.listen(&cluster.members[&lost].raft).await?;
     // Like a unit file that always passes --bootstrap.
-    cluster
-        .launch(lost, cluster.members.clone(), listener, true)
-        .await?;
+    cluster.launch(lost, cluster.founding_config(lost)?).await?;
     let reason = cluster.why_ended(lost).await?;
     assert!(reason.contains("data folder"), "{reason}");
     assert!(
@@ -30,19 +27,19 @@ async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
     );
     cluster.kill(lost).await?;
     let leader = cluster.leader().await?;
-    insist(cluster.node(leader), open_session(1, 60_000)?).await??;
+    open_session(cluster.node(leader)).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn founding_members_must_agree_who_they_are() -> Result<()> {
-    let (mut cluster, listeners) = Cluster::prepare(plain).await?;
-    for (id, listener) in listeners {
-        let mut members = cluster.members.clone();
-        if let Some(own) = members.get_mut(&id).filter(|_| id == 3) {
-            own.client = "127.0.0.1:9999".to_owned();
+    let mut cluster = Cluster::new(3)?;
+    for id in 1..=3 {
+        let mut config = cluster.founding_config(id)?;
+        if let Some(own) = config.members.get_mut(&id).filter(|_| id == 3) {
+            own.client = peer(9).client;
         }
-        cluster.launch(id, members, listener, true).await?;
+        cluster.launch(id, config).await?;
     }
     // Node 3 greets the others and is refused. No node founds the cluster, so there is no election.
     let quiet = tokio::time::timeout(std::time::Duration::from_secs(3), cluster.leader()).await;
@@ -58,21 +55,18 @@ async fn founding_members_must_agree_who_they_are() -> Result<()> {
 
 #[tokio::test]
 async fn a_second_node_with_the_same_id_is_refused() -> Result<()> {
-    let cluster = Cluster::start(plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     let twin_of = cluster.follower().await?;
     // Another machine with the id of a running node: the same list of peers, but an address of its
     // own.
-    let listener = RealNet.listen("127.0.0.1:0").await?;
-    let mut members = cluster.members.clone();
-    if let Some(peer) = members.get_mut(&twin_of) {
-        peer.raft = listener.local_addr()?.to_string();
-    }
-    let (mut elsewhere, _) = Cluster::prepare(plain).await?;
-    elsewhere.launch(twin_of, members, listener, true).await?;
-    let reason = elsewhere.why_ended(twin_of).await?;
+    let elsewhere = 9;
+    let mut config = cluster.founding_config(twin_of)?;
+    config.members.insert(twin_of, peer(elsewhere));
+    cluster.launch(elsewhere, config).await?;
+    let reason = cluster.why_ended(elsewhere).await?;
     assert!(
         reason.contains("share an id") || reason.contains("data folder"),
         "{reason}"
     );
-    cluster.none_ended(&cluster.ids())
+    cluster.none_ended(&cluster.others(elsewhere))
 }

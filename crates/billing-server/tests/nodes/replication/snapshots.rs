@@ -1,21 +1,21 @@
 //! Snapshots replace old log entries, and a node that lags behind the log gets a snapshot.
 
 use anyhow::Result;
-use billing_env::{Env, Net, RealNet};
-use billing_server::node::{FailStop, Node, NodeConfig};
+use billing_server::node::NodeConfig;
 
-use crate::harness::*;
+use super::commands::*;
+use crate::harness::Cluster;
 
 #[tokio::test]
 async fn a_node_behind_the_log_gets_a_snapshot() -> Result<()> {
-    let mut cluster = Cluster::start(short_log).await?;
+    let mut cluster = Cluster::tuned(3, short_log).await?;
     let lagging = cluster.follower().await?;
     cluster.same_state().await?;
     let left_at = cluster.node(lagging).status().last_log;
     cluster.kill(lagging).await?;
     let leader = cluster.leader().await?;
     let node = cluster.node(leader);
-    insist(node, open_session(1, 300_000)?).await??;
+    open_session(node).await?;
     // One entry each, because each call waits for its answer.
     let mut seq = 0;
     while node.status().purged <= left_at.map(|index| index + 20) {
@@ -63,9 +63,9 @@ fn all_kept(config: &mut NodeConfig) {
 
 #[tokio::test]
 async fn a_damaged_snapshot_is_replaced_while_the_log_reaches_the_one_before() -> Result<()> {
-    let mut cluster = Cluster::start(all_kept).await?;
+    let mut cluster = Cluster::tuned(3, all_kept).await?;
     let leader = cluster.leader().await?;
-    insist(cluster.node(leader), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(leader)).await?;
     let hurt = cluster.follower().await?;
     for seqs in [1..21, 21..41] {
         grant_each(cluster.node(leader), seqs).await?;
@@ -83,30 +83,25 @@ async fn a_damaged_snapshot_is_replaced_while_the_log_reaches_the_one_before() -
     cluster.same_state().await
 }
 
-/// A cluster, its stopped node without an intact snapshot, and the next unused seq.
-async fn without_snapshots() -> Result<(Cluster, u64, u64)> {
-    let mut cluster = Cluster::start(short_log).await?;
-    let leader = cluster.leader().await?;
-    insist(cluster.node(leader), open_session(1, 300_000)?).await??;
+/// A cluster that has leased `inv-1`, and its stopped node without an intact snapshot.
+async fn without_snapshots() -> Result<(Cluster, u64)> {
+    let mut cluster = Cluster::tuned(3, short_log).await?;
     let hurt = cluster.follower().await?;
-    let mut seq = 1;
-    while cluster.node(hurt).status().purged.is_none() {
-        grant_each(cluster.node(leader), seq..seq + 50).await?;
-        seq += 50;
-        assert!(seq < 5_000, "nothing is purged");
-    }
+    open_session(cluster.node(hurt)).await?;
+    grant(cluster.node(hurt), 1).await?;
+    cluster.purge_log(hurt).await?;
     cluster.kill(hurt).await?;
     damage(&cluster.folder(hurt), true)?;
-    Ok((cluster, hurt, seq))
+    Ok((cluster, hurt))
 }
 
 #[tokio::test]
 async fn a_node_whose_snapshots_are_damaged_behind_its_log_fetches_one() -> Result<()> {
-    let (mut cluster, hurt, seq) = without_snapshots().await?;
+    let (mut cluster, hurt) = without_snapshots().await?;
     let leader = cluster.leader().await?;
     cluster.node(leader).take_snapshot().await?;
     cluster.restart(hurt).await?;
-    check_granted(cluster.node(hurt), seq - 1).await?;
+    check_granted(cluster.node(hurt), 1).await?;
     assert!(cluster.node(hurt).damage().found > 0);
     cluster.none_ended(&[hurt])?;
     cluster.same_state().await
@@ -114,13 +109,9 @@ async fn a_node_whose_snapshots_are_damaged_behind_its_log_fetches_one() -> Resu
 
 #[tokio::test]
 async fn a_node_that_gets_no_snapshot_from_the_others_ends_and_says_what_to_do() -> Result<()> {
-    let (cluster, hurt, seq) = without_snapshots().await?;
-    let disk = billing_store::open(&cluster.folder(hurt), hurt, None)?;
-    let listener = RealNet.listen("127.0.0.1:0").await?;
-    let mut config = NodeConfig::new(hurt, cluster.members.clone());
-    config.lost_snapshot_patience = std::time::Duration::ZERO;
-    let fail_stop = FailStop::new(|_| {});
-    let started = Node::start(config, Env::real(), disk, listener, fail_stop).await;
+    let (mut cluster, hurt) = without_snapshots().await?;
+    cluster.tune = |config| config.lost_snapshot_patience = std::time::Duration::ZERO;
+    let started = cluster.restart(hurt).await;
     let refused = started.err().map(|error| error.to_string());
     let refused = refused.unwrap_or_default();
     assert!(refused.contains("no whole snapshot reaches"), "{refused}");
@@ -130,5 +121,5 @@ async fn a_node_that_gets_no_snapshot_from_the_others_ends_and_says_what_to_do()
     );
     // The other nodes go on.
     let leader = cluster.leader().await?;
-    grant_each(cluster.node(leader), seq..seq + 1).await
+    grant_each(cluster.node(leader), 2..3).await
 }

@@ -1,21 +1,20 @@
 //! WatchLeases over gRPC: the events, where a watch continues, and when it is refused.
 
-use std::time::Duration;
-
-use crate::common::{self, Cluster, PATIENCE, acquire, get_lease, refused, release};
 use anyhow::{Context, Result, bail, ensure};
 use billing_core::Rejection;
 use billing_proto::v1;
-use billing_proto::v1::lease_service_client::LeaseServiceClient;
-use tonic::transport::Endpoint;
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use tonic::{Code, Status, Streaming};
 use v1::watch_leases_response::Part;
+
+use super::calls::{self, acquire, get_lease, refused, release};
+use crate::harness::{Cluster, settle};
 
 type Parts = Streaming<v1::WatchLeasesResponse>;
 
 async fn watch(
     cluster: &Cluster,
-    at: usize,
+    at: u64,
     invoice: &str,
     from_index: u64,
 ) -> Result<Parts, Status> {
@@ -28,7 +27,7 @@ async fn watch(
 }
 
 async fn part(parts: &mut Parts) -> Result<Part> {
-    let message = tokio::time::timeout(PATIENCE, parts.message()).await;
+    let message = tokio::time::timeout(TIMEOUT, parts.message()).await;
     let message = message.context("no message")??;
     message
         .and_then(|message| message.part)
@@ -69,14 +68,14 @@ fn as_text(events: &[v1::LeaseEvent]) -> Vec<String> {
 
 /// Leases and releases an invoice, and returns its token.
 async fn pair(cluster: &Cluster, invoice: &str) -> Result<u64> {
-    let held = cluster.leased(0, invoice, "ana").await?;
-    cluster.released(0, &held).await?;
+    let held = cluster.leased(1, invoice, "ana").await?;
+    cluster.released(1, &held).await?;
     Ok(held.token)
 }
 
 /// Grants and releases many leases in few log entries.
 async fn pairs(cluster: &Cluster, count: usize) -> Result<()> {
-    let mut leases = cluster.leases(0);
+    let mut leases = cluster.leases(1);
     for first in (0..count).step_by(500) {
         let items = (first..count.min(first + 500))
             .map(|nth| acquire(&format!("many-{nth}"), "bob"))
@@ -111,7 +110,7 @@ async fn a_watch_from_an_index_gives_the_same_events_on_every_node() -> Result<(
         invoice_id: "inv-2".into(),
         reason: "ben sleeps".into(),
     };
-    cluster.operators(0).force_release(force).await?;
+    cluster.operators(1).force_release(force).await?;
     let heard = events(&mut here, 4).await?;
     assert_eq!(
         as_text(&heard),
@@ -127,87 +126,85 @@ async fn a_watch_from_an_index_gives_the_same_events_on_every_node() -> Result<(
     assert!(from <= heard[0].index);
     let tokens: Vec<u64> = heard.iter().map(|event| event.token).collect();
     assert_eq!(tokens, [token, token, held.token, held.token]);
-    for at in 0..3 {
+    for at in 1..=3 {
         let mut there = watch(&cluster, at, "", from).await?;
         assert_eq!(progress(&mut there).await?, from);
         assert_eq!(events(&mut there, 4).await?, heard, "node {at}");
         let mut after = watch(&cluster, at, "", heard[1].index + 1).await?;
         assert_eq!(events(&mut after, 2).await?, heard[2..], "node {at}");
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_list_and_a_watch_from_its_index_miss_nothing() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let before = cluster.leased(0, "inv-1", "ana").await?;
-    let mut leases = cluster.leases(0);
+    let before = cluster.leased(1, "inv-1", "ana").await?;
+    let mut leases = cluster.leases(1);
     let list = leases.list_leases(v1::ListLeasesRequest::default());
     let list = list.await?.into_inner();
     assert_eq!(list.leases.len(), 1);
     let free = leases.get_lease(get_lease("inv-2")).await?.into_inner();
     assert_eq!(free.watch_index, list.watch_index, "nothing was in between");
-    cluster.released(0, &before).await?;
-    cluster.leased(0, "inv-2", "ben").await?;
-    let mut all = watch(&cluster, 0, "", list.watch_index).await?;
+    cluster.released(1, &before).await?;
+    cluster.leased(1, "inv-2", "ben").await?;
+    let mut all = watch(&cluster, 1, "", list.watch_index).await?;
     assert_eq!(
         as_text(&events(&mut all, 2).await?),
         ["-inv-1 ana released", "+inv-2 ben acquired"]
     );
-    let mut one = watch(&cluster, 0, "inv-2", free.watch_index).await?;
+    let mut one = watch(&cluster, 1, "inv-2", free.watch_index).await?;
     assert_eq!(
         as_text(&events(&mut one, 1).await?),
         ["+inv-2 ben acquired"],
         "the other invoice's are left out"
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_watch_of_one_invoice_reports_progress_without_events() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let mut parts = watch(&cluster, 0, "inv-1", 0).await?;
+    let mut parts = watch(&cluster, 1, "inv-1", 0).await?;
     let from = progress(&mut parts).await?;
     pairs(&cluster, 600).await?;
     assert!(progress(&mut parts).await? >= from + 1_000);
     // Progress also comes when nothing happens at all. It shows that the node still has a majority.
     assert!(progress(&mut parts).await? >= from + 1_200);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_watch_from_an_index_that_does_not_exist_is_refused() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watch_lag_max = 10).await?;
     pairs(&cluster, 20).await?;
-    let mut now = watch(&cluster, 0, "", 0).await?;
+    let mut now = watch(&cluster, 1, "", 0).await?;
     let next = progress(&mut now).await?;
     assert_eq!(
-        refused(watch(&cluster, 0, "", 1).await, Code::OutOfRange),
+        refused(watch(&cluster, 1, "", 1).await, Code::OutOfRange),
         Rejection::IndexPurged {
             requested: 1,
             oldest: next - 10
         }
     );
     // The index after the newest record is valid. A higher one can only come from another ledger.
-    watch(&cluster, 0, "", next).await?;
-    common::out_of_bounds(watch(&cluster, 0, "", next + 1).await, "from_index");
-    common::out_of_bounds(watch(&cluster, 0, "in voice", 0).await, "invoice_id");
-    cluster.stop().await
+    watch(&cluster, 1, "", next).await?;
+    calls::out_of_bounds(watch(&cluster, 1, "", next + 1).await, "from_index");
+    calls::out_of_bounds(watch(&cluster, 1, "in voice", 0).await, "invoice_id");
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_watch_whose_client_does_not_read_ends_with_index_purged() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watch_lag_max = 1_000).await?;
-    let channel = Endpoint::from_shared(format!("http://{}", cluster.addresses[0]))?
-        .initial_stream_window_size(65_535)
-        .connect_lazy();
-    let mut slow = LeaseServiceClient::new(channel)
-        .watch_leases(v1::WatchLeasesRequest::default())
-        .await?
-        .into_inner();
+    let mut slow = watch(&cluster, 1, "", 0).await?;
     progress(&mut slow).await?;
     // More events than fit into the stream's window and the allowed lag together.
-    pairs(&cluster, 5_000).await?;
+    for _ in 0..10 {
+        pairs(&cluster, 250).await?;
+        // The watch catches up, as long as its window has room.
+        settle().await;
+    }
     let mut last = 0;
     let ended = loop {
         match slow.message().await {
@@ -222,6 +219,7 @@ async fn a_watch_whose_client_does_not_read_ends_with_index_purged() -> Result<(
             Err(status) => break status,
         }
     };
+    ensure!(last > 1_000, "it ended before its window was full: {last}");
     match refused(Err::<(), _>(ended), Code::OutOfRange) {
         Rejection::IndexPurged { requested, oldest } => {
             ensure!(
@@ -232,31 +230,33 @@ async fn a_watch_whose_client_does_not_read_ends_with_index_purged() -> Result<(
         }
         other => bail!("{other:?}"),
     }
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn one_watcher_too_many_is_refused_until_another_ends() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watchers_max = 1).await?;
-    let first = watch(&cluster, 0, "", 0).await?;
-    let second = watch(&cluster, 0, "", 0).await;
+    let first = watch(&cluster, 1, "", 0).await?;
+    let second = watch(&cluster, 1, "", 0).await;
     let status = second.err().context("refused")?;
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().contains("watchers"), "{status:?}");
     drop(first);
-    common::until(async || Ok(watch(&cluster, 0, "", 0).await.is_ok())).await?;
-    cluster.stop().await
+    wait_until("a watch is let in", TIMEOUT, async || {
+        Ok(watch(&cluster, 1, "", 0).await.is_ok())
+    })
+    .await?;
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn a_watch_continues_at_another_node_after_its_node_stops() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
-    let mut parts = watch(&cluster, 2, "", 0).await?;
+    let mut parts = watch(&cluster, 1, "", 0).await?;
     progress(&mut parts).await?;
     let token = pair(&cluster, "inv-1").await?;
     let seen = events(&mut parts, 1).await?;
-    let stopping = cluster.nodes.remove(2);
-    let stopped = tokio::spawn(stopping.finish(Duration::from_secs(10)));
+    let stopped = cluster.stop(1);
     let ended = loop {
         match parts.message().await {
             Ok(Some(_)) => {}
@@ -266,11 +266,11 @@ async fn a_watch_continues_at_another_node_after_its_node_stops() -> Result<()> 
     };
     assert_eq!(ended.code(), Code::Unavailable, "{ended:?}");
     stopped.await?;
-    // The stopped node may have been the leader, and a watch begins with a linearizable read.
-    common::until(async || Ok(cluster.lease_of(0, "inv-1").await.is_ok())).await?;
-    let mut on = watch(&cluster, 0, "", seen[0].index + 1).await?;
+    // The stopped node was the leader, and a watch begins with a linearizable read.
+    cluster.leader().await?;
+    let mut on = watch(&cluster, 2, "", seen[0].index + 1).await?;
     let next = events(&mut on, 1).await?;
     assert_eq!(as_text(&next), ["-inv-1 ana released"]);
     assert_eq!(next[0].token, token);
-    cluster.stop().await
+    cluster.stop_all().await
 }

@@ -3,15 +3,20 @@
 
 use std::process::Command;
 
-use crate::common::{
-    self, Cluster, acquire, acquire_waiting, assert_matches, get_lease, lease, refused,
-};
 use anyhow::{Context, Result};
 use billing_core::{InvoiceId, Ledger, Rejection};
+use billing_env::Env;
 use billing_proto::v1;
 use billing_server::node::Consistency;
+use billing_testkit::clock::IdleClock;
+use billing_testkit::harness::run;
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpListener;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
+
+use super::calls::{self, acquire, acquire_waiting, assert_matches, get_lease, lease, refused};
+use crate::harness::{Cluster, peer};
 
 fn leader_named(metadata: &MetadataMap) -> Option<(u64, String)> {
     let text = |key| metadata.get(key)?.to_str().ok();
@@ -24,24 +29,22 @@ async fn only_the_leader_reports_how_far_each_log_reaches() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
     let matched = async |at| {
-        let status = cluster.status(at).await?;
-        let reached: Vec<u64> = status.members.iter().map(|one| one.matched_index).collect();
-        anyhow::Ok((status.last_log_index, reached))
+        let members = cluster.status(at).await?.members;
+        anyhow::Ok(Vec::from_iter(members.iter().map(|one| one.matched_index)))
     };
-    common::until(async || {
-        let (last, reached) = matched(leader).await?;
-        Ok(last > 0 && reached == [last; 3])
-    })
-    .await?;
-    assert_eq!(matched(followers[0]).await?.1, [0; 3]);
-    cluster.stop().await
+    cluster.until_replicated(leader).await?;
+    let last = cluster.status(leader).await?.last_log_index;
+    assert!(last > 0);
+    assert_eq!(matched(leader).await?, [last; 3]);
+    assert_eq!(matched(followers[0]).await?, [0; 3]);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let expected = Some((leader as u64 + 1, cluster.addresses[leader].clone()));
+    let expected = Some((leader, peer(leader).client));
     let (mut first, mut second) = (cluster.leases(followers[0]), cluster.leases(followers[1]));
     let granted = first.acquire_lease(acquire("inv-7", "ana")).await?;
     assert_eq!(leader_named(granted.metadata()), expected);
@@ -60,14 +63,14 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     );
 
     // Reads on a follower are linearizable: they see every change that any node has acknowledged.
-    for at in 0..3 {
+    for at in 1..=3 {
         let seen = cluster.leases(at).get_lease(get_lease("inv-7")).await?;
         assert_eq!(leader_named(seen.metadata()), expected);
         let held = seen.into_inner().lease.context("held")?;
         assert_eq!(held.token, granted.token, "node {at}");
     }
     assert!(cluster.released(leader, &granted).await?);
-    for at in 0..3 {
+    for at in 1..=3 {
         assert_eq!(cluster.lease_of(at, "inv-7").await?, None, "node {at}");
     }
     let history = v1::ReadAuditLogRequest {
@@ -84,10 +87,10 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
         actors.extend(record.record.map(|record| record.actor));
     }
     assert!(
-        actors.contains(&"ana@127.0.0.1".to_owned()),
+        actors.contains(&"ana@127.0.0.100".to_owned()),
         "the audit log names the client, not the follower that forwarded: {actors:?}"
     );
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -97,10 +100,10 @@ async fn a_waiting_client_is_granted_the_lease_that_another_node_releases() -> R
     let held = cluster.leased(leader, "inv-7", "ana").await?;
     let waiting = cluster.queued(followers[0], "inv-7", "ben").await?;
     cluster.released(followers[1], &held).await?;
-    let granted = common::granted(waiting).await?;
+    let granted = calls::granted(waiting).await?;
     assert_eq!(granted.holder, "ben");
     assert!(granted.token > held.token);
-    cluster.stop().await
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -112,8 +115,8 @@ async fn a_cancelled_acquire_leaves_the_queue_and_is_never_granted() -> Result<(
     waiting.abort();
     cluster.until_waiters("inv-7", 0).await?;
     cluster.released(followers[1], &held).await?;
-    assert_eq!(cluster.lease_of(0, "inv-7").await?, None);
-    cluster.stop().await
+    assert_eq!(cluster.lease_of(1, "inv-7").await?, None);
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -129,27 +132,27 @@ async fn a_client_that_waits_on_a_stopping_node_keeps_its_place_in_the_queue() -
     let waiting = cluster.acquiring(goes, wait.clone());
     cluster.until_waiters("inv-7", 1).await?;
     // A stopping node forwards its queued commands. If it withdrew the waiter, that would be
-    // applied when `finish` returns.
-    cluster.nodes.remove(goes).finish(common::PATIENCE).await;
+    // applied when it has stopped.
+    cluster.stop(goes).await?;
     let status = waiting.await?.err().context("granted")?;
     assert_eq!(status.code(), Code::Unknown, "{status:?}");
     let id = InvoiceId::new("inv-7")?;
-    let stays = cluster.nodes.first().context("two run")?.node();
+    let stays = cluster.node(leader);
     let look = |ledger: &Ledger| ledger.invoice_view(&id).map(|view| view.waiters);
     let (waiters, _) = stays.read(Consistency::Linearizable, look).await?;
     assert_eq!(waiters, Some(1), "the waiter keeps its place");
     // The same request at another node continues with that place.
     let again = cluster.acquiring(followers[1], wait);
     cluster.released(leader, &held).await?;
-    assert_eq!(common::granted(again).await?.holder, "ben");
-    cluster.stop().await
+    assert_eq!(calls::granted(again).await?.holder, "ben");
+    cluster.stop_all().await
 }
 
 #[tokio::test]
 async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
-    cluster.leased(0, "inv-7", "ana").await?;
+    cluster.leased(1, "inv-7", "ana").await?;
     let wait = v1::AcquireLeaseRequest {
         wait_ms: 300,
         ..acquire("inv-7", "ben")
@@ -159,7 +162,17 @@ async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<
         Rejection::HeldByOther { holder, .. } => assert_eq!(holder.as_str(), "ana"),
         other => panic!("{other:?}"),
     }
-    cluster.stop().await
+    cluster.stop_all().await
+}
+
+/// Passes the connections of a real socket on to a node.
+async fn bridge(listener: TcpListener, env: Env, node: u64) -> Result<()> {
+    loop {
+        let (mut outside, _) = listener.accept().await?;
+        outside.set_nodelay(true)?;
+        let mut inside = env.net.connect(&peer(node).client).await?;
+        tokio::spawn(async move { copy_bidirectional(&mut outside, &mut inside).await });
+    }
 }
 
 /// A client without generated code.
@@ -175,11 +188,18 @@ async fn a_python_client_calls_every_node_through_reflection() -> Result<()> {
         "/../../tests/python_reflection.py"
     );
     let mut command = Command::new(&python);
-    command.arg(script).args(&cluster.addresses);
-    let ran = tokio::task::spawn_blocking(move || command.output()).await??;
-    let said = String::from_utf8_lossy(&ran.stdout);
-    let failed = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success(), "{said}{failed}");
+    command.arg(script);
+    for id in cluster.ids() {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        command.arg(listener.local_addr()?.to_string());
+        tokio::spawn(bridge(listener, cluster.client_env(), id));
+    }
+    // Python lives in real time, so the cluster's time must not jump ahead.
+    tokio::time::resume();
+    IdleClock::current();
+    let (done, finished) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || done.send(run(&mut command)));
+    let said = finished.await??.expect(0, &[])?;
     assert_eq!(said.lines().count(), 3, "one line per node: {said}");
-    cluster.stop().await
+    cluster.stop_all().await
 }

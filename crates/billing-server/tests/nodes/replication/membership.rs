@@ -1,7 +1,6 @@
 //! Nodes join, get a vote, are replaced and removed. Changes that would harm the cluster are
 //! refused.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -9,50 +8,33 @@ use billing_core::{
     AmountMinor, Command, Currency, CustomerId, InvoiceId, MembershipReason, Priority, Rejection,
     SubmitInvoice,
 };
-use billing_env::{Net, RealNet};
-use billing_server::node::{CallError, Change, Changed, Node, NodeConfig, Role};
-use billing_server::raft::Peer;
+use billing_server::node::{CallError, Change, Changed, Node, Role};
+use billing_testkit::harness::{TIMEOUT, wait_for, wait_until};
 
-use crate::harness::*;
-use crate::wires::{Marked, wired};
-
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// Starts an empty node without a list of members, like `billingd join`.
-async fn launch(cluster: &mut Cluster, node: u64) -> Result<Peer> {
-    let listener = RealNet.listen("127.0.0.1:0").await?;
-    let peer = Peer {
-        raft: listener.local_addr()?.to_string(),
-        client: format!("127.0.0.1:{}", 7100 + node),
-    };
-    cluster.members.insert(node, peer.clone());
-    let alone = BTreeMap::from([(node, peer.clone())]);
-    cluster.launch(node, alone, listener, false).await?;
-    Ok(peer)
-}
+use super::commands::*;
+use crate::harness::{Cluster, Fault, peer};
 
 /// Asks for a change, and asks again after `NotApplied`, as an operator would: the leader may have
 /// been replaced during the change.
 async fn change(node: &Node, change: Change) -> Result<Result<Changed, Rejection>> {
-    let asked = async {
-        loop {
-            match node.change(change.clone()).await {
-                Ok(answer) => return Ok(answer),
-                Err(CallError::NotApplied { .. }) => {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                Err(error) => return Err(error.into()),
-            }
+    wait_for("the change is answered", TIMEOUT, async || {
+        match node.change(change.clone()).await {
+            Err(CallError::NotApplied { .. }) => Ok(None),
+            answer => Ok(Some(answer?)),
         }
-    };
-    tokio::time::timeout(PATIENCE, asked)
-        .await
-        .context("the change")?
+    })
+    .await
 }
 
-async fn add(at: &Node, node: u64, peer: &Peer) -> Result<Result<Changed, Rejection>> {
-    let peer = peer.clone();
+async fn add(at: &Node, node: u64) -> Result<Result<Changed, Rejection>> {
+    let peer = peer(node);
     change(at, Change::AddLearner { node, peer }).await
+}
+
+/// Waits until a node knows that it was removed, and returns the advice that it got.
+async fn removed(node: &Node) -> Result<String> {
+    let told = tokio::time::timeout(TIMEOUT, node.removed()).await;
+    told.context("it was never told that it was removed")
 }
 
 fn promote(node: u64, replaces: Option<u64>, allow_even: bool) -> Change {
@@ -73,19 +55,15 @@ async fn change_once_possible(
     what: Change,
     temporary: &[MembershipReason],
 ) -> Result<Changed> {
-    let asked = async {
-        loop {
-            match change(at, what.clone()).await? {
-                Ok(changed) => return Ok(changed),
-                Err(Rejection::MembershipRefused { reason, .. }) if temporary.contains(&reason) => {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                Err(refused) => bail!("{refused}"),
+    wait_for("the change is accepted", TIMEOUT, async || {
+        match change(at, what.clone()).await? {
+            Err(Rejection::MembershipRefused { reason, .. }) if temporary.contains(&reason) => {
+                Ok(None)
             }
+            answer => Ok(Some(answer?)),
         }
-    };
-    let changed = tokio::time::timeout(PATIENCE, asked).await;
-    changed.context("it was refused for too long")?
+    })
+    .await
 }
 
 /// Promotes a node as soon as it has caught up.
@@ -132,26 +110,26 @@ fn voters(node: &Node) -> Vec<u64> {
 
 #[tokio::test]
 async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
-    let mut cluster = Cluster::start(plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     let follower = cluster.follower().await?;
-    insist(cluster.node(follower), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(follower)).await?;
     grant_each(cluster.node(follower), 1..20).await?;
     for node in [4, 5] {
-        let peer = launch(&mut cluster, node).await?;
+        cluster.launch_empty(node).await?;
         // Any node takes the request.
-        let added = add(cluster.node(follower), node, &peer).await??;
+        let added = add(cluster.node(follower), node).await??;
         assert!(
             matches!(added, Changed::Added { last_log } if last_log >= 20),
             "{added:?}"
         );
         // The repeated request adds no second node.
-        add(cluster.node(follower), node, &peer).await??;
+        add(cluster.node(follower), node).await??;
         grant_each(cluster.node(node), node * 100..node * 100 + 5).await?;
         promoted(cluster.node(follower), promote(node, None, node == 4)).await?;
     }
     // The leader can commit the promotion without node 5.
-    eventually("node 5 knows all five voters", async || {
-        voters(cluster.node(5)) == [1, 2, 3, 4, 5]
+    wait_until("node 5 knows all five voters", TIMEOUT, async || {
+        Ok(voters(cluster.node(5)) == [1, 2, 3, 4, 5])
     })
     .await?;
     cluster.same_state().await?;
@@ -163,7 +141,7 @@ async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
         &["4 voters", "allow_even"],
     )?;
     change(cluster.node(leader), remove(goes, true)).await??;
-    let told = cluster.removed(goes).await?;
+    let told = removed(cluster.node(goes)).await?;
     assert!(told.contains("billingd join"), "{told}");
     cluster.stop(goes).await?;
     for seq in (1..20).chain(400..405).chain(500..505) {
@@ -174,14 +152,14 @@ async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
 
 #[tokio::test]
 async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()> {
-    let mut cluster = Cluster::start(plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     let leader = cluster.leader().await?;
     let dead = cluster.follower().await?;
-    insist(cluster.node(leader), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(leader)).await?;
     cluster.kill(dead).await?;
     grant_each(cluster.node(leader), 1..10).await?;
-    let peer = launch(&mut cluster, 4).await?;
-    add(cluster.node(leader), 4, &peer).await??;
+    cluster.launch_empty(4).await?;
+    add(cluster.node(leader), 4).await??;
     let replace = promote(4, Some(dead), false);
     promoted(cluster.node(leader), replace.clone()).await?;
     let left = voters(cluster.node(leader));
@@ -194,7 +172,7 @@ async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()
     // The dead node starts from its own folder. It could vote, but the others tell it that it was
     // removed.
     cluster.restart(dead).await?;
-    let told = cluster.removed(dead).await?;
+    let told = removed(cluster.node(dead)).await?;
     assert!(told.contains(&format!("node {dead} was removed")), "{told}");
     assert_eq!(
         cluster.leader_among(&left).await?,
@@ -202,9 +180,8 @@ async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()
         "its votes disturb nobody"
     );
     cluster.kill(dead).await?;
-    let at_its_place = cluster.members[&dead].clone();
     refused(
-        add(cluster.node(4), dead, &at_its_place).await,
+        add(cluster.node(4), dead).await,
         MembershipReason::IdUsed,
         &["removed", "never used twice", "such as 5"],
     )?;
@@ -217,13 +194,13 @@ async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()
 
 #[tokio::test]
 async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
-    let mut cluster = Cluster::start(plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     for node in [4, 5] {
-        let peer = launch(&mut cluster, node).await?;
-        add(cluster.node(1), node, &peer).await??;
+        cluster.launch_empty(node).await?;
+        add(cluster.node(1), node).await??;
         promoted(cluster.node(1), promote(node, None, true)).await?;
     }
-    insist(cluster.node(1), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(1)).await?;
     for _ in 0..2 {
         let leader = cluster.leader().await?;
         let answer = change(cluster.node(leader), remove(leader, true)).await??;
@@ -234,7 +211,7 @@ async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
             members.iter().all(|member| member.node != leader),
             "{members:?}"
         );
-        let told = cluster.removed(leader).await?;
+        let told = removed(cluster.node(leader)).await?;
         assert!(told.contains("delete its data folder"), "{told}");
         cluster.stop(leader).await?;
         let next = cluster.leader().await?;
@@ -246,39 +223,29 @@ async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
 
 #[tokio::test]
 async fn an_id_stays_used_through_snapshots_and_restarts() -> Result<()> {
-    let mut cluster = Cluster::start(short_log).await?;
+    let mut cluster = Cluster::tuned(1, short_log).await?;
     let leader = cluster.leader().await?;
     let node = cluster.node(leader);
-    let nowhere = Peer {
-        raft: "127.0.0.1:9".to_owned(),
-        client: "127.0.0.1:9".to_owned(),
-    };
     // More ids than one record of folders can hold.
     for id in 10..50 {
-        add(node, id, &nowhere).await??;
+        add(node, id).await??;
         change(node, remove(id, false)).await??;
     }
-    insist(node, open_session(1, 300_000)?).await??;
-    let mut seq = 0;
-    while node.status().purged < node.status().snapshot.or(Some(1)).map(|at| at.min(100)) {
-        seq += 1;
-        grant(node, seq).await?;
-        assert!(seq < 5_000, "nothing is purged: {:?}", node.status());
-    }
+    cluster.purge_log(leader).await?;
     cluster.same_state().await?;
     cluster.restart_all().await?;
     let leader = cluster.leader().await?;
     for id in [10, 30, 49] {
         refused(
-            add(cluster.node(leader), id, &nowhere).await,
+            add(cluster.node(leader), id).await,
             MembershipReason::IdUsed,
             &["removed", "such as 50"],
         )?;
     }
     // A node that got its state from a snapshot remembers the used ids too, and refuses them as the
     // leader.
-    let peer = launch(&mut cluster, 50).await?;
-    add(cluster.node(leader), 50, &peer).await??;
+    cluster.launch_empty(50).await?;
+    add(cluster.node(leader), 50).await??;
     promoted(cluster.node(leader), promote(50, None, true)).await?;
     assert_eq!(transferred(cluster.node(leader), Some(50)).await?, 50);
     assert_eq!(cluster.leader().await?, 50);
@@ -287,7 +254,7 @@ async fn an_id_stays_used_through_snapshots_and_restarts() -> Result<()> {
         "it came by snapshot"
     );
     refused(
-        add(cluster.node(50), 30, &nowhere).await,
+        add(cluster.node(50), 30).await,
         MembershipReason::IdUsed,
         &["such as 51"],
     )
@@ -307,74 +274,64 @@ async fn submitted(node: &Node, count: u32) -> Result<()> {
             }))
         })
         .collect::<Result<_>>()?;
-    let answers = invoices.into_iter().map(|submit| insist(node, submit));
-    for answer in futures::future::join_all(answers).await {
+    let commands = invoices.into_iter().map(|submit| (actor(), submit));
+    for answer in node.propose_many(commands.collect()).await {
         answer??;
     }
     Ok(())
 }
 
-/// Writes entries without a pause, several at once, until it is dropped.
+/// Writes one entry after the other, until it is dropped.
 async fn busy(node: &Node) -> Result<()> {
-    async fn call(node: &Node, number: u8) -> Result<()> {
-        loop {
-            // The ledger rejects this for an unknown session, but it is an entry.
-            insist(node, keep_alive(number)).await?.ok();
-        }
+    loop {
+        insist(node, Command::Tick).await??;
+        // A single node commits in no time.
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let callers = (200..216).map(|number| call(node, number));
-    futures::future::try_join_all(callers).await?;
-    Ok(())
 }
 
 /// Keeps the node busy until more of its log is purged.
 async fn until_purged(node: &Node) -> Result<()> {
     let before = node.status().purged;
+    let is_purged = async || Ok(node.status().purged > before);
     tokio::select! {
         stopped = busy(node) => stopped,
-        purged = eventually("the log is purged", async || {
-            node.status().purged > before
-        }) => purged,
+        purged = wait_until("the log is purged", TIMEOUT, is_purged) => purged,
     }
 }
 
 #[tokio::test]
 async fn a_new_node_catches_up_over_a_slow_link_while_the_log_is_purged() -> Result<()> {
-    let (wires, nets) = wired(1..=3);
-    let mut cluster = Cluster::start_through(nets, short_log).await?;
+    let mut cluster = Cluster::tuned(1, short_log).await?;
     let leader = cluster.leader().await?;
     let node = cluster.node(leader).clone();
-    insist(&node, open_session(1, 300_000)?).await??;
-    submitted(&node, 8_000).await?;
+    submitted(&node, 4_000).await?;
     until_purged(&node).await?;
-    let peer = launch(&mut cluster, 4).await?;
-    wires[&leader].slow_down(&peer.raft);
-    add(&node, 4, &peer).await??;
+    cluster.launch_empty(4).await?;
+    cluster.network.set(leader, 4, Fault::Slow);
+    add(&node, 4).await??;
     // While one snapshot is sent, the log grows by more entries than several further snapshots
     // would keep.
-    let joins: Result<()> = tokio::select! {
-        stopped = busy(&node) => stopped,
-        joined = promoted(&node, promote(4, None, true)) => joined,
-    };
-    joins?;
-    wires[&leader].mend();
+    let before = node.status().last_log.context("a log")?;
+    tokio::select! {
+        stopped = busy(&node) => stopped?,
+        joined = promoted(&node, promote(4, None, true)) => joined?,
+    }
+    let grown = node.status().last_log.context("a log")? - before;
+    assert!(grown > 512, "the link was too fast: {grown} entries");
+    cluster.network.mend();
     // The log is no longer kept for the new node.
     until_purged(&node).await?;
     assert_eq!(cluster.leader().await?, leader);
     cluster.same_state().await
 }
 
-/// A killed voter still counts as heard from for seconds.
-fn remembering(config: &mut NodeConfig) {
-    config.election_timeout_max = Duration::from_millis(3_000);
-}
-
 #[tokio::test]
 async fn the_leadership_does_not_go_to_a_voter_that_was_just_killed() -> Result<()> {
-    let mut cluster = Cluster::start(remembering).await?;
+    let mut cluster = Cluster::start(3).await?;
     let leader = cluster.leader().await?;
     let dead = cluster.follower().await?;
-    insist(cluster.node(leader), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(leader)).await?;
     cluster.same_state().await?;
     let node = cluster.node(leader).clone();
     let term = node.status().term;
@@ -396,9 +353,9 @@ async fn the_leadership_does_not_go_to_a_voter_that_was_just_killed() -> Result<
 
 #[tokio::test]
 async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
-    let mut cluster = Cluster::start(plain).await?;
-    let peer = launch(&mut cluster, 4).await?;
-    add(cluster.node(1), 4, &peer).await??;
+    let mut cluster = Cluster::start(3).await?;
+    cluster.launch_empty(4).await?;
+    add(cluster.node(1), 4).await??;
     let leader = cluster.leader().await?;
     let goes = cluster.follower().await?;
     promoted(cluster.node(leader), promote(4, Some(goes), false)).await?;
@@ -408,15 +365,12 @@ async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
     cluster.same_state().await?;
     cluster.kill(stays).await?;
     // The node starts with an outdated list of members, and with a wrong address for itself.
-    let mut stale = cluster.members.clone();
-    stale.remove(&4);
-    if let Some(own) = stale.get_mut(&stays) {
-        own.raft = "127.0.0.1:9".to_owned();
-    }
-    cluster.restart_with(stays, stale).await?;
+    let mut stale = cluster.config(stays);
+    stale.members.insert(stays, peer(9));
+    cluster.launch(stays, stale).await?;
     let leader = cluster.leader().await?;
     assert_eq!(voters(cluster.node(stays)), voters(cluster.node(leader)));
-    insist(cluster.node(stays), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(stays)).await?;
     if leader != 4 {
         cluster.kill(leader).await?;
         let next = cluster.leader().await?;
@@ -430,46 +384,50 @@ async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
 
 #[tokio::test]
 async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() -> Result<()> {
-    let (wires, nets) = wired(1..=4);
-    let mut cluster = Cluster::start_through(nets, plain).await?;
+    let mut cluster = Cluster::start(3).await?;
     let first = cluster.leader().await?;
-    insist(cluster.node(first), open_session(1, 300_000)?).await??;
+    open_session(cluster.node(first)).await?;
     let replaced = cluster.follower().await?;
-    let peer = launch(&mut cluster, 4).await?;
-    add(cluster.node(first), 4, &peer).await??;
+    cluster.launch_empty(4).await?;
+    add(cluster.node(first), 4).await??;
     cluster.kill(replaced).await?;
     let leader = cluster.leader().await?;
     let other = cluster.others(leader)[0];
     let node = cluster.node(leader).clone();
     // The entry that added the learner contains the marker below too, so the leader must not have
     // to send it again.
-    eventually("both followers have caught up", async || {
+    wait_until("both followers have caught up", TIMEOUT, async || {
         let status = node.status();
-        [other, 4].iter().all(|&id| {
-            let follower = status.members.iter().find(|member| member.node == id);
-            follower.is_some_and(|member| member.matched == status.last_log)
-        })
+        let mut followers = status
+            .members
+            .iter()
+            .filter(|it| [other, 4].contains(&it.node));
+        Ok(followers.all(|follower| follower.matched == status.last_log))
     })
     .await?;
     // The other nodes cannot reach the leader, so they cannot replace it while it lives.
     for id in [other, 4] {
-        wires[&id].cut(&cluster.members[&leader].raft);
+        cluster.network.set(id, leader, Fault::Cut);
     }
     // Only entries of the membership contain the learner's address for clients. The other voter
     // receives the first such entry, which is enough to commit it, and no later one. The learner
     // receives none.
-    wires[&leader].swallow(&cluster.members[&other].raft, &peer.client, Marked::Arrives);
-    wires[&leader].swallow(&peer.raft, &peer.client, Marked::IsLost);
+    let marker = peer(4).client;
+    cluster
+        .network
+        .set(leader, other, Fault::LostAfter(marker.clone()));
+    cluster.network.set(leader, 4, Fault::LostFrom(marker));
     let before = node.status().last_log.context("a log")?;
     let replace = promote(4, Some(replaced), false);
     let asked = node.clone();
     let changing = replace.clone();
     let stands = tokio::spawn(async move { asked.change(changing).await });
-    eventually(
+    wait_until(
         "the first entry is applied and the second one stands alone",
+        TIMEOUT,
         async || {
             let status = node.status();
-            status.applied > Some(before) && status.last_log > status.applied
+            Ok(status.applied > Some(before) && status.last_log > status.applied)
         },
     )
     .await?;
@@ -483,11 +441,12 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
         MembershipReason::InProgress,
         &["try again"],
     )?;
-    eventually(
+    wait_until(
         "the other voter counts both sets, and knows no more",
+        TIMEOUT,
         async || {
             let other = cluster.node(other);
-            voters(other) == [1, 2, 3, 4] && other.status().last_log == Some(before + 1)
+            Ok(voters(other) == [1, 2, 3, 4] && other.status().last_log == Some(before + 1))
         },
     )
     .await?;
@@ -501,13 +460,13 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     let next = cluster.leader_among(&[other, 4]).await?;
     assert_eq!(next, other, "nobody else has the change in its log");
     let left: Vec<u64> = (1..=4).filter(|&id| id != replaced).collect();
-    eventually("the change is finished", async || {
-        [other, 4]
+    wait_until("the change is finished", TIMEOUT, async || {
+        Ok([other, 4]
             .iter()
-            .all(|&id| voters(cluster.node(id)) == left)
+            .all(|&id| voters(cluster.node(id)) == left))
     })
     .await?;
-    let told = cluster.removed(replaced).await?;
+    let told = removed(cluster.node(replaced)).await?;
     assert!(
         told.contains(&format!("node {replaced} was removed")),
         "{told}"
@@ -515,9 +474,7 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     cluster.kill(replaced).await?;
     grant_each(cluster.node(4), 1..5).await?;
     // The old leader finds that another leader finished its change, and follows.
-    for id in [leader, other, 4] {
-        wires[&id].mend();
-    }
+    cluster.network.mend();
     cluster.restart(leader).await?;
     cluster.leader().await?;
     cluster.same_state().await?;

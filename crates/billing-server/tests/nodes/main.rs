@@ -1,0 +1,37 @@
+//! Real nodes in the test's process, and the settings that a node starts with.
+
+mod config;
+mod harness;
+
+/// Elections, snapshots, members and restores, through the API of `Node`.
+mod replication {
+    mod basics;
+    mod commands;
+    mod divergence;
+    mod endings;
+    mod failover;
+    mod folders;
+    mod forge;
+    mod membership;
+    mod restored;
+    mod silence;
+    mod snapshots;
+    mod time;
+}
+
+/// The gRPC services, through generated clients.
+mod services {
+    mod archive;
+    mod balance;
+    mod calls;
+    mod charge;
+    mod cluster;
+    mod damage;
+    mod forwarding;
+    mod invoice;
+    mod lease;
+    mod membership;
+    mod pipeline;
+    mod report;
+    mod watch;
+}

@@ -1,0 +1,264 @@
+//! The gRPC clients, requests and assertions that the tests of the services share.
+
+use anyhow::{Context, Result};
+use billing_core::{InvoiceId, Rejection};
+use billing_proto::v1::balance_service_client::BalanceServiceClient;
+use billing_proto::v1::charge_service_client::ChargeServiceClient;
+use billing_proto::v1::cluster_service_client::ClusterServiceClient;
+use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
+use billing_proto::v1::lease_service_client::LeaseServiceClient;
+use billing_proto::v1::report_service_client::ReportServiceClient;
+use billing_proto::{Failure, v1};
+use billing_rpc::Connector;
+use billing_server::node::Consistency;
+use billing_testkit::harness::{TIMEOUT, wait_until};
+use futures::TryFutureExt;
+use hyper_util::rt::TokioIo;
+use tokio::task::JoinHandle;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Response, Status};
+
+use crate::harness::{Cluster, peer};
+
+/// Asserts that a value matches a pattern, and prints the value if it does not.
+macro_rules! assert_matches {
+    ($value:expr, $($pattern:tt)+) => {
+        let value = $value;
+        assert!(matches!(&value, $($pattern)+), "{value:?}");
+    };
+}
+pub(crate) use assert_matches;
+
+impl Cluster {
+    /// A new connection to node `at`. The node can send only 64 KiB of a stream that is not read.
+    pub fn channel(&self, at: u64) -> Channel {
+        let (net, address) = (self.client_env().net, peer(at).client);
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
+        let connect = move |_| net.connect(&address).map_ok(TokioIo::new).err_into();
+        let connector = Connector::new(tower::service_fn(connect));
+        billing_rpc::channel(&endpoint.initial_stream_window_size(65_535), connector)
+    }
+
+    pub fn leases(&self, at: u64) -> LeaseServiceClient<Channel> {
+        LeaseServiceClient::new(self.channel(at))
+    }
+
+    pub fn invoices(&self, at: u64) -> InvoiceServiceClient<Channel> {
+        InvoiceServiceClient::new(self.channel(at))
+    }
+
+    pub fn charges(&self, at: u64) -> ChargeServiceClient<Channel> {
+        ChargeServiceClient::new(self.channel(at))
+    }
+
+    pub fn balances(&self, at: u64) -> BalanceServiceClient<Channel> {
+        BalanceServiceClient::new(self.channel(at))
+    }
+
+    pub fn reports(&self, at: u64) -> ReportServiceClient<Channel> {
+        ReportServiceClient::new(self.channel(at))
+    }
+
+    pub fn operators(&self, at: u64) -> ClusterServiceClient<Channel> {
+        ClusterServiceClient::new(self.channel(at))
+    }
+
+    /// Acquires the lease of `invoice` for `holder`.
+    pub async fn leased(&self, at: u64, invoice: &str, holder: &str) -> Result<v1::Lease> {
+        let mut leases = self.leases(at);
+        lease(leases.acquire_lease(acquire(invoice, holder)).await?)
+    }
+
+    /// Releases the lease. Returns whether it was still held.
+    pub async fn released(&self, at: u64, lease: &v1::Lease) -> Result<bool> {
+        let released = self.leases(at).release_lease(release(lease)).await?;
+        Ok(released.get_ref().was_current)
+    }
+
+    /// The present lease of `invoice`, by a linearizable read.
+    pub async fn lease_of(&self, at: u64, invoice: &str) -> Result<Option<v1::Lease>> {
+        let held = self.leases(at).get_lease(get_lease(invoice)).await?;
+        Ok(held.into_inner().lease)
+    }
+
+    /// Lets `holder` wait for the lease of `invoice`, which another one holds. Returns the waiting
+    /// call once it is the only one in the queue.
+    pub async fn queued(&self, at: u64, invoice: &str, holder: &str) -> Result<Acquiring> {
+        let waiting = self.acquiring(at, acquire_waiting(invoice, holder));
+        self.until_waiters(invoice, 1).await?;
+        Ok(waiting)
+    }
+
+    /// Calls AcquireLease in a task of its own.
+    pub fn acquiring(&self, at: u64, request: v1::AcquireLeaseRequest) -> Acquiring {
+        let mut leases = self.leases(at);
+        tokio::spawn(async move { leases.acquire_lease(request).await })
+    }
+
+    pub async fn view(&self, at: u64, invoice: &str) -> Result<v1::GetInvoiceResponse, Status> {
+        let seen = self.invoices(at).get_invoice(get_invoice(invoice)).await?;
+        Ok(seen.into_inner())
+    }
+
+    pub async fn status(&self, at: u64) -> Result<v1::GetStatusResponse> {
+        let mut operators = self.operators(at);
+        let status = operators.get_status(v1::GetStatusRequest {}).await?;
+        Ok(status.into_inner())
+    }
+
+    /// Waits until node 1 knows of `count` acquires that wait for an invoice.
+    pub async fn until_waiters(&self, invoice: &str, count: u64) -> Result<()> {
+        let id = InvoiceId::new(invoice)?;
+        wait_until(&format!("{id} has {count} waiters"), TIMEOUT, async || {
+            let view = self
+                .node(1)
+                .read(Consistency::Stale, |it| it.invoice_view(&id));
+            Ok(view.await?.0.map_or(0, |view| view.waiters) == count)
+        })
+        .await
+    }
+}
+
+pub fn add_learner(node_id: u64) -> v1::AddLearnerRequest {
+    v1::AddLearnerRequest {
+        node_id,
+        client_address: peer(node_id).client,
+        raft_address: peer(node_id).raft,
+    }
+}
+
+/// A call that may wait for its lease.
+pub type Acquiring = JoinHandle<Result<Response<v1::AcquireLeaseResponse>, Status>>;
+
+/// The lease for which a call has waited.
+pub async fn granted(waiting: Acquiring) -> Result<v1::Lease> {
+    lease(tokio::time::timeout(TIMEOUT, waiting).await???)
+}
+
+pub fn acquire(invoice: &str, holder: &str) -> v1::AcquireLeaseRequest {
+    v1::AcquireLeaseRequest {
+        invoice_id: invoice.into(),
+        holder: holder.into(),
+        ttl_ms: 30_000,
+        ..Default::default()
+    }
+}
+
+/// Like [`acquire`], and waits while another one holds the lease.
+pub fn acquire_waiting(invoice: &str, holder: &str) -> v1::AcquireLeaseRequest {
+    v1::AcquireLeaseRequest {
+        wait_ms: 60_000,
+        ..acquire(invoice, holder)
+    }
+}
+
+pub fn get_lease(invoice: &str) -> v1::GetLeaseRequest {
+    v1::GetLeaseRequest {
+        invoice_id: invoice.into(),
+        stale_ok: false,
+    }
+}
+
+pub fn get_invoice(invoice: &str) -> v1::GetInvoiceRequest {
+    v1::GetInvoiceRequest {
+        invoice_id: invoice.into(),
+        stale_ok: false,
+    }
+}
+
+pub fn renew(lease: &v1::Lease, ttl_ms: u64) -> v1::RenewLeaseRequest {
+    v1::RenewLeaseRequest {
+        invoice_id: lease.invoice_id.clone(),
+        token: lease.token,
+        ttl_ms,
+    }
+}
+
+pub fn release(lease: &v1::Lease) -> v1::ReleaseLeaseRequest {
+    v1::ReleaseLeaseRequest {
+        invoice_id: lease.invoice_id.clone(),
+        token: lease.token,
+        ..Default::default()
+    }
+}
+
+pub fn invoice(id: &str, amount_minor: i64) -> v1::Invoice {
+    v1::Invoice {
+        invoice_id: id.into(),
+        customer_id: "cus-1".into(),
+        amount_minor,
+        currency: "EUR".into(),
+        due_at: None,
+        priority: 0,
+    }
+}
+
+/// Submits the invoices, of which none may be refused.
+pub async fn submit(cluster: &Cluster, invoices: Vec<v1::Invoice>) -> Result<()> {
+    let answer = send(cluster, invoices).await?;
+    anyhow::ensure!(answer.refused.is_empty(), "{:?}", answer.refused);
+    Ok(())
+}
+
+pub async fn send(
+    cluster: &Cluster,
+    invoices: Vec<v1::Invoice>,
+) -> Result<v1::SubmitInvoicesResponse, Status> {
+    let invoices = invoices.into_iter().map(Some);
+    let requests = invoices.map(|invoice| v1::SubmitInvoicesRequest { invoice });
+    let mut client = cluster.invoices(1);
+    let answer = client.submit_invoices(futures::stream::iter(requests));
+    Ok(answer.await?.into_inner())
+}
+
+pub fn lease(granted: Response<v1::AcquireLeaseResponse>) -> Result<v1::Lease> {
+    granted
+        .into_inner()
+        .lease
+        .context("a grant without a lease")
+}
+
+/// Asserts that the call was refused with this code, and returns the rejection.
+#[track_caller]
+pub fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code) -> Rejection {
+    match answer {
+        Ok(answer) => panic!("not refused: {answer:?}"),
+        Err(status) => {
+            assert_eq!(status.code(), code, "{status:?}");
+            match Failure::from(status) {
+                Failure::Rejected(rejection) => rejection,
+                other => panic!("no refusal: {other:?}"),
+            }
+        }
+    }
+}
+
+/// Asserts that the call was refused with INVALID_ARGUMENT, and that the error names this field and
+/// a bound.
+#[track_caller]
+pub fn out_of_bounds<T: std::fmt::Debug>(answer: Result<T, Status>, wanted: &str) {
+    match refused(answer, Code::InvalidArgument) {
+        Rejection::InvalidArgument { field, bound } => {
+            assert_eq!(field, wanted);
+            assert!(!bound.is_empty());
+        }
+        other => panic!("{wanted}: {other:?}"),
+    }
+}
+
+/// Changes that each make one field of a good request wrong, with the name of that field.
+pub type WrongFields<T> = [(&'static str, fn(&mut T))];
+
+/// Makes one field of a good request wrong after the other. Asserts that each call is refused
+/// because of that field.
+pub async fn check_bounds<T: Clone, R: std::fmt::Debug>(
+    good: &T,
+    changes: &WrongFields<T>,
+    mut call: impl AsyncFnMut(T) -> Result<R, Status>,
+) {
+    for (field, change) in changes {
+        let mut request = good.clone();
+        change(&mut request);
+        out_of_bounds(call(request).await, field);
+    }
+}
