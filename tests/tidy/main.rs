@@ -150,7 +150,12 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
     ),
     (
         "billing-testkit",
-        &["billing-client", "billing-env", "billing-proto"],
+        &[
+            "billing-client",
+            "billing-core",
+            "billing-env",
+            "billing-proto",
+        ],
     ),
     (
         "billing-sim",

@@ -94,7 +94,6 @@ pub enum CallAnswer {
 /// One call, in true time.
 #[derive(Debug, Clone)]
 pub struct Call {
-    pub who: u64,
     pub invoice: String,
     pub request: CallRequest,
     pub answer: CallAnswer,

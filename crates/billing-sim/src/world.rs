@@ -293,7 +293,7 @@ impl World {
             drift: self.settings.drift_declared,
         };
         let machine = self.machine(caller_name(number));
-        let caller = Arc::new(Caller::new(machine, number, settings));
+        let caller = Arc::new(Caller::new(machine, settings));
         add_host(&mut self.sim, &caller_name(number), &caller, Caller::run);
         self.callers.insert(number, caller);
     }

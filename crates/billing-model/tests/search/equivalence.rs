@@ -2,8 +2,9 @@
 //! of workers or the numbers of objects. These tests compare whole states with and without that
 //! merging, and do not use the checker's fingerprints.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
+use ahash::AHashSet;
 use billing_model::catalogue;
 use billing_model::config::SearchConfig;
 use billing_model::model::InvoiceModel;
@@ -43,7 +44,7 @@ fn nameless(state: &State) -> Seen {
 
 /// All reachable states.
 fn reached(model: InvoiceModel) -> Vec<State> {
-    let mut seen: HashSet<Seen> = HashSet::new();
+    let mut seen: AHashSet<Seen> = AHashSet::new();
     let mut todo: VecDeque<State> = model.init_states().into();
     seen.extend(todo.iter().copied().map(Seen));
     while let Some(state) = todo.pop_front() {
@@ -61,12 +62,12 @@ fn check(config: SearchConfig) {
         config,
         normalized: true,
     };
-    let with: HashSet<Seen> = reached(normalized).iter().map(nameless).collect();
+    let with: AHashSet<Seen> = reached(normalized).iter().map(nameless).collect();
     let all = reached(InvoiceModel {
         config,
         normalized: false,
     });
-    let without: HashSet<Seen> = all
+    let without: AHashSet<Seen> = all
         .iter()
         .map(|state| {
             let mut state = *state;

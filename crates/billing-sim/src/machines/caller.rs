@@ -2,7 +2,7 @@
 //! releases or falls silent, as its random numbers decide. Every call and every act is recorded.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_client::{
@@ -31,21 +31,16 @@ pub struct CallerSettings {
 /// The machine of one caller.
 pub struct Caller {
     pub machine: Machine,
-    number: u64,
     settings: CallerSettings,
     resting: Arc<AtomicBool>,
-    /// The number of processes so far. Each one is a separate client in the recorded calls.
-    processes: AtomicU64,
 }
 
 impl Caller {
-    pub fn new(machine: Machine, number: u64, settings: CallerSettings) -> Caller {
+    pub fn new(machine: Machine, settings: CallerSettings) -> Caller {
         Caller {
             machine,
-            number,
             settings,
             resting: Arc::default(),
-            processes: AtomicU64::new(0),
         }
     }
 
@@ -55,7 +50,6 @@ impl Caller {
     }
 
     pub async fn run(self: Arc<Caller>) -> turmoil::Result {
-        let process = self.processes.fetch_add(1, Ordering::Relaxed);
         let client = Client::builder()
             .endpoints(endpoints(self.settings.nodes))
             .env(self.machine.env())
@@ -63,7 +57,6 @@ impl Caller {
             .build()?;
         let life = CallerProcess {
             caller: &self,
-            who: self.number * 1_000 + process,
             client,
         };
         while !self.resting.load(Ordering::Relaxed) {
@@ -76,7 +69,6 @@ impl Caller {
 /// One process of a caller.
 struct CallerProcess<'a> {
     caller: &'a Caller,
-    who: u64,
     client: Client,
 }
 
@@ -183,7 +175,6 @@ impl CallerProcess<'_> {
 
     fn begin_call(&self, invoice: &str, request: CallRequest) -> Call {
         Call {
-            who: self.who,
             invoice: invoice.to_owned(),
             request,
             answer: CallAnswer::Unknown,

@@ -5,21 +5,15 @@
 //! Calls without an answer come from the audit log, as events that ended when the first node had
 //! applied them. The same holds for events without a call, such as an expired lease, and for calls
 //! that were answered by a ledger that a restore replaced.
-//!
-//! The search is the algorithm of Wing and Gong with Lowe's cache, from porcupine-rs. Its result
-//! `Unknown` is a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use billing_core::{LeaseEventKind, What};
-use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
 
+use super::order_search::{Operation, Order, find_order};
 use super::{FinalState, Property, Verdict};
 use crate::record::{Call, CallAnswer, CallRequest, Forgotten};
 use crate::replay::SeenRecord;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub struct Linearizable;
 
@@ -51,27 +45,6 @@ pub struct Table {
     open: Option<u32>,
     attempts: u32,
     closed: bool,
-}
-
-/// The history of one invoice.
-#[derive(Debug, Clone)]
-pub struct Invoice;
-
-impl Model for Invoice {
-    type State = Table;
-    type Op = Event;
-    type Metadata = ();
-
-    fn init() -> Table {
-        Table::default()
-    }
-
-    fn step(table: &Table, event: &Event) -> (bool, Table) {
-        match after(*table, event) {
-            Some(next) => (true, next),
-            None => (false, *table),
-        }
-    }
 }
 
 /// Returns the table after the event. `None`: the event is impossible in this state.
@@ -145,8 +118,9 @@ fn after(table: Table, event: &Event) -> Option<Table> {
     possible.then_some(next)
 }
 
-fn nanos(at: Duration) -> i64 {
-    i64::try_from(at.as_nanos()).unwrap_or(i64::MAX / 2)
+/// Searches for an order in which one table gives all answers of an invoice's history.
+pub(super) fn order_of(history: Vec<Operation<Event>>) -> Order {
+    find_order(history, Table::default(), after)
 }
 
 /// Combines the answered calls with the events that only the audit log knows.
@@ -154,7 +128,7 @@ pub(super) fn history(
     calls: &[&Call],
     records: &[&SeenRecord],
     forgotten: &Forgotten,
-) -> Vec<Operation<Invoice>> {
+) -> Vec<Operation<Event>> {
     let mut operations = Vec::new();
     let (mut granted, mut ended, mut begun) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for call in calls {
@@ -178,11 +152,9 @@ pub(super) fn history(
             _ => {}
         }
         operations.push(Operation {
-            client_id: u32::try_from(call.who).ok(),
-            call_time: nanos(call.called),
-            return_time: nanos(returned),
-            op: Event::Called(call.request.clone(), call.answer.clone()),
-            metadata: None,
+            called: call.called,
+            returned,
+            event: Event::Called(call.request.clone(), call.answer.clone()),
         });
     }
     for seen in records {
@@ -202,11 +174,9 @@ pub(super) fn history(
             },
         };
         operations.push(Operation {
-            client_id: None,
-            call_time: nanos(seen.not_before),
-            return_time: nanos(seen.at),
-            op: event,
-            metadata: None,
+            called: seen.not_before,
+            returned: seen.at,
+            event,
         });
     }
     operations
@@ -235,12 +205,12 @@ impl Property for Linearizable {
             let records: Vec<_> = end.records.iter().filter(own).collect();
             let history = history(&calls, &records, &forgotten);
             let wrong = |what: &str| Err((Some(invoice.to_owned()), what.to_owned()));
-            match check_operations_timeout(&history, PATIENCE) {
-                CheckResult::Ok => {}
-                CheckResult::Illegal => {
+            match order_of(history) {
+                Order::Exists => {}
+                Order::Impossible => {
                     return wrong("no order of the calls explains what was answered");
                 }
-                CheckResult::Unknown => return wrong("the search for an order took too long"),
+                Order::Undecided => return wrong("the search for an order took too long"),
             }
         }
         Ok(())

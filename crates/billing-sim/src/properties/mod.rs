@@ -15,6 +15,7 @@ pub mod linearizable;
 pub mod one_charge;
 pub mod one_holder;
 pub mod one_open_attempt;
+mod order_search;
 pub mod replicas_agree;
 pub mod same_request_same_answer;
 pub mod sends_in_time;

@@ -8,9 +8,9 @@ use billing_core::{
     IdempotencyKey, InvoiceId, ObjectId, Reference, SessionId, WallTime, What, chain_hash,
 };
 use billing_server::raft::StateHash;
-use porcupine_rs::CheckResult;
 
 use super::acked_survives::is_evidence_of;
+use super::order_search::Order;
 use super::same_request_same_answer::granted_once;
 use super::*;
 use crate::profile::{Provider, guarantees};
@@ -218,7 +218,6 @@ fn a_request_with_too_many_leases_is_reported() {
 /// A call on the invoice of the log.
 fn call(called_ms: u64, returned_ms: u64, request: CallRequest, answer: CallAnswer) -> Call {
     Call {
-        who: called_ms,
         invoice: "inv-1".to_owned(),
         request,
         answer,
@@ -241,9 +240,9 @@ fn free(called_ms: u64, returned_ms: u64) -> Call {
 fn in_some_order(calls: &[Call], log: Log, forgotten: &Forgotten) -> bool {
     let (calls, seen) = (calls.iter().collect::<Vec<_>>(), log.seen());
     let history = linearizable::history(&calls, &seen.iter().collect::<Vec<_>>(), forgotten);
-    let result = porcupine_rs::check_operations_timeout(&history, Duration::from_secs(10));
-    assert_ne!(result, CheckResult::Unknown);
-    result == CheckResult::Ok
+    let order = linearizable::order_of(history);
+    assert_ne!(order, Order::Undecided);
+    order == Order::Exists
 }
 
 fn linearizable(calls: &[Call]) -> bool {

@@ -29,9 +29,6 @@ const RETRY: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(120);
 /// ClusterTime stands still for at most this time when the leader changes.
 const STANDSTILL_MAX: Duration = Duration::from_secs(6);
-/// The client number of the operator's machine in the recorded calls. Those of callers begin at
-/// 1,000.
-const OPERATOR_AS_CLIENT: u64 = 1;
 
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
@@ -376,7 +373,6 @@ fn send_stale_request(
     };
     if let Some(request) = request {
         world.record.call(Call {
-            who: OPERATOR_AS_CLIENT,
             invoice: invoice.to_owned(),
             request,
             answer: answer.clone(),

@@ -157,13 +157,7 @@ pub fn salted(index: u64, bytes: usize, salt: u64) -> Entry {
     let pattern = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ salt).to_le_bytes();
     Entry {
         index,
-        bytes: pattern
-            .iter()
-            .copied()
-            .cycle()
-            .take(bytes)
-            .collect::<Vec<_>>()
-            .into(),
+        bytes: Bytes::from(pattern.repeat(bytes.div_ceil(pattern.len()))).slice(..bytes),
     }
 }
 
