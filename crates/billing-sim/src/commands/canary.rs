@@ -37,18 +37,13 @@ pub struct Canary {
 impl Canary {
     /// True if the recorded property failed for every rule.
     pub fn run(&self) -> Result<bool> {
-        let lines = self.read()?;
-        let mut missed = 0;
-        for &rule in Rule::ALL {
-            if self.rule.is_some_and(|only| only != rule) {
-                continue;
-            }
-            let own: Vec<&Line> = lines.iter().filter(|line| line.rule == rule).collect();
-            if own.is_empty() {
+        let is_chosen = |rule: &Rule| self.rule.is_none_or(|only| only == *rule);
+        let mut lines = self.read()?;
+        lines.retain(|line| is_chosen(&line.rule));
+        let mut missed = count_missed(&lines)?;
+        for rule in Rule::ALL.iter().copied().filter(is_chosen) {
+            if lines.iter().all(|line| line.rule != rule) {
                 missed += usize::from(!self.search(rule)?);
-            }
-            for line in own {
-                missed += usize::from(!line.check()?);
             }
         }
         if missed > 0 {
@@ -138,31 +133,29 @@ impl Line {
         }
     }
 
+    /// The recorded seed with the rule in force, and without it.
+    fn jobs(&self) -> [Job; 2] {
+        [None, Some(self.rule)].map(|without| self.job(self.seed, without))
+    }
+
     fn is_caught_by(&self, end: &Ended) -> bool {
-        end.job.without.is_some() && end.broken() == Some(&self.property)
+        end.broken() == Some(&self.property)
     }
 
     /// Prints the verdict. True if the recorded seed or one of the next breaks the property without
     /// the rule, and both pass with the rule in force.
-    fn check(&self) -> Result<bool> {
-        let mut ends = Vec::new();
-        let both = [None, Some(self.rule)].map(|without| self.job(self.seed, without));
-        run_all(both, cores(), |end| {
-            ends.push(end);
-            Ok(true)
-        })?;
-        let in_force_fails = |end: &Ended| end.job.without.is_none() && !end.held;
-        if let Some(end) = ends.iter().find(|end| in_force_fails(end)) {
-            return Ok(self.fails_anyway(end));
+    fn check(&self, in_force: &Ended, without: &Ended) -> Result<bool> {
+        if !in_force.held {
+            return Ok(self.fails_anyway(in_force));
         }
-        if ends.iter().any(|end| self.is_caught_by(end)) {
+        if self.is_caught_by(without) {
             println!("caught {self}");
             return Ok(true);
         }
         let further = (1..=FURTHER_SEEDS).map(|n| self.seed.wrapping_add(n));
         let jobs = further.map(|seed| self.job(seed, Some(self.rule)));
         let Some(caught) = first_of(jobs, |end| self.is_caught_by(end))? else {
-            let broken = ends.iter().find_map(Ended::broken).unwrap_or("nothing");
+            let broken = without.broken().unwrap_or("nothing");
             println!(
                 "MISSED {self}: this seed breaks {broken}, and none of the next {FURTHER_SEEDS} breaks {}",
                 self.property
@@ -170,7 +163,7 @@ impl Line {
             return Ok(false);
         };
         let seed = caught.job.seed;
-        if let Some(end) = first_of([self.job(seed, None)], in_force_fails)? {
+        if let Some(end) = first_of([self.job(seed, None)], |end| !end.held)? {
             return Ok(self.fails_anyway(&end));
         }
         let new = Line {
@@ -205,6 +198,29 @@ impl fmt::Display for Line {
         let alone = if *alone { " alone" } else { "" };
         write!(f, "{rule} {scenario} {seed} {property}{alone}")
     }
+}
+
+/// Checks the lines in their order. Lines with the same seed share its run with every rule in force.
+fn count_missed(lines: &[Line]) -> Result<usize> {
+    let mut jobs = Vec::new();
+    for job in lines.iter().flat_map(Line::jobs) {
+        if !jobs.contains(&job) {
+            jobs.push(job);
+        }
+    }
+    let (mut ends, mut unchecked, mut missed) = (Vec::<Ended>::new(), lines, 0);
+    run_all(jobs, cores(), |end| {
+        ends.push(end);
+        let end_of = |job: Job| ends.iter().find(|end| end.job == job);
+        while let [line, rest @ ..] = unchecked
+            && let [Some(in_force), Some(without)] = line.jobs().map(end_of)
+        {
+            missed += usize::from(!line.check(in_force, without)?);
+            unchecked = rest;
+        }
+        Ok(true)
+    })?;
+    Ok(missed)
 }
 
 /// Runs jobs until one ends as wanted, and returns that run.

@@ -45,7 +45,7 @@ pub fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// A run in a process of its own.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct Job {
     pub scenario: String,
     pub seed: u64,
