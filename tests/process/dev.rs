@@ -225,21 +225,27 @@ async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> 
     // As if billingctl had been killed just before it recorded the bootstrap.
     let mut setup: Value = serde_json::from_slice(&fs::read(data.join("dev.json"))?)?;
     setup["bootstrapped"] = false.into();
+    // As if the node had been restored from the backup of another ledger.
+    setup["ledger_id"] = "replaced".into();
     fs::write(data.join("dev.json"), setup.to_string())?;
     run(dev(&billingctl, "--free-ports").current_dir(&folder))?
         .expect(2, &["was created by `make cluster` or with --nodes-only"])?;
 
     // The nodes take the user's settings, even one that shuts out callers without a token.
     fs::write(folder.path().join("hashes"), "")?;
-    let mut command = dev(&billingctl, "--nodes-only");
+    let mut command = Command::new("nohup");
+    command.arg(&billingctl).args(["dev", "--nodes-only"]);
     command.env("BILLINGD_TOKEN_HASHES", "hashes");
     command.env("BILLINGD_OPERATOR_TOKEN", "true");
-    let second = Dev::start(folder.path(), command).await?;
+    let mut second = Dev::start(folder.path(), command).await?;
     let endpoint = second.address("nodes/0/clients")?;
     let refusal = client.status().await.err().context("no token is needed")?;
     assert!(refusal.to_string().contains("token"), "{refusal}");
     let mut get = Command::new(&billingctl);
     run(get.args(["--endpoints", &endpoint, "invoice", "get", "inv-0"]))?.expect(0, &["cus-1"])?;
+    // Under nohup, billingctl still restarts a node after the terminal has closed.
+    second.process.signal(Signal::HUP)?;
+    second.kill_child("node-1").await?;
     second.stop().await
 }
 

@@ -16,9 +16,9 @@ Ports: HTTP API 7300, sandbox 7301, nodes from 7101 and from 7201, web UI from 8
 
 /// Run all of billingd on this machine: a node, a worker with the HTTP API, and the sandbox.
 ///
-/// Prints the addresses when it can charge, and runs until Ctrl-C. No real money moves: it refuses
-/// a live key, and ignores the variables that configure nodes and workers. It starts a killed
-/// process again. The data folder has a log and a file with the process id for each.
+/// Prints the addresses when it can charge, and runs until Ctrl-C. It starts a killed process
+/// again. Without --nodes-only, no real money moves: it refuses a live key, and ignores the
+/// variables that configure nodes and workers. The data folder then has a log for each process.
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Dev {

@@ -193,7 +193,7 @@ pub struct List {
     #[command(flatten)]
     pub zone: Zone,
     /// Do not read the audit log, which is faster. That leaves paid_at empty, and the dates of
-    /// payments that an earlier release recorded.
+    /// payments that a version before 0.3 recorded.
     #[arg(long, conflicts_with_all = ["paid_since", "paid_before", "payment_since", "payment_before"])]
     pub no_payment_dates: bool,
     #[command(flatten)]

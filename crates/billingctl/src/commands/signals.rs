@@ -2,6 +2,7 @@
 
 use std::io;
 
+use futures::future::OptionFuture;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -11,16 +12,25 @@ use crate::failure::Problem;
 pub struct Signals {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
-    hang_up: tokio::signal::unix::Signal,
+    hang_up: Option<tokio::signal::unix::Signal>,
 }
 
 impl Signals {
     pub fn listen() -> Result<Signals, Problem> {
+        Signals::listen_with(true)
+    }
+
+    /// Leaves SIGHUP as it is: ignored under `nohup`, and fatal otherwise.
+    pub fn listen_without_hang_up() -> Result<Signals, Problem> {
+        Signals::listen_with(false)
+    }
+
+    fn listen_with(hang_up: bool) -> Result<Signals, Problem> {
         let listen = || -> io::Result<Signals> {
             Ok(Signals {
                 interrupt: signal(SignalKind::interrupt())?,
                 terminate: signal(SignalKind::terminate())?,
-                hang_up: signal(SignalKind::hangup())?,
+                hang_up: hang_up.then(|| signal(SignalKind::hangup())).transpose()?,
             })
         };
         listen().map_err(|error| {
@@ -32,10 +42,11 @@ impl Signals {
     }
 
     pub async fn next(&mut self) -> Signal {
+        let hang_up = OptionFuture::from(self.hang_up.as_mut().map(|signal| signal.recv()));
         tokio::select! {
             _ = self.interrupt.recv() => Signal::INT,
             _ = self.terminate.recv() => Signal::TERM,
-            _ = self.hang_up.recv() => Signal::HUP,
+            Some(_) = hang_up => Signal::HUP,
         }
     }
 }

@@ -44,7 +44,10 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
     let programs = Programs::find(&args)?;
     let rehearsal = OptionFuture::from(args.source.as_deref().map(Rehearsal::open));
     let rehearsal = rehearsal.await.transpose()?;
-    let mut signals = Signals::listen()?;
+    let mut signals = match args.nodes_only {
+        true => Signals::listen_without_hang_up()?,
+        false => Signals::listen()?,
+    };
     let folder = Folder::open(&args, &context.env)?;
     let client = Client::builder().endpoints(folder.setup.ports.endpoints());
     let logs = match args.nodes_only {

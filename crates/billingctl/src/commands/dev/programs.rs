@@ -58,13 +58,16 @@ impl Programs {
         }
         command
             .args(["--node-id", &id.to_string()])
-            .args(["--ledger-id", &setup.ledger_id])
             .args(["--peers", &Vec::from_iter(peers).join(",")])
             .args(["--listen", &own.clients.to_string()])
             .args(["--raft-listen", &own.raft.to_string()])
             .args(["--http-listen", &own.web_ui.to_string()])
             .arg("--data-dir")
             .arg(folder.of_node(id));
+        // Nodes alone may have been restored from the backup of a ledger with another id.
+        if !setup.is_nodes_only() || !setup.bootstrapped {
+            command.args(["--ledger-id", &setup.ledger_id]);
+        }
         if !setup.bootstrapped {
             command.args(["--bootstrap", "--no-prior-charges"]);
         }
