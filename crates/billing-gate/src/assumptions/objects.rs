@@ -46,10 +46,20 @@ pub async fn cancel_paid(probe: &Probe) -> Tested {
 
 pub async fn cancel_race(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
+    // On a slow network the provider may finish before a delayed cancellation arrives, and the
+    // client cannot tell. So only a failure of that race counts.
+    if let broken @ Err(Shortfall::Broken(_)) = cancel_after(probe, CANCELLATION_DELAY).await {
+        return broken;
+    }
+    cancel_after(probe, Duration::ZERO).await
+}
+
+/// Confirms a new object, and cancels it `delay` later.
+async fn cancel_after(probe: &Probe, delay: Duration) -> Tested {
     let attempt = probe.prepare(Card::Good).await?;
     let cancel = ProviderCall::Safe(SafeCall::CancelObject(attempt.object()?));
     let calls = vec![(&attempt, probe.next_call(&attempt)), (&attempt, cancel)];
-    let race = Race::run(probe, calls, CANCELLATION_DELAY).await?;
+    let race = Race::run(probe, calls, delay).await?;
     let expected = match race.replies[1].answer {
         ProviderAnswer::Cancelled(_) => 0,
         _ => 1,
