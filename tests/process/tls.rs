@@ -124,7 +124,7 @@ pub async fn connect_tls(
     // rustls deprecates ring because it lacks post-quantum key exchange. No test needs that.
     #[expect(deprecated)]
     let config = ClientConfig::builder().with_root_certificates(roots);
-    let config = match caller {
+    let mut config = match caller {
         None => config.with_no_client_auth(),
         Some(name) => {
             let cert = CertificateDer::from_pem_file(folder.join(format!("{name}.crt")))?;
@@ -132,9 +132,13 @@ pub async fn connect_tls(
             config.with_client_auth_cert(vec![cert], key)?
         }
     };
+    // As curl and browsers do.
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let connector = TlsConnector::from(Arc::new(config));
     let stream = TcpStream::connect(address).await?;
-    Ok(connector.connect("127.0.0.1".try_into()?, stream).await?)
+    let stream = connector.connect("127.0.0.1".try_into()?, stream).await?;
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+    Ok(stream)
 }
 
 fn client(endpoints: Vec<String>) -> ClientBuilder {

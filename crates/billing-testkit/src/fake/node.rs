@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{
     answers::{Answer, Responses, decode, encode, method_of, single},
-    calls::Calls,
+    calls::{Calls, is_broken_connection},
 };
 
 pub(super) struct Node {
@@ -39,6 +39,22 @@ impl Node {
     ) -> Result<A, Status> {
         let responses = self.call(method_of::<Q>(), vec![encode(request)]).await?;
         decode(single(responses.try_collect().await?)?)
+    }
+
+    /// A KeepAlive stream with one request. As in a real node, an error is a response in the stream.
+    pub async fn keep_alive(&self, requests: Vec<Bytes>) -> Result<Responses<Bytes>, Status> {
+        let request: v1::KeepAliveRequest = decode(single(requests)?)?;
+        let tag = request.tag;
+        let response = match self.call_unary(request).await {
+            Ok(response) => response,
+            Err(status) if is_broken_connection(&status) => return Err(status),
+            Err(status) => {
+                let error = item_error(&Failure::from(status));
+                let result = Some(v1::keep_alive_response::Result::Error(error));
+                v1::KeepAliveResponse { tag, result }
+            }
+        };
+        Ok(stream::iter([Ok(encode(response))]).boxed())
     }
 
     /// Returns when the first response is ready. If that is an error, the whole call fails.

@@ -89,11 +89,13 @@ async fn respond(
     let call = tower::service_fn(|request: Request<Streaming<Bytes>>| {
         let (node, requests) = (node.clone(), request.into_inner());
         async move {
-            let responses = if method == "Pipeline" {
-                let open = async { Ok(pipeline::open(node.clone(), requests)) };
-                node.calls.run(node.number, method, Box::pin(open)).await
-            } else {
-                node.call(method, requests.try_collect().await?).await
+            let responses = match method {
+                "Pipeline" => {
+                    let open = async { Ok(pipeline::open(node.clone(), requests)) };
+                    node.calls.run(node.number, method, Box::pin(open)).await
+                }
+                "KeepAlive" => node.keep_alive(requests.try_collect().await?).await,
+                _ => node.call(method, requests.try_collect().await?).await,
             };
             responses.map(Response::new)
         }

@@ -88,11 +88,11 @@ fn queued(node: &Node) -> Result<Call<'_>> {
     }
 }
 
-/// Three batches. Only a part of them can already wait for the next places.
+/// Three batches, so that some commands are still in the queue when the node stops.
 const QUEUED: usize = 2_500;
 
-/// Fills all places in flight, queues more commands on one node, stops that node, and only then
-/// lets the other nodes answer.
+/// Reaches the limit of entries in flight, queues more commands on one node, stops that node, and
+/// only then lets the other nodes answer.
 async fn all_is_answered(at_leader: bool) -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;

@@ -310,6 +310,6 @@ async fn an_audit_log_that_a_shutdown_cuts_short_ends_with_an_error() -> Result<
     let (stopped, read) =
         tokio::join!(cluster.stop_all(), log.into_inner().try_collect::<Vec<_>>());
     let count = read.map(|records| records.len());
-    assert_matches!(count, Err(_));
+    assert!(count.is_err(), "{count:?}");
     stopped
 }

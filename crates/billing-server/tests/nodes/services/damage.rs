@@ -11,7 +11,9 @@ use anyhow::{Context, Result, ensure};
 use billing_core::Rejection;
 use billing_proto::{backup, v1};
 use billing_server::node::{Damage, NodeConfig};
+use billing_server::raft::Offload;
 use billing_store::{ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle};
+use billing_testkit::clock::IdleClock;
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use futures::{TryStreamExt, future::try_join_all};
 use tonic::{Code, Status};
@@ -41,7 +43,10 @@ fn checked(config: &mut NodeConfig) {
 
 /// Nodes with archived invoices, archived audit records and a snapshot.
 async fn archived(nodes: u64, tune: Tune) -> Result<Cluster> {
-    let cluster = Cluster::tuned(nodes, tune).await?;
+    with_archives(Cluster::tuned(nodes, tune).await?).await
+}
+
+async fn with_archives(cluster: Cluster) -> Result<Cluster> {
     let invoices = (0..INVOICES).map(|nth| v1::Invoice {
         customer_id: customer(nth),
         ..invoice(&id(nth), 500)
@@ -289,7 +294,19 @@ async fn the_oldest_audit_records_are_given_up_and_their_file_is_kept() -> Resul
 
 #[tokio::test]
 async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<()> {
-    let mut cluster = archived(2, unchecked).await?;
+    // As in billingd, threads of their own read the archive. Paused time would not wait for them.
+    let mut cluster = Cluster::new(2)?;
+    cluster.tune = |config| {
+        unchecked(config);
+        config.offload = Offload::Thread;
+        // No stall of such a thread replaces the leader.
+        config.leader_timeout = None;
+        config.election_timeout_min = Duration::from_secs(5);
+        config.election_timeout_max = Duration::from_secs(6);
+    };
+    tokio::time::resume();
+    IdleClock::current();
+    let mut cluster = with_archives(cluster.bootstrap().await?).await?;
     let leader = cluster.leader().await?;
     cluster.purge_log(leader).await?;
     let right = answers(&cluster, leader).await?;

@@ -141,7 +141,7 @@ async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
         session_id: session_id.clone(),
     };
     assert_eq!(ask!(pipe, 2, KeepAlive(beat)).tag, 77);
-    let lease = pipe.leased(4, "inv-7", "ben").await?;
+    let lease = pipe.leased(3, "inv-7", "ben").await?;
     let seen = ask!(pipe, 4, GetLease(calls::get_lease("inv-7")));
     assert_eq!(seen.lease.context("held")?.token, lease.token);
     assert!(seen.applied_index > 0);
@@ -214,7 +214,7 @@ async fn an_invalid_request_is_refused_under_its_tag_and_the_stream_continues() 
     ] {
         assert_eq!(wrong_field(pipe.ask(2, wanted).await?)?, "invoice_id");
     }
-    pipe.leased(3, "inv-7", "ana").await?;
+    pipe.leased(2, "inv-7", "ana").await?;
     cluster.stop_all().await
 }
 
@@ -222,7 +222,7 @@ async fn an_invalid_request_is_refused_under_its_tag_and_the_stream_continues() 
 async fn a_tag_cannot_be_reused_before_its_answer() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
-    let held = pipe.leased(2, "inv-7", "ana").await?;
+    let held = pipe.leased(1, "inv-7", "ana").await?;
     pipe.send(5, waits("inv-7", "ben")).await?;
     cluster.until_waiters("inv-7", 1).await?;
     assert_eq!(wrong_field(pipe.ask(5, get_lease("inv-7")).await?)?, "tag");
@@ -240,7 +240,7 @@ async fn requests_that_wait_for_a_lease_delay_no_others() -> Result<()> {
     const WAITERS: u64 = 1_000;
     let cluster = Cluster::start(1).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
-    let held = pipe.leased(2, "inv-7", "ana").await?;
+    let held = pipe.leased(1, "inv-7", "ana").await?;
     for nth in 0..WAITERS {
         pipe.send(1_000 + nth, waits("inv-7", "ben")).await?;
     }
@@ -265,7 +265,7 @@ async fn requests_that_wait_for_a_lease_delay_no_others() -> Result<()> {
 async fn a_broken_stream_withdraws_its_waiters_but_keeps_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
-    let held = pipe.leased(2, "inv-7", "ana").await?;
+    let held = pipe.leased(1, "inv-7", "ana").await?;
     pipe.send(2, waits("inv-7", "ben")).await?;
     let items = vec![acquire("inv-8", "ben"), acquire_waiting("inv-7", "ben")];
     let batch = Message::AcquireLeases(v1::AcquireLeasesRequest { items });
@@ -356,7 +356,7 @@ async fn a_follower_names_the_leader_in_its_answers() -> Result<()> {
 async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
-    let held = pipe.leased(2, "inv-2", "ana").await?;
+    let held = pipe.leased(1, "inv-2", "ana").await?;
     let items = vec![
         acquire("inv-1", "ben"),
         acquire_waiting("inv-2", "ben"),
@@ -409,7 +409,7 @@ async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<
 async fn a_stopping_node_ends_its_streams_and_their_waiting_requests() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
-    pipe.leased(2, "inv-7", "ana").await?;
+    pipe.leased(1, "inv-7", "ana").await?;
     pipe.send(2, waits("inv-7", "ben")).await?;
     cluster.until_waiters("inv-7", 1).await?;
     let (stopped, ended) = tokio::join!(cluster.stop_all(), async {
