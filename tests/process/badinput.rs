@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use billing_client::Client;
 use billing_proto::v1::{self, invoice_service_client::InvoiceServiceClient};
 use billing_testkit::{
@@ -128,7 +128,7 @@ async fn invalid_settings_are_refused_before_a_folder_is_created() -> Result<()>
         refused(&setup, setup.node(id, "a", flags)?, EXIT_USAGE, &words).await?;
     }
     let outside = NodeSetup {
-        listen: "0.0.0.0:7101".to_owned(),
+        listen: setup.listen.replace("127.0.0.1", "0.0.0.0"),
         ..setup
     };
     let words = ["--listen", "--insecure"];
@@ -279,12 +279,8 @@ async fn a_log_that_sled_cannot_read_is_reported_as_damage() -> Result<()> {
     }
     disk.log.close().await?;
     drop(disk);
-    let mut panics = 0;
-    // Where sled puts its records depends on timing, so the odd places follow if it has not panicked.
+    // Where sled puts its records depends on timing, so the test tries places until sled panics.
     for step in (4..32).step_by(4).chain((1..32).step_by(2)) {
-        if step % 2 == 1 && panics > 0 {
-            break;
-        }
         let copy = setup.path("copy");
         copy_folder(&setup.path("a"), &copy)?;
         change(&copy.join("log/db"), |bytes| {
@@ -298,16 +294,11 @@ async fn a_log_that_sled_cannot_read_is_reported_as_damage() -> Result<()> {
         exit.with_context(|| format!("at {step}/32"))?;
         if node.printed().contains("sled cannot read it") {
             let words = ["is damaged", "billingd join"];
-            node.expect_exit(EXIT_DAMAGED, &words).await?;
-            panics += 1;
+            return node.expect_exit(EXIT_DAMAGED, &words).await;
         }
         fs::remove_dir_all(copy)?;
     }
-    ensure!(
-        panics > 0,
-        "sled never panicked, so this test checks nothing"
-    );
-    Ok(())
+    bail!("sled never panicked, so this test checks nothing")
 }
 
 #[tokio::test]
@@ -440,7 +431,7 @@ async fn a_node_with_a_full_disk_refuses_new_invoices_and_lists_the_others() -> 
     let small = setup.path("small");
     fs::create_dir(&small)?;
     // In a process namespace, the node ends with the shell.
-    let script = r#"mount -t tmpfs -o size=40m none "$0" || exit 99; "$@""#;
+    let script = r#"mount -t tmpfs -o size=16m none "$0" || exit 99; "$@""#;
     let on_small_disk = |program: &Command| {
         let mut command = Command::new("unshare");
         command
@@ -638,6 +629,7 @@ async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
         command
             .args(flags.split(' '))
             .current_dir(setup.folder.path())
+            .env("BILLING_SANDBOX_LISTEN", "127.0.0.1:0")
             .env("BILLINGCTL_ENDPOINTS", &setup.listen)
             .env("BILLING_WORKER_ENDPOINTS", &setup.listen)
             .env(

@@ -6,10 +6,10 @@ use std::process::Command;
 use anyhow::Result;
 use billing_client::Client;
 use billing_client::v1::{self, EntryKind, RecordEntryRequest};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, TIMEOUT, binary, free_ports, invoice, run,
-};
+use billing_testkit::harness::{Cluster, TIMEOUT, binary, free_ports, invoice, run};
 use futures::TryStreamExt;
+
+use crate::common::one_node;
 
 /// All invoices as the client's node has them, without the index of the read.
 async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
@@ -26,9 +26,7 @@ async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
 #[tokio::test]
 async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path().join("first"));
-    options.nodes = 1;
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("first"))).await?;
     let client = cluster.client.clone();
 
     // More rows than one request takes, by their number and by their bytes.
@@ -84,8 +82,8 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
         .await?;
     written.expect(0, &[])?;
     cluster.stop().await?;
-    let mut options = ClusterOptions::new(folder.path());
-    (options.nodes, options.ports) = (1, free_ports(2)?);
+    let mut options = one_node(folder.path());
+    options.ports = free_ports(2)?;
     let peers = format!(
         "1=127.0.0.1:{}/127.0.0.1:{}",
         options.ports[0], options.ports[1]

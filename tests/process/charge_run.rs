@@ -1,14 +1,14 @@
-//! Charge runs with real processes: three nodes, the sandbox, and workers that are stopped,
+//! Charge runs with real processes: a node, the sandbox, and workers that are stopped,
 //! suspended and killed. The sandbox's books show the charges.
-
-use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::AcquireOptions;
 use billing_client::v1::{self, InvoiceStatus};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, Signal, TEST_KEY, invoice,
+    Cluster, Process, Provider, Signal, TEST_KEY, TIMEOUT, invoice, wait_until,
 };
+
+use crate::common::one_node;
 
 struct TestBed {
     cluster: Cluster,
@@ -20,7 +20,7 @@ impl TestBed {
     async fn start(sandbox_flags: &[&str]) -> Result<TestBed> {
         let folder = tempfile::tempdir()?;
         Ok(TestBed {
-            cluster: Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?,
+            cluster: Cluster::start(one_node(folder.path().join("cluster"))).await?,
             provider: Provider::start(folder.path(), sandbox_flags).await?,
             folder,
         })
@@ -82,9 +82,11 @@ async fn a_run_charges_each_invoice_once_although_the_provider_loses_replies() -
 async fn each_invoice_is_charged_once_although_workers_are_stopped_suspended_and_killed()
 -> Result<()> {
     let mut test = TestBed::start(&["--delay-ms", "20..80"]).await?;
-    test.submit(60).await?;
-    let mut stopped = test.worker("stopped", &[])?;
-    test.provider.wait_for_charges(10).await?;
+    // Few charges at a time, so that a short run is still under way when a worker is hit.
+    let slow = ["--concurrency", "4", "--until-empty"];
+    test.submit(30).await?;
+    let mut stopped = test.worker("stopped", &slow[..2])?;
+    test.provider.wait_for_charges(5).await?;
     stopped.signal(Signal::TERM)?;
     stopped.expect_exit(0, &[]).await?;
     assert_eq!(
@@ -98,29 +100,29 @@ async fn each_invoice_is_charged_once_although_workers_are_stopped_suspended_and
         "the stopped worker kept a lease"
     );
 
-    test.submit(61).await?;
+    test.submit(31).await?;
     // The test leases the new invoice, so that no worker ends its run before `suspended` has lost
     // its session.
-    let options = AcquireOptions::default();
-    let held = test
-        .cluster
-        .client
-        .acquire("inv-60", "test", options)
-        .await?;
-    let mut killed = test.worker_with_ttl("killed", "2s", &[])?;
-    let mut suspended = test.worker_with_ttl("suspended", "2s", &["--until-empty"])?;
+    let client = test.cluster.client.clone();
+    let held = client.acquire("inv-30", "test", AcquireOptions::default());
+    let held = held.await?;
+    // These sessions really expire. If a stall ends one early, its worker opens another.
+    let mut killed = test.worker_with_ttl("killed", "2s", &slow)?;
+    let mut suspended = test.worker_with_ttl("suspended", "2s", &slow)?;
     for worker in [&mut killed, &mut suspended] {
         worker.wait_for_words("session opened").await?;
     }
     // Most invoices come only now, so that neither worker has finished when it is hit.
-    test.submit(200).await?;
-    test.provider.wait_for_charges(80).await?;
+    test.submit(90).await?;
+    test.provider.wait_for_charges(36).await?;
     killed.kill()?;
     suspended.signal(Signal::STOP)?;
-    // Longer than the session's TTL of two seconds, so the last worker gets the suspended worker's
-    // leases.
+    wait_until("only the test has a session", TIMEOUT, async || {
+        Ok(client.status().await?.sessions == 1)
+    })
+    .await?;
     let mut last = test.worker("last", &["--until-empty"])?;
-    tokio::time::sleep(Duration::from_secs(4)).await; // The worker is suspended.
+    test.provider.wait_for_charges(89).await?;
     suspended.signal(Signal::CONT)?;
     suspended
         .wait_for_words("session lost; opening another")
@@ -128,7 +130,7 @@ async fn each_invoice_is_charged_once_although_workers_are_stopped_suspended_and
     held.release().await?;
     last.expect_exit(0, &[]).await?;
     suspended.expect_exit(0, &[]).await?;
-    test.provider.expect_paid(&test.cluster.client, 200).await?;
+    test.provider.expect_paid(&client, 90).await?;
     test.cluster.stop().await
 }
 

@@ -9,7 +9,9 @@ use billing_core::{
     Charged, DeclineCode, Detail, Finality, NotCharged, ObjectId, Reference, Retry, RetryInMs,
     RetryWaits,
 };
-use billing_testkit::harness::{Cluster, ClusterOptions, Finished, invoice};
+use billing_testkit::harness::{Cluster, Finished, invoice};
+
+use crate::common::one_node;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -65,7 +67,7 @@ fn charged(reference: &str) -> Result<Outcome> {
 #[tokio::test]
 async fn an_operator_corrects_common_mistakes_with_billingctl() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     let client = cluster.client.clone();
     let session = SessionOptions::new("worker-1", Duration::from_secs(30));
     let session = client.open_session(session).await?;
@@ -222,7 +224,7 @@ async fn retry_a_declined_invoice(cluster: &Cluster, worker: &Worker) -> Result<
 #[tokio::test]
 async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let cluster = Cluster::start(one_node(folder.path())).await?;
     let file = cluster.folder().join("export.csv").display().to_string();
     let submit = async |rows: &str, flags: &[&str]| {
         std::fs::write(

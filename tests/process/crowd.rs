@@ -1,5 +1,5 @@
-//! A cluster with thousands of sessions, waiters and leases: no session is lost, waiters are served
-//! in order, and the leases of dead sessions expire. Build the binary first (`make test`).
+//! A node with a thousand sessions and hundreds of waiters: no session is lost, waiters are served
+//! in order, and the leases of dead sessions expire. `make bench-crowd` has larger numbers.
 
 use std::{
     sync::{
@@ -10,42 +10,39 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{AcquireOptions, FencingToken, Session, SessionOptions};
-use billing_proto::v1::{self, lease_service_client::LeaseServiceClient};
-use billing_testkit::harness::{Cluster, ClusterOptions, wait_until};
-use futures::{StreamExt, TryStreamExt, stream};
+use billing_client::{AcquireOptions, Client, FencingToken, Session, SessionOptions};
+use billing_testkit::harness::{Cluster, TIMEOUT, check_lease, wait_until};
+use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use tokio::time::timeout;
-use tonic::transport::Endpoint;
 
-const SESSIONS: usize = 2_000;
-const WAITERS: usize = 1_000;
+use crate::common::one_node;
+
+const SESSIONS: usize = 1_000;
+const WAITERS: usize = 200;
 /// Groups of waiters. Each group is queued before the next one starts.
 const WAITER_GROUPS: usize = 10;
 /// Sessions without keep-alives, and the number of leases that each one holds.
 const DEAD_SESSIONS: usize = 20;
 const LEASES_PER_DEAD_SESSION: usize = 50;
 /// Clients that acquire and release leases during the test.
-const LOAD_CLIENTS: usize = 64;
+const LOAD_CLIENTS: usize = 8;
 
 /// The TTL of the sessions that are kept alive. Keep-alives come every few seconds.
 const TTL: Duration = Duration::from_secs(30);
-const DEAD_SESSION_TTL: Duration = Duration::from_secs(10);
-/// Time-out of each wait. An idle machine needs a tenth of it.
-const TIMEOUT: Duration = Duration::from_secs(240);
+const DEAD_SESSION_TTL: Duration = Duration::from_secs(5);
 /// The longest wait that a request may ask for. When it ends, the request is refused.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 const CONCURRENT_REQUESTS: usize = 64;
 
-/// Waits until the leader's numbers of leases, waiters and sessions satisfy `wanted`.
+/// Waits until the node's numbers of leases, waiters and sessions satisfy `wanted`.
 async fn wait_for_counts(
     cluster: &mut Cluster,
     what: &str,
     wanted: impl Fn(u64, u64, u64) -> bool,
 ) -> Result<()> {
-    let leader = cluster.wait_for_leader().await?;
     let mut last = (0, 0, 0);
     let counted = wait_until(what, TIMEOUT, async || {
-        let view = cluster.view(leader).await?;
+        let view = cluster.view(1).await?;
         last = (view.leases, view.waiters, view.sessions);
         Ok(wanted(view.leases, view.waiters, view.sessions))
     });
@@ -53,62 +50,47 @@ async fn wait_for_counts(
     counted.with_context(|| format!("leases, waiters, sessions: {last:?}"))
 }
 
-/// Opens sessions with leases and never keeps them alive, as if their process had died.
-async fn open_dead_sessions(cluster: &mut Cluster) -> Result<()> {
-    let leader = cluster.wait_for_leader().await?;
-    let channel = Endpoint::from_shared(format!("http://{}", cluster.endpoint(leader)))?
-        .connect()
-        .await?;
-    let mut leases = LeaseServiceClient::new(channel);
-    for number in 0..DEAD_SESSIONS {
-        let request = v1::OpenSessionRequest {
-            session_id: Vec::new(),
-            holder: format!("dead-{number}"),
-            ttl_ms: u64::try_from(DEAD_SESSION_TTL.as_millis())?,
-        };
-        let opened = leases.open_session(request).await?.into_inner();
-        let session = opened.session.context("a session without an id")?;
-        let items = (1..=LEASES_PER_DEAD_SESSION)
-            .map(|seq| v1::AcquireLeaseRequest {
-                invoice_id: format!("dead-{number}-{seq}"),
-                session_id: session.session_id.clone(),
-                seq: seq as u64,
-                done_below: 1,
-                ..Default::default()
-            })
-            .collect();
-        let request = v1::AcquireLeasesRequest { items };
-        let acquired = leases.acquire_leases(request).await?.into_inner();
-        for item in acquired.items {
-            ensure!(
-                matches!(
-                    item.result,
-                    Some(v1::acquire_leases_response::item::Result::Granted(_))
-                ),
-                "a free invoice was not granted: {item:?}"
-            );
+/// Opens sessions with leases on a runtime of their own. Their keep-alives end with that runtime, as
+/// if their process had died.
+fn open_dead_sessions(endpoint: &str) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    runtime.block_on(async {
+        let client = Client::builder().endpoints([endpoint]);
+        let client = client.deadline(TIMEOUT).build()?;
+        for number in 0..DEAD_SESSIONS {
+            let options = SessionOptions::new(format!("dead-{number}"), DEAD_SESSION_TTL);
+            let session = client.open_session(options).await?;
+            let acquire = async |nth| {
+                let invoice = format!("dead-{number}-{nth}");
+                session.acquire(&invoice, AcquireOptions::default()).await
+            };
+            let leases = try_join_all((0..LEASES_PER_DEAD_SESSION).map(acquire)).await?;
+            // Dropping them would release them.
+            std::mem::forget(leases);
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Waits for the lease on the contended invoice. Returns its token and the waiter's group.
-async fn wait_for_lease(session: Session, group: usize) -> Result<(FencingToken, usize)> {
+async fn wait_for_lease(
+    client: Client,
+    session: Session,
+    group: usize,
+) -> Result<(FencingToken, usize)> {
     let guard = session
         .acquire("inv-1", AcquireOptions::wait(WAIT_MAX))
         .await?;
     let token = guard.token();
-    ensure!(
-        guard.release().await?,
-        "the lease had ended before its release"
-    );
+    check_lease(&client, &guard).await?;
+    guard.release().await?;
     Ok((token, group))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_waiters_are_served_in_order_and_no_session_is_lost() -> Result<()> {
+async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
+    let mut options = one_node(folder.path());
     "warn".clone_into(&mut options.log);
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client.clone();
@@ -117,6 +99,7 @@ async fn a_thousand_waiters_are_served_in_order_and_no_session_is_lost() -> Resu
         .buffered(CONCURRENT_REQUESTS)
         .try_collect()
         .await?;
+    let first_deadlines = Vec::from_iter(sessions.iter().map(Session::valid_until));
 
     // Other clients acquire and release leases during the whole test.
     let stop = Arc::new(AtomicBool::new(false));
@@ -148,7 +131,8 @@ async fn a_thousand_waiters_are_served_in_order_and_no_session_is_lost() -> Resu
     for group in 0..WAITER_GROUPS {
         let each = WAITERS / WAITER_GROUPS;
         for session in &sessions[group * each..][..each] {
-            waiting.push(tokio::spawn(wait_for_lease(session.clone(), group)));
+            let waiter = wait_for_lease(client.clone(), session.clone(), group);
+            waiting.push(tokio::spawn(waiter));
         }
         let queued = waiting.len() as u64;
         let what = "a group of waiters is queued";
@@ -156,9 +140,11 @@ async fn a_thousand_waiters_are_served_in_order_and_no_session_is_lost() -> Resu
     }
 
     // Their leases must expire while the queue is served.
-    open_dead_sessions(&mut cluster).await?;
-    let (freed, mut served) = (held.release().await?, Vec::new());
-    ensure!(freed, "the holder's lease had ended");
+    let endpoint = cluster.endpoint(1);
+    tokio::task::spawn_blocking(move || open_dead_sessions(&endpoint)).await??;
+    check_lease(&client, &held).await?;
+    held.release().await?;
+    let mut served = Vec::new();
     for waiter in waiting {
         let served_in_time = timeout(TIMEOUT, waiter)
             .await
@@ -176,6 +162,11 @@ async fn a_thousand_waiters_are_served_in_order_and_no_session_is_lost() -> Resu
     let what = "the dead processes' leases expire";
     wait_for_counts(&mut cluster, what, |leases, _, alive| {
         alive == (SESSIONS + 1) as u64 && leases <= LOAD_CLIENTS as u64
+    })
+    .await?;
+    wait_until("every session was kept alive", TIMEOUT, async || {
+        let mut deadlines = sessions.iter().zip(&first_deadlines);
+        Ok(deadlines.all(|(session, first)| session.valid_until() > *first))
     })
     .await?;
     stop.store(true, Ordering::Relaxed);

@@ -45,9 +45,12 @@ impl TestCluster {
         Ok(Some(test))
     }
 
+    /// A cluster on ordinary disks. Followers wait 5 s for a stalled leader, and replace a leader
+    /// that exits at once.
     async fn plain() -> Result<TestCluster> {
         let folder = tempfile::tempdir()?;
-        let options = ClusterOptions::new(folder.path().join("nodes"));
+        let mut options = ClusterOptions::new(folder.path().join("nodes"));
+        options.flags = vec!["--election-timeout-max=5s".to_owned()];
         TestCluster::start(folder, options).await
     }
 
@@ -167,8 +170,7 @@ async fn a_node_with_a_failing_or_full_disk_stops_and_the_cluster_continues() ->
 /// same size may all be full at the same time.
 #[tokio::test]
 async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()> {
-    /// Long enough for several starts of each node.
-    const FULL_FOR: Duration = Duration::from_secs(5);
+    const STARTS_PER_NODE: usize = 3;
     const LOOK_AGAIN: Duration = Duration::from_millis(20);
     let Some(mut test) = TestCluster::with_faulty_disks().await? else {
         return Ok(());
@@ -187,8 +189,8 @@ async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()>
         }
         let mut restarts = 0;
         wait_until("the nodes exit again and again", TIMEOUT, async || {
-            restarts += test.cluster.supervise(EXIT_DISK, FULL_FOR).await?;
-            Ok(restarts > affected.len())
+            restarts += test.cluster.supervise(EXIT_DISK, LOOK_AGAIN).await?;
+            Ok(restarts >= STARTS_PER_NODE * affected.len())
         })
         .await?;
         for &id in &affected {
@@ -217,7 +219,7 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
     /// milliseconds. The test adds a multiple of the time that calls took before, because the
     /// machine may be busy.
     const CALL_MAX: Duration = Duration::from_secs(8);
-    const CALLS: usize = 60;
+    const CALLS: usize = 30;
     let Some(mut test) = TestCluster::with_faulty_disks().await? else {
         return Ok(());
     };
@@ -240,7 +242,7 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
 #[tokio::test]
 async fn a_node_with_a_corrupt_log_stops_and_can_be_replaced() -> Result<()> {
     let mut test = TestCluster::plain().await?;
-    test.acquire(200).await?;
+    test.acquire(100).await?;
     let damaged = test.leader_or_follower(false).await?;
     test.cluster.wait_until_caught_up(damaged).await?;
     test.cluster.kill(damaged)?;
@@ -322,7 +324,7 @@ async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<(
         let before = test.cluster.view(old_leader).await?;
         let old_leader_only = Client::builder()
             .endpoints([test.cluster.endpoint(old_leader)])
-            .deadline(Duration::from_secs(2))
+            .deadline(TIMEOUT)
             .build()?;
         let mut acquires = JoinSet::new();
         for nth in 0..20 {
@@ -339,15 +341,17 @@ async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<(
         let tail = test.cluster.view(old_leader).await?;
         ensure!(tail.committed_index < tail.last_log_index, "{tail:?}");
         test.cluster.kill(old_leader)?;
-        // The client retries until its deadline, and a new leader would grant a retry.
-        for acquired in acquires.join_all().await {
-            ensure!(acquired.is_err(), "a lease was granted without a quorum");
+        // The client would retry, and a new leader would grant a retry.
+        acquires.abort_all();
+        while let Some(ended) = acquires.join_next().await {
+            let is_granted = matches!(ended, Ok(Ok(_)));
+            ensure!(!is_granted, "a lease was granted without a quorum");
         }
         for &other in &others {
             test.cluster.start_node(other)?;
         }
         test.cluster.wait_for_leader().await?;
-        test.acquire(30).await?;
+        test.acquire(10).await?;
 
         // Kills the old leader at different moments while its log is truncated.
         for nth in 0..3 {

@@ -3,6 +3,8 @@
 use anyhow::Result;
 use billing_testkit::harness::{Cluster, ClusterOptions, Provider, TIMEOUT, invoices, wait_until};
 
+use crate::common::one_node;
+
 /// Waits until `doctor` prints `line`, however wide its columns are.
 async fn check(cluster: &Cluster, line: &str) -> Result<()> {
     wait_until(line, TIMEOUT, async || {
@@ -24,29 +26,26 @@ async fn only_voters_that_work_count_as_votes() -> Result<()> {
         "WARN votes 2 of 3 voters work, no further one may fail",
     )
     .await?;
-    cluster.kill(2)?;
+    // A leader without followers would report itself as leading until it notices their absence.
+    let leader = cluster.wait_for_leader().await?;
+    cluster.kill(leader)?;
     check(&cluster, "FAIL votes 1 of 3 voters work").await
 }
 
 #[tokio::test]
 async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut lost = Cluster::start(ClusterOptions::new(folder.path().join("lost"))).await?;
+    let mut lost = Cluster::start(one_node(folder.path().join("lost"))).await?;
     let backup = folder.path().join("backup").display().to_string();
-    // The backup comes from a follower, which may not have applied the first entry yet.
     let back_up = ["cluster", "backup", "--out", &backup];
-    wait_until("the backup is written", TIMEOUT, async || {
-        Ok(lost.billingctl(&back_up).await?.code == Some(0))
-    })
-    .await?;
+    lost.billingctl(&back_up).await?.expect(0, &[])?;
     lost.stop().await?;
 
     let peers = lost.peers();
-    let nodes = [1, 2, 3].map(|id| format!("--node={id}={}/node-{id}", folder.path().display()));
-    let mut restore = vec!["cluster", "restore", &backup, "--peers", &peers];
-    restore.extend(nodes.iter().map(String::as_str));
+    let node = format!("--node=1={}/node-1", folder.path().display());
+    let restore = ["cluster", "restore", &backup, "--peers", &peers, &node];
     lost.billingctl(&restore).await?.expect(0, &[])?;
-    let mut options = ClusterOptions::new(folder.path());
+    let mut options = one_node(folder.path());
     options.ports = lost.ports();
     let mut cluster = Cluster::start(options).await?;
     check(&cluster, "WARN leases no lease is granted for another").await?;
@@ -56,7 +55,7 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
 #[tokio::test]
 async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let mut bills: Vec<_> = invoices(3).collect();
     bills[1].amount_minor = 100_000_000_000;

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::{AcquireOptions, Outcome, SessionOptions, Terms, v1};
 use billing_core::FencingToken;
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, invoice};
+use billing_testkit::harness::{Cluster, Provider, invoice};
+
+use crate::common::one_node;
 
 async fn start(folder: &tempfile::TempDir, ids: &[&str]) -> Result<Cluster> {
-    let mut options = ClusterOptions::new(folder.path().join("cluster"));
-    options.nodes = 1;
-    let cluster = Cluster::start(options).await?;
+    let cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     let bills: Vec<_> = ids.iter().map(|id| invoice(*id, "ana", 8_000)).collect();
     cluster.submit(bills).await?;
     Ok(cluster)

@@ -7,8 +7,10 @@ use billing_client::{
     Client,
     v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
 };
-use billing_testkit::harness::{Cluster, ClusterOptions, Output, Process, binary, invoice};
+use billing_testkit::harness::{Cluster, Output, Process, binary, invoice};
 use futures::TryStreamExt;
+
+use crate::common::one_node;
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);
@@ -40,7 +42,7 @@ async fn invoices(client: &Client) -> Result<Vec<GetInvoiceResponse>> {
 #[tokio::test]
 async fn every_example_does_what_it_says() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     let client = cluster.client.clone();
 
     let mut watch = start_example("watch", &cluster)?;
@@ -109,7 +111,7 @@ async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Res
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     cluster.submit([invoice("inv-7", "cus-1", 1_250)]).await?;
 
     let page = include_str!("../../docs/clients/grpc.md");

@@ -19,6 +19,8 @@ use billing_client::{AcquireOptions, SessionOptions};
 use billing_testkit::harness::{Cluster, ClusterOptions, binary};
 use tokio::runtime::Handle;
 
+use crate::common::one_node;
+
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(10);
 
@@ -59,7 +61,7 @@ async fn only_one_thread_at_a_time_holds_an_invoice() -> Result<()> {
     const THREADS: usize = 24;
     const ROUNDS: usize = 6;
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     let client = cluster.client.clone();
     // The threads share two sessions: threads of one session must exclude each other, too.
     let sessions = [

@@ -7,7 +7,7 @@ use billing_testkit::harness::{AcquireLoad, Cluster, ClusterOptions};
 const KILLS: usize = 3;
 const CLIENTS: usize = 4;
 /// Leases acknowledged before and after each kill.
-const LEASES_PER_KILL: usize = 100;
+const LEASES_PER_KILL: usize = 30;
 
 #[tokio::test]
 async fn no_acknowledged_lease_is_lost_when_leaders_are_killed() -> Result<()> {

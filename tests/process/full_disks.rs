@@ -14,6 +14,7 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, NodeHost, TIMEOUT, check_leases, invoice, invoices, mount,
     private_mounts, wait_for, wait_until,
 };
+use tonic::Code::ResourceExhausted;
 
 const MB: u64 = 1_000_000;
 /// The exit code of `billingd` for a disk that fails or is full.
@@ -127,35 +128,46 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
         let batch = ids.map(|number| invoice(format!("inv-{number:0>100}"), &customer, 100));
         match hurried.submit_invoices(batch, |_| {}).await {
             Ok(_) => submitted += BATCH,
-            Err(Failure::NotApplied(refusal)) => break refusal,
+            Err(Failure::NotApplied(refusal)) if refusal.code() == ResourceExhausted => {
+                break refusal;
+            }
             // A part of the batch was submitted, or the time was up. It is sent again.
-            Err(Failure::Unknown(_)) => {}
+            Err(Failure::NotApplied(_) | Failure::Unknown(_)) => {}
             Err(failure) => bail!("after {submitted} invoices: {failure}"),
         }
         let waited = begun.elapsed();
         ensure!(waited < FULL_WITHIN, "{submitted} invoices, and not full");
     };
     println!("full after {submitted} invoices: {}", refusal.message());
-    ensure!(refusal.code() == tonic::Code::ResourceExhausted);
 
     // Between the space that new work needs and the log's reserve.
     test.fill(9 * MB).await?;
-    let acquired = hurried.acquire("new", "ana", AcquireOptions::default());
-    let Err(Failure::NotApplied(refusal)) = acquired.await else {
-        bail!("a full disk takes a new lease");
+    let acquire = async || {
+        hurried
+            .acquire("new", "ana", AcquireOptions::default())
+            .await
     };
+    let refusal = wait_for("a new lease is refused", TIMEOUT, async || {
+        match acquire().await {
+            Err(Failure::NotApplied(refusal)) if refusal.code() == ResourceExhausted => {
+                Ok(Some(refusal))
+            }
+            Err(Failure::NotApplied(_) | Failure::Unknown(_)) => Ok(None),
+            answer => bail!("a full disk takes a new lease: {answer:?}"),
+        }
+    })
+    .await?;
     ensure!(refusal.message().contains("free space"), "{refusal:?}");
     let doctor = test.cluster.billingctl(&["doctor"]).await?;
     doctor.expect(1, &["no room for new work"])?;
     // What ends work still passes, and a supervisor has nothing to do.
     released.release().await?;
-    let restarts = test.cluster.supervise(EXIT_DISK, Duration::from_secs(5));
+    let restarts = test.cluster.supervise(EXIT_DISK, Duration::from_secs(3));
     ensure!(restarts.await? == 0, "a node ended");
 
     test.free()?;
     let again = wait_for("new leases are granted again", TIMEOUT, async || {
-        let acquired = hurried.acquire("new", "ana", AcquireOptions::default());
-        Ok(acquired.await.ok())
+        Ok(acquire().await.ok())
     });
     again.await?.release().await?;
     check_leases(&test.cluster.client, vec![kept]).await?;

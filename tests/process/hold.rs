@@ -4,9 +4,9 @@ use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Output, Process, TIMEOUT, binary, wait_until,
-};
+use billing_testkit::harness::{Cluster, Output, Process, TIMEOUT, binary, wait_until};
+
+use crate::common::one_node;
 
 /// False for a zombie: the process that adopted it may not have reaped it yet.
 fn runs(process: &str) -> bool {
@@ -25,11 +25,7 @@ fn two_ids(file: &Path) -> Option<[String; 2]> {
 #[tokio::test]
 async fn a_command_and_its_children_end_with_billingctl_before_the_lease_does() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let options = ClusterOptions {
-        nodes: 1,
-        ..ClusterOptions::new(folder.path().join("cluster"))
-    };
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     let file = folder.path().join("ids");
     // Both processes ignore SIGTERM.
     let script = "trap '' TERM; sleep 1000 & echo $$ $! > \"$1\"; wait";

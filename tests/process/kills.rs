@@ -1,6 +1,6 @@
-//! Charge runs while nodes and workers are killed at random moments, and an outage of all nodes
-//! that lasts longer than the provider keeps idempotency keys. The ledger must agree with the
-//! provider's books.
+//! Charge runs while nodes and workers are killed at random moments, and an outage of the
+//! cluster that lasts longer than the provider keeps idempotency keys. The ledger must agree with
+//! the provider's books.
 
 use std::{fs, time::Duration};
 
@@ -12,9 +12,12 @@ use billing_testkit::harness::{
     wait_until,
 };
 
+use crate::common::{end_sessions, one_node};
+
 const NODES: usize = 3;
 /// No lease with this TTL expires during a test.
 const LONG_TTL: Duration = Duration::from_secs(300);
+/// A killed worker's session really expires. If a stall ends one early, its worker opens another.
 const WORKER_FLAGS: [&str; 3] = ["--until-empty", "--session-ttl", "2s"];
 
 /// A random number below `bound`.
@@ -82,13 +85,14 @@ async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Re
     cluster.stop().await
 }
 
-/// A provider profile with retention and deadlines of a few seconds.
+/// A provider profile with retention and deadlines of a few seconds. `valid_for` leaves a stalled
+/// worker time to send its request.
 const PROFILES: &str = r#"
 [stripe]
 as_of = "2026-11-26"
 sources = []
 api_version = "2024-06-20"
-key_retention = "6s"
+key_retention = "7s"
 sticky_declines = true
 stored_errors = true
 api = "payment_intents"
@@ -96,17 +100,17 @@ single_use_object = true
 look_up = true
 look_up_lag = "0s"
 in_flight_max = "2s"
-valid_for = "2s"
+valid_for = "4500ms"
 cancel = true
 request_timeout = "2s"
 pending_every = "1h"
 amount_max = 99999999
 "#;
 
-/// Longer than the key retention in `PROFILES` and of the sandbox.
+/// The key retention in `PROFILES` and of the sandbox.
 const OUTAGE: Duration = Duration::from_secs(7);
 
-/// Suspends a worker during a charge and kills all nodes until the provider has forgotten the
+/// Suspends a worker during a charge and kills the node until the provider has forgotten the
 /// idempotency key. Meanwhile the network holds the message that contains `words`. `sent`: whether
 /// the provider has already charged.
 async fn outage_longer_than_key_retention(
@@ -118,10 +122,10 @@ async fn outage_longer_than_key_retention(
     let profiles = folder.path().join("profiles.toml");
     fs::write(&profiles, PROFILES)?;
     let profiles = profiles.to_str().context("a path in UTF-8")?;
-    let flags = [&WORKER_FLAGS[..], &["--profiles", profiles]].concat();
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("nodes"))).await?;
+    let flags = ["--profiles", profiles];
+    let mut cluster = Cluster::start(one_node(folder.path().join("nodes"))).await?;
     let client = cluster.client.clone();
-    let provider = Provider::start(folder.path(), &["--key-retention", "6s"]).await?;
+    let provider = Provider::start(folder.path(), &["--key-retention", "7s"]).await?;
     let endpoints = cluster.endpoints();
     let proxy = HoldingProxy::in_front_of(&[provider.address().to_owned()]).await?;
     cluster.submit(invoices(2)).await?;
@@ -159,18 +163,14 @@ async fn outage_longer_than_key_retention(
     let open = client.get_invoice("inv-0", false).await?.open_attempt;
     let object = open.context("an attempt is open")?.provider_object;
     ensure!(!object.is_empty() && provider.charged().await? == usize::from(sent));
-    for id in 1..=NODES {
-        cluster.kill(id)?;
-    }
-    tokio::time::sleep(OUTAGE).await; // The outage.
-    for id in 1..=NODES {
-        cluster.start_node(id)?;
-    }
-    cluster.wait_for_leader().await?;
+    cluster.kill(1)?;
+    tokio::time::sleep(OUTAGE).await;
+    cluster.start_node(1)?;
+    end_sessions(&client, "suspended").await?;
     // The manual charge loses its lease, and its outcome is still unknown.
     lease.release().await?;
 
-    let mut successor = provider.worker("successor", &endpoints, &flags[1..])?;
+    let mut successor = provider.worker("successor", &endpoints, &flags)?;
     wait_until("its attempt has ended", TIMEOUT, async || {
         successor.check_running()?;
         let found = client.get_invoice("inv-0", false).await?;

@@ -5,6 +5,7 @@ mod api;
 mod badinput;
 mod balances;
 mod charge_run;
+mod common;
 mod console;
 mod corrections;
 mod crowd;

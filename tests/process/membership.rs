@@ -1,6 +1,5 @@
-//! Nodes join, are replaced and leave a real cluster while clients acquire and release leases
-//! without a pause. Every acknowledged lease is in the audit log, tokens only grow, and no client
-//! fails.
+//! Nodes join, are replaced and leave a real cluster while clients acquire and release leases.
+//! Every acknowledged lease is in the audit log, tokens only grow, and no client fails.
 
 use std::{
     sync::{
@@ -21,6 +20,9 @@ use tonic::transport::{Channel, Endpoint};
 const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_NOT_JOINED: i32 = 9;
 const EXIT_FOLDER: i32 = 3;
+const CLIENTS: usize = 3;
+/// How long a client holds each lease. Without a pause, the clients would use all cores.
+const HELD_FOR: Duration = Duration::from_millis(30);
 
 /// Clients that each acquire and release the lease on one invoice, again and again.
 struct Load {
@@ -30,13 +32,14 @@ struct Load {
 }
 
 impl Load {
-    /// Starts `count` clients that know only `endpoints`.
-    async fn start(endpoints: Vec<String>, count: usize) -> Result<Load> {
+    /// Starts clients that know only `endpoints`.
+    async fn start(endpoints: Vec<String>) -> Result<Load> {
         let stop = Arc::new(AtomicBool::new(false));
         let released = Arc::new(AtomicU64::new(0));
         let mut clients = Vec::new();
-        for number in 0..count {
-            let client = Client::builder().endpoints(endpoints.clone()).build()?;
+        for number in 0..CLIENTS {
+            let client = Client::builder().endpoints(endpoints.clone());
+            let client = client.deadline(TIMEOUT).build()?;
             let options = SessionOptions::new(format!("load-{number}"), Duration::from_secs(60));
             let session = client.open_session(options).await?;
             let (stop, released) = (stop.clone(), released.clone());
@@ -49,6 +52,7 @@ impl Load {
                         .await
                         .with_context(|| format!("{invoice} after {} leases", tokens.len()))?;
                     tokens.push(lease.token().0);
+                    tokio::time::sleep(HELD_FOR).await;
                     lease.release().await.context("release")?;
                     released.fetch_add(1, Ordering::SeqCst);
                 }
@@ -63,9 +67,9 @@ impl Load {
         })
     }
 
-    /// Waits until the clients have released 20 more leases each, on average.
+    /// Waits until the clients have released 5 more leases each, on average.
     async fn wait_for_progress(&self) -> Result<()> {
-        let wanted = self.released.load(Ordering::SeqCst) + 20 * self.clients.len() as u64;
+        let wanted = self.released.load(Ordering::SeqCst) + 5 * CLIENTS as u64;
         wait_until("the clients make progress", TIMEOUT, async || {
             if let Some(ended) = self.clients.iter().position(JoinHandle::is_finished) {
                 bail!("client {ended} stopped");
@@ -147,10 +151,10 @@ async fn wait_for_voters(cluster: &Cluster, wanted: &[u64]) -> Result<()> {
 async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path());
-    // Snapshots purge the log during the test, so new nodes join by snapshot.
-    options.flags = ["--snapshot-every", "300"].map(str::to_owned).to_vec();
+    // The nodes take snapshots between the changes.
+    options.flags = ["--snapshot-every", "100"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start(options).await?;
-    let load = Load::start(cluster.endpoints(), 6).await?;
+    let load = Load::start(cluster.endpoints()).await?;
     load.wait_for_progress().await?;
 
     // Grow from three voters to five. Four voters need --allow-even.
@@ -280,7 +284,7 @@ async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()
         cluster.start_node_without_addresses(founded_or_joined)?;
         cluster.wait_until_caught_up(founded_or_joined).await?;
     }
-    let load = Load::start(cluster.endpoints(), 6).await?;
+    let load = Load::start(cluster.endpoints()).await?;
     while cluster.view(fourth).await?.snapshot_index == 0 {
         load.wait_for_progress().await?;
     }

@@ -1,24 +1,39 @@
 //! Suspends real processes at the worst moments: a leader for longer than its leader lease, and a
-//! worker during a charge for longer than its session's TTL. After they resume, they must not act
-//! on their old state, and the provider's books show one charge.
+//! worker during a charge until its session has ended. After they resume, they must not act on
+//! their old state, and the provider's books show one charge.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, SessionOptions, v1};
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Direction, HoldingProxy, Provider, Signal, TIMEOUT, free_ports,
-    invoice, wait_until,
+    Cluster, ClusterOptions, Direction, HoldingProxy, Process, Provider, Signal, TIMEOUT,
+    check_lease, free_ports, invoice, wait_until,
 };
 use tonic::transport::{Channel, Endpoint};
+
+use crate::common::{end_sessions, one_node};
 
 /// No lease expires while the leader is suspended.
 const LONG_TTL: Duration = Duration::from_secs(300);
 const ROUNDS: usize = 2;
-/// No election may start during this time, which is several election timeouts, while all nodes run.
+/// Longer than the leader lease and an election timeout together. A node that disturbs the others
+/// starts an election within this time.
 const STABLE_FOR: Duration = Duration::from_secs(3);
-const POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// Returns when every thread has stopped. On a busy machine that is well after the signal.
+async fn suspend(process: &mut Process) -> Result<()> {
+    process.signal(Signal::STOP)?;
+    wait_until("every thread has stopped", TIMEOUT, async || {
+        let mut threads = fs::read_dir(format!("/proc/{}/task", process.pid()))?.flatten();
+        Ok(threads.all(|thread| {
+            let status = fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|status| status.contains("(stopped)"))
+        }))
+    })
+    .await
+}
 
 async fn connect(address: &str) -> Result<LeaseServiceClient<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
@@ -46,7 +61,7 @@ async fn a_leader_suspended_past_its_leader_lease_answers_no_stale_read_and_gran
         // Connects before the leader is suspended: afterwards it accepts no connection.
         let mut reader = connect(&cluster.endpoint(old_leader)).await?;
         let mut taker = connect(&cluster.endpoint(old_leader)).await?;
-        cluster.node(old_leader)?.signal(Signal::STOP)?;
+        suspend(cluster.node(old_leader)?).await?;
 
         // These requests reach the leader as soon as it resumes, while it still believes that it
         // leads.
@@ -65,11 +80,10 @@ async fn a_leader_suspended_past_its_leader_lease_answers_no_stale_read_and_gran
         let take = tokio::spawn(async move { taker.acquire_lease(acquire_request).await });
 
         // Meanwhile the other nodes elect a leader, and the lease changes hands.
-        let released = held
-            .release()
+        check_lease(&client, &held).await?;
+        held.release()
             .await
             .context("release while the old leader is suspended")?;
-        ensure!(released, "the lease had ended before its release");
         let ben_lease = ben
             .acquire(&invoice, AcquireOptions::wait(TIMEOUT))
             .await
@@ -98,26 +112,20 @@ async fn a_leader_suspended_past_its_leader_lease_answers_no_stale_read_and_gran
             bail!("the old leader granted the lease that ben holds: {granted:?}");
         }
         ensure!(ben_lease.is_valid(), "ben lost the lease");
-        let found = client.get_lease(&invoice, false).await?;
-        ensure!(found.map(|lease| lease.token) == Some(ben_lease.token().0));
+        check_lease(&client, &ben_lease).await?;
         ben_lease.release().await?;
 
         // The old leader becomes a follower, and no further election starts.
         let (_, term_after) = cluster.wait_for_agreement().await?;
         ensure!(term_after > before, "no leader was elected: {term_after}");
-        let deadline = tokio::time::Instant::now() + STABLE_FOR;
-        let mut last_term = term_after;
-        while tokio::time::Instant::now() < deadline {
-            (_, last_term) = cluster.wait_for_agreement().await?;
-            tokio::time::sleep(POLL_EVERY).await;
-        }
+        tokio::time::sleep(STABLE_FOR).await;
+        (_, term) = cluster.wait_for_agreement().await?;
         // A busy machine may cause one more election. A node that disturbs the others causes
         // several.
         ensure!(
-            last_term <= term_after + 1,
-            "elections do not stop: term {term_after}, then {last_term}"
+            term <= term_after + 1,
+            "elections do not stop: term {term_after}, then {term}"
         );
-        term = last_term;
     }
     cluster.stop().await
 }
@@ -181,19 +189,18 @@ const SUSPEND_POINTS: [SuspendPoint; 4] = [
 #[tokio::test]
 async fn a_worker_suspended_during_a_charge_cannot_change_its_outcome() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path().join("nodes"));
-    options.ports = free_ports(options.nodes * 2)?;
-    let listening = options.ports[..options.nodes].iter();
-    let listening: Vec<_> = listening.map(|port| format!("127.0.0.1:{port}")).collect();
-    // The nodes advertise the proxies' addresses, so clients always connect through them.
-    let node_proxies = HoldingProxy::in_front_of(&listening).await?;
-    options.fronts = node_proxies.addresses().to_vec();
+    let mut options = one_node(folder.path().join("nodes"));
+    options.ports = free_ports(2)?;
+    // The node advertises the proxy's address, so clients always connect through it.
+    let listening = format!("127.0.0.1:{}", options.ports[0]);
+    let node_proxy = HoldingProxy::in_front_of(&[listening]).await?;
+    options.fronts = node_proxy.addresses().to_vec();
     let mut cluster = Cluster::start(options).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let provider_proxy = HoldingProxy::in_front_of(&[provider.address().to_owned()]).await?;
     for (earlier_charges, point) in SUSPEND_POINTS.iter().enumerate() {
         suspend_and_resume_at(
-            (&node_proxies, &provider_proxy),
+            (&node_proxy, &provider_proxy),
             &cluster,
             &provider,
             earlier_charges,
@@ -208,33 +215,32 @@ async fn a_worker_suspended_during_a_charge_cannot_change_its_outcome() -> Resul
 }
 
 async fn suspend_and_resume_at(
-    (node_proxies, provider_proxy): (&HoldingProxy, &HoldingProxy),
+    (node_proxy, provider_proxy): (&HoldingProxy, &HoldingProxy),
     cluster: &Cluster,
     provider: &Provider,
     earlier_charges: usize,
     point: &SuspendPoint,
 ) -> Result<()> {
-    // The suspended worker's session must last until the test has read the invoice.
-    let flags = ["--until-empty", "--session-ttl", "4s"];
+    let flags = ["--session-ttl", "5m"];
     let id = format!("inv-{}", point.name);
     let client = &cluster.client;
     let held_proxy = if point.holds_provider {
         provider_proxy
     } else {
-        node_proxies
+        node_proxy
     };
     cluster.submit([invoice(&id, "cus-1", 1_500)]).await?;
     // Starts here, because the test's own requests name the invoice, too.
     held_proxy.hold_at(point.direction, point.words.as_bytes());
     let name = format!("suspended-{}", point.name);
-    let (nodes, proxy_address) = (node_proxies.addresses(), &provider_proxy.addresses()[0]);
+    let (nodes, proxy_address) = (node_proxy.addresses(), &provider_proxy.addresses()[0]);
     let mut worker = provider.worker_through(proxy_address, &name, nodes, &flags)?;
     wait_until("the worker reaches the point", TIMEOUT, async || {
         worker.check_running()?;
         Ok(held_proxy.is_holding())
     })
     .await?;
-    worker.signal(Signal::STOP)?;
+    suspend(&mut worker).await?;
     let found = client.get_invoice(&id, false).await?;
     ensure!(found.status() == point.status, "{found:?}");
     ensure!(
@@ -248,8 +254,9 @@ async fn suspend_and_resume_at(
     ensure!(has_object == point.has_object, "{open_attempt:?}");
 
     // Its session ends, and another worker gets the invoice.
+    end_sessions(client, &name).await?;
     let name = format!("successor-{}", point.name);
-    let mut successor = provider.worker(&name, nodes, &flags)?;
+    let mut successor = provider.worker(&name, nodes, &["--until-empty"])?;
     successor.expect_exit(0, &[]).await?;
     let paid = client.get_invoice(&id, false).await?;
     ensure!(paid.status() == v1::InvoiceStatus::Paid, "{paid:?}");
@@ -265,8 +272,11 @@ async fn suspend_and_resume_at(
     held_proxy.release();
     worker.signal(Signal::CONT)?;
     worker
-        .expect_exit(0, &["session lost; opening another"])
+        .wait_for_words("session lost; opening another")
         .await?;
+    // It finishes its charge before it exits.
+    worker.signal(Signal::TERM)?;
+    worker.expect_exit(0, &[]).await?;
     let after = client.get_invoice(&id, false).await?;
     ensure!(
         after.status() == v1::InvoiceStatus::Paid

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::Result;
 use billing_client::v1;
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, Signal, TIMEOUT, invoice, wait_until,
-};
+use billing_testkit::harness::{Cluster, Process, Provider, Signal, TIMEOUT, invoice, wait_until};
+
+use crate::common::one_node;
 
 struct TestBed {
     cluster: Cluster,
@@ -18,7 +18,7 @@ impl TestBed {
     /// Starts a cluster and a provider, and submits one invoice for each customer.
     async fn start(customers: &[&str]) -> Result<TestBed> {
         let folder = tempfile::tempdir()?;
-        let cluster = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+        let cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
         let invoices = customers
             .iter()
             .map(|customer| invoice(format!("inv-{customer}"), customer, 1_000));

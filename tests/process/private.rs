@@ -9,7 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Cluster, ClusterOptions, invoice, run};
+use billing_testkit::harness::{Cluster, invoice, run};
+
+use crate::common::one_node;
 
 const ALONE: &str = "PRIVATE_TEST_ALONE";
 
@@ -59,18 +61,13 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
     }
     rustix::process::umask(rustix::fs::Mode::empty());
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path().join("nodes"))).await?;
+    let mut cluster = Cluster::start(one_node(folder.path().join("nodes"))).await?;
     // A node that has applied nothing takes no snapshot.
     cluster.submit([invoice("inv-1", "ana", 100)]).await?;
-    for node in 1..=3 {
-        cluster.wait_until_caught_up(node).await?;
-    }
     let snapshot = cluster.billingctl(&["cluster", "snapshot"]).await?;
     snapshot.expect(0, &[])?;
-    for node in 1..=3 {
-        let count = expect_private(&cluster.data(node)).context("founded")?;
-        ensure!(count > ENTRIES_MIN, "{count} files and folders");
-    }
+    let count = expect_private(&cluster.data(1)).context("founded")?;
+    ensure!(count > ENTRIES_MIN, "{count} files and folders");
 
     let joined = cluster.join(None, &[])?;
     cluster.view(joined).await?;

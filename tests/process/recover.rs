@@ -5,12 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use billing_client::{Terms, v1};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, TIMEOUT, binary, invoice, run, wait_until,
-};
+use billing_testkit::harness::{Cluster, TIMEOUT, binary, invoice, run, wait_until};
 use futures::TryStreamExt;
 use serde_json::Value;
 
+use crate::common::one_node;
 use crate::reconcile::{POOR, TestBed};
 
 const CHARGE: &str = "--until-empty --patience 30s --session-ttl 5s --skip-earlier-payments";
@@ -32,8 +31,8 @@ impl TestBed {
     async fn restore(&mut self) -> Result<()> {
         self.cluster.kill(1)?;
         self.post("/_config/forget_keys", "").await?;
-        let mut options = ClusterOptions::new(self.folder.path().join("restored"));
-        (options.nodes, options.ports) = (1, self.cluster.ports());
+        let mut options = one_node(self.folder.path().join("restored"));
+        options.ports = self.cluster.ports();
         std::fs::create_dir(&options.folder)?;
         let line = format!(
             "cluster restore backup --node 1=restored/node-1 --peers {}",

@@ -2,7 +2,9 @@
 //! cluster with the sandbox. Build the binaries first (`make test`).
 
 use anyhow::Result;
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, invoice, invoices};
+use billing_testkit::harness::{Cluster, Provider, invoice, invoices};
+
+use crate::common::one_node;
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
 async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Result<String> {
@@ -23,7 +25,7 @@ async fn ids(cluster: &Cluster, filter: &str) -> Result<String> {
 #[tokio::test]
 async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut running = Cluster::start(ClusterOptions::new(folder.path().join("cluster"))).await?;
+    let mut running = Cluster::start(one_node(folder.path().join("cluster"))).await?;
     let cluster = &running;
     let provider = Provider::start(folder.path(), &[]).await?;
     let bills = [("=1+1", "cem"), ("a", "ana"), ("b", "ben"), ("c", "cem")];
@@ -90,7 +92,7 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
 #[tokio::test]
 async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     cluster.submit(invoices(1_100)).await?;
     check(
         &cluster,

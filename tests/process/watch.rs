@@ -1,5 +1,4 @@
-//! A watch on a real cluster whose leaders are killed: no event is lost or repeated. Build the
-//! binary first (`make test`).
+//! A watch on a real cluster whose leaders are killed: no event is lost or repeated.
 
 use std::time::Duration;
 
@@ -23,8 +22,9 @@ where
 async fn a_watch_loses_and_repeats_no_event_when_leaders_are_killed() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
-    let client = Client::builder().endpoints(cluster.endpoints()).build()?;
-    let watcher = Client::builder().endpoints(cluster.endpoints()).build()?;
+    let client = cluster.client.clone();
+    let watcher = Client::builder().endpoints(cluster.endpoints());
+    let watcher = watcher.deadline(TIMEOUT).build()?;
     let mut watch = Box::pin(watcher.watch_leases(WatchOptions::all()));
     let Watched::Progress { next_index } = next(&mut watch).await? else {
         bail!("the first message is not the start index");
@@ -39,8 +39,7 @@ async fn a_watch_loses_and_repeats_no_event_when_leaders_are_killed() -> Result<
                 .await?;
             guard.release().await?;
         }
-        session.close().await?;
-        anyhow::Ok(client)
+        anyhow::Ok(session.close().await?)
     });
     let mut events: Vec<v1::LeaseEvent> = Vec::new();
     let mut kills = vec![INVOICES / 2, INVOICES];

@@ -116,7 +116,7 @@ async fn through_worker(
     wanted: u32,
     args: &Args,
 ) -> Result<(u32, Duration, u64)> {
-    let postgres = Postgres::start(None)
+    let postgres = Postgres::start_with_defaults()
         .await?
         .context("PostgreSQL is not installed")?;
     let (shop, customers) = open_shop(cluster, "through", wanted).await?;

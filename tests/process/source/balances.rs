@@ -7,6 +7,7 @@ use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
 use billing_testkit::harness::{Cluster, ClusterOptions, Signal, TIMEOUT, invoice, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases};
+use crate::common::one_node;
 
 on_all_databases!(each_payment_and_dispute_is_booked_with_its_own_amount_and_date);
 
@@ -84,8 +85,9 @@ impl Billing<'_> {
     }
 
     /// The invoices that have a PaymentIntent which can still succeed.
-    fn payable(&self) -> Result<String> {
-        let list = self.sandbox("/v1/payment_intents?limit=100", None)?;
+    async fn payable(&self) -> Result<String> {
+        let list = self.provider.call("GET /v1/payment_intents?limit=100", "");
+        let list = list.await?;
         let intents = list["data"].as_array().context("a list")?.iter();
         let open = intents.filter(|it| it["status"] != "canceled" && it["status"] != "succeeded");
         let mut ids = Vec::from_iter(open.filter_map(|it| it["metadata"]["invoice_id"].as_str()));
@@ -135,7 +137,7 @@ async fn a_row_that_changes_between_attempts_leaves_nothing_payable_and_pays_the
         config.map(|text| shop.write_config(text)).transpose()?;
         let billing = Billing::start(&shop).await?;
         billing.charge_all(0, &["declined=6"]).await?;
-        assert_eq!(billing.payable()?, "1 2 3 4 5 6");
+        assert_eq!(billing.payable().await?, "1 2 3 4 5 6");
         shop.sql(
             "UPDATE invoices SET status = 'void' WHERE id IN (1, 6);
             DELETE FROM invoices WHERE id IN (2, 3);
@@ -147,7 +149,7 @@ async fn a_row_that_changes_between_attempts_leaves_nothing_payable_and_pays_the
         billing
             .charge_all(1, &["row \"5\": the row says 90.00 EUR"])
             .await?;
-        assert_eq!(billing.payable()?, "5");
+        assert_eq!(billing.payable().await?, "5");
         assert_eq!(
             billing.statuses("1 2 3 4").await?,
             "Cancelled Cancelled Cancelled Pending"
@@ -186,7 +188,7 @@ async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<
         shop.sql(&format!("{hide} 2")).await?;
         billing.charge_all(0, &[]).await?;
         assert_eq!(billing.statuses("1 2").await?, "Failed Cancelled");
-        assert_eq!(billing.payable()?, "1");
+        assert_eq!(billing.payable().await?, "1");
     }
     Ok(())
 }
@@ -234,7 +236,7 @@ async fn a_payment_on_the_shops_page_ends_paid_in_either_order() -> Result<()> {
         "Paid Paid Paid Review Review+8000"
     );
     assert_eq!(
-        (billing.payable()?, billing.charges().await?),
+        (billing.payable().await?, billing.charges().await?),
         Default::default()
     );
     assert_eq!(shop.sql(JOURNAL).await?, "");
@@ -392,7 +394,7 @@ async fn a_worker_gets_neither_the_rows_of_a_table_it_lacks_nor_an_attempt_of_an
     shop.sql("UPDATE invoices SET status = 'void' WHERE id = 1")
         .await?;
     billing.charge_all(0, &["declined=1"]).await?;
-    assert_eq!(billing.payable()?, "2 3");
+    assert_eq!(billing.payable().await?, "2 3");
 
     billing.operator("invoice retry 2").await?;
     billing.operator("invoice retry 3").await?;
@@ -435,7 +437,7 @@ async fn a_worker_cancels_no_invoice_of_another_table_or_database() -> Result<()
         .charge_all(1, &["the table has no such row"])
         .await?;
     assert_eq!(billing.statuses("1").await?, "Pending");
-    assert_eq!(billing.payable()?, "1");
+    assert_eq!(billing.payable().await?, "1");
     Ok(())
 }
 
@@ -454,7 +456,7 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
         let flags = format!("--until-empty --payment-method {method}");
         billing.worker(&flags)?.expect_exit(0, &[]).await?;
     }
-    assert_eq!(billing.payable()?, "debit dropped wired");
+    assert_eq!(billing.payable().await?, "debit dropped wired");
     billing
         .operator("invoice paid wired --reference t1")
         .await?;
@@ -462,7 +464,7 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
         .record("debit", EntryKind::Transfer, "t2", 0)
         .await?;
     billing.worker("--until-empty")?.expect_exit(0, &[]).await?;
-    assert_eq!(billing.payable()?, "debit dropped");
+    assert_eq!(billing.payable().await?, "debit dropped");
 
     let mut worker = billing.worker("--concurrency 1")?;
     worker.wait_for_words("session opened").await?;
@@ -472,7 +474,7 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
         .cancel_invoice("dropped", "goodwill")
         .await?;
     wait_until("the object is cancelled", TIMEOUT, async || {
-        Ok(billing.payable()? == "debit")
+        Ok(billing.payable().await? == "debit")
     })
     .await
 }
@@ -508,13 +510,12 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED, DECLINED]).await?;
     let options = |name: &str| ClusterOptions {
-        nodes: 1,
-        founding_flags: vec!["--ttl-max".to_owned(), "2s".to_owned()],
-        ..ClusterOptions::new(shop.folder.path().join(name))
+        founding_flags: vec!["--ttl-max=5s".to_owned()],
+        ..one_node(shop.folder.path().join(name))
     };
     let mut billing = Billing::start(&shop).await?;
     billing.cluster = Cluster::start(options("first")).await?;
-    let mut worker = billing.worker("--source billing.toml --yes --session-ttl 2s")?;
+    let mut worker = billing.worker("--source billing.toml --yes --session-ttl 5s")?;
     let declined = "SELECT concat(count(*)) FROM billingd_results WHERE next_attempt IS NOT NULL";
     worker.wait_for_words("declined").await?;
     wait_until("both are declined", TIMEOUT, async || {
@@ -550,16 +551,16 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
     // A scan and a write of the running worker have met the restored ledger.
     worker.wait_for_words("the due rows wait").await?;
     worker.wait_for_words("the results wait").await?;
-    let mut late = billing.worker("--source billing.toml --until-empty --session-ttl 2s")?;
+    let mut late = billing.worker("--source billing.toml --until-empty --session-ttl 5s")?;
     late.expect_exit(1, &["refused"]).await?;
     assert_eq!(billing.statuses("1").await?, "Pending");
     assert!(billing.balance("3").await.is_err());
     assert_eq!(shop.sql(results).await?, before);
-    assert_eq!(billing.payable()?, "1 2");
+    assert_eq!(billing.payable().await?, "1 2");
 
     billing.cluster.client.allow_charges("compared").await?;
     wait_until("the worker has caught up", TIMEOUT, async || {
-        Ok(shop.sql(JOURNAL).await? == "2:8000 3:8000" && billing.payable()?.is_empty())
+        Ok(shop.sql(JOURNAL).await? == "2:8000 3:8000" && billing.payable().await?.is_empty())
     })
     .await?;
     let first = billing.cluster.client.get_invoice("1", false).await?;

@@ -1,6 +1,7 @@
 //! Workers charge rows and write results, while the application, operators and faults interfere.
 
 use anyhow::Result;
+use billing_client::AcquireOptions;
 use billing_testkit::harness::{Signal, invoice};
 
 use super::shop::{Billing, Shop, on_both_databases};
@@ -210,20 +211,27 @@ async fn later_rows_and_later_results_are_followed(shop: Shop) -> Result<()> {
 }
 
 async fn killed_workers_charge_and_write_each_row_once(shop: Shop) -> Result<()> {
-    const ROWS: usize = 300;
+    const ROWS: usize = 60;
     let shop = shop.with_invoices(ROWS).await?;
     let billing = Billing::start(&shop).await?;
-    let flags = "--source billing.toml --yes --session-ttl 3s --concurrency 4 --rate 150";
-    for charged in [1, 40, 80] {
-        let mut worker = billing.worker(flags)?;
+    // The test leases the last row, so that one charge is left when the database refuses the login.
+    let (client, last_id) = (&billing.cluster.client, ROWS.to_string());
+    let last_row = client.acquire(&last_id, "test", AcquireOptions::default());
+    let last_row = last_row.await?;
+    let flags = "--source billing.toml --yes --concurrency 4 --rate 150";
+    for charged in [1, 12, 24] {
+        let worker = billing.worker(flags)?;
         billing.provider.wait_for_charges(charged).await?;
-        worker.kill()?;
+        billing.kill(worker).await?;
     }
     let mut first = billing.worker(&format!("{flags} --until-empty"))?;
     first.wait_for_words("session opened").await?;
     if let Some(postgres) = &shop.postgres {
         postgres.psql("ALTER ROLE billing_worker NOLOGIN")?;
-        postgres.psql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'billing_worker'")?;
+        postgres.psql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'billing_worker'")?;
+    }
+    last_row.release().await?;
+    if let Some(postgres) = &shop.postgres {
         first
             .wait_for_words("the charge waits for the database")
             .await?;

@@ -276,13 +276,14 @@ async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop
     let config = QUERIES.replace("card AS", "'cus_ana' AS provider_customer, card AS");
     open_shop(&shop, &config, "(1, 'ana')").await?;
     let billing = Billing::start(&shop).await?;
-    let post = |path: &str, form: &str| billing.sandbox(path, Some(form));
-    post("/_config/customers", "id=cus_ana")?;
+    let provider = &billing.provider;
+    provider
+        .call("POST /_config/customers", "id=cus_ana")
+        .await?;
     let form = "amount=1000&currency=eur&customer=cus_ana&payment_method=pm_card_mastercard\
         &confirm=true&metadata[invoice_id]=1";
-    let deposit = post("/v1/payment_intents", form)?["id"]
-        .to_string()
-        .replace('"', "'");
+    let deposit = provider.call("POST /v1/payment_intents", form).await?;
+    let deposit = deposit["id"].to_string().replace('"', "'");
 
     let mut worker = billing.worker("--source billing.toml --yes --until-empty --patience 0s")?;
     worker
@@ -293,10 +294,10 @@ async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop
 
     let payments = format!("SELECT {deposit} AS reference FROM invoices WHERE id = :id");
     shop.write_config(&format!("payments = \"{payments}\"\n{config}"))?;
-    let mut worker = billing.worker("--source billing.toml --yes")?;
+    let worker = billing.worker("--source billing.toml --yes")?;
     shop.wait_for_row(&format!("status = 'paid' AND reference <> {deposit}"))
         .await?;
-    worker.kill()?;
+    billing.kill(worker).await?;
     assert_eq!(billing.charges().await?, "1:1000 1:1000");
     billing
         .worker(RECONCILE)?
@@ -308,7 +309,8 @@ async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop
     shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclined'")
         .await?;
     billing.charge_all(0, &["declined=1"]).await?;
-    post("/v1/payment_intents", &form.replace("]=1", "]=2"))?;
+    let form = form.replace("]=1", "]=2");
+    provider.call("POST /v1/payment_intents", &form).await?;
     billing
         .worker("reconcile --since yesterday --fix")?
         .expect_exit(1, &[])
@@ -365,11 +367,10 @@ async fn a_return_that_nothing_takes_back_stays_a_finding(shop: Shop) -> Result<
 
 async fn wait_for_page(address: &str, path: &str, words: &str) -> Result<()> {
     let url = format!("http://{address}{path}");
-    let shows = async || {
-        let page = run(Command::new("curl").args(["--silent", "--noproxy", "*", &url]))?;
-        Ok(page.stdout.contains(words))
-    };
-    wait_until(words, TIMEOUT, shows).await
+    wait_until(words, TIMEOUT, async || {
+        Ok(billing_testkit::http::get(&url).await?.body.contains(words))
+    })
+    .await
 }
 
 async fn a_migration_stops_the_charges_and_shows_in_the_probes(shop: Shop) -> Result<()> {
@@ -415,7 +416,7 @@ async fn refused_payments_stop_the_charges(shop: Shop) -> Result<()> {
     worker
         .wait_for_words("refused 20 payments in a row")
         .await?;
-    worker.kill()?;
+    billing.kill(worker).await?;
 
     add(&shop, "(21, 'ben')").await?;
     let mut worker = billing.worker("--source billing.toml")?;
@@ -535,6 +536,10 @@ async fn a_read_only_file_gets_no_charge() -> Result<()> {
         command
             .args(["--source", "billing.toml", "--yes", "--endpoints"])
             .arg(billing.cluster.endpoint(1))
+            .arg(format!(
+                "--provider-url=http://{}",
+                billing.provider.address()
+            ))
             .current_dir(folder)
             .envs([
                 ("DATABASE_URL", &*shop.url),

@@ -38,20 +38,6 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The rows that `source check` would charge, as `id:minor units:currency`.
-fn owed(shop: &Shop) -> Result<String> {
-    let csv = shop
-        .source(&["check", "--rows", "-o", "csv"])?
-        .expect(0, &[])?;
-    let rows = csv.lines().skip(1).map(|line| {
-        let cells: Vec<_> = line.split(',').collect();
-        format!("{}:{}:{}", cells[0], cells[2], cells[3])
-    });
-    let mut rows: Vec<_> = rows.collect();
-    rows.sort();
-    Ok(rows.join(" "))
-}
-
 fn file(shop: &Shop) -> Result<String> {
     Ok(fs::read_to_string(shop.folder.path().join("billing.toml"))?)
 }
@@ -151,7 +137,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
         flags.push(open.remove(0).1);
     }
     init(&shop, &flags, &[])?;
-    assert_eq!(owed(&shop)?, "1:1250:DKK 2:100:DKK");
+    assert_eq!(shop.owed()?, "1:1250:DKK 2:100:DKK");
     for (flag, words) in [
         ("--ignore=tenant", "neither a table nor a column"),
         ("--where=tenant = 1", "--where \"tenant = 1\""),
@@ -207,7 +193,7 @@ async fn no_status_is_invented(shop: Shop) -> Result<()> {
     assert!(file(&shop)?.contains("SET status = 'Settled'"));
     table("", "(1, 'open'), (2, 'paid')").await?;
     init(&shop, &["--force"], &[])?;
-    assert_eq!(owed(&shop)?, "1:100:EUR");
+    assert_eq!(shop.owed()?, "1:100:EUR");
     Ok(())
 }
 
@@ -224,7 +210,7 @@ async fn a_table_needs_no_status(shop: Shop) -> Result<()> {
         ))
         .await?;
         init(&shop, &["--force", "--currency=EUR"], &[])?;
-        assert_eq!(owed(&shop)?, format!("{id}:100:EUR"));
+        assert_eq!(shop.owed()?, format!("{id}:100:EUR"));
     }
     shop.sql("ALTER TABLE invoices DROP COLUMN balance_cents")
         .await?;
@@ -320,7 +306,7 @@ async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
                 .is_err()
         );
         init(&shop, &["--paid=PAID"], &[])?;
-        assert_eq!(owed(&shop)?, right);
+        assert_eq!(shop.owed()?, right);
     }
     Ok(())
 }
@@ -380,7 +366,7 @@ async fn an_amount_due_that_keeps_the_total_is_no_balance() -> Result<()> {
     shop.sql("INSERT INTO invoices VALUES (2, 'a', 'EUR', 'paid', 100, 100, 100)")
         .await?;
     init(&shop, &flags, &[])?;
-    assert_eq!(owed(&shop)?, "1:500:EUR");
+    assert_eq!(shop.owed()?, "1:500:EUR");
     assert!(!file(&shop)?.contains("amount_due ="));
     Ok(())
 }
@@ -482,7 +468,7 @@ async fn adopt(name: &str, shop: &Shop, adoption: &Adoption) -> Result<()> {
     match adoption.answered {
         Some((answers, right)) => {
             init(shop, &[adoption.flags, answers, &["--force"]].concat(), &[])?;
-            assert_eq!(owed(shop)?, right);
+            assert_eq!(shop.owed()?, right);
         }
         None => drop(shop.source(&["check"])?.expect(1, adoption.questions)?),
     }

@@ -267,8 +267,9 @@ async fn a_lowered_row_is_charged_and_a_missing_row_resumes(shop: Shop) -> Resul
 }
 
 async fn each_event_runs_once_through_kills_and_a_lost_state_file(shop: Shop) -> Result<()> {
-    const ROWS: usize = 120;
-    const FLAGS: &str = "--source billing.toml --yes --session-ttl 3s --concurrency 2";
+    const ROWS: usize = 40;
+    /// However late the kills come, the four workers leave rows for their successors.
+    const FLAGS: &str = "--source billing.toml --yes --concurrency 1 --limit 8";
     open_shop(&shop, ROWS).await?;
     shop.admin("UPDATE invoices SET customer_id = 'cy' WHERE id % 10 = 0")
         .await?;
@@ -279,16 +280,14 @@ async fn each_event_runs_once_through_kills_and_a_lost_state_file(shop: Shop) ->
     };
     let billing = Billing::with_sandbox(&shop, &["--confirm-delay-ms", "200"]).await?;
     for _ in 0..2 {
-        let mut workers = [billing.worker(FLAGS)?, billing.worker(FLAGS)?];
-        // A commit of a killed worker may arrive late, and must not count as these workers' growth.
-        workers[0].wait_for_words("session opened").await?;
-        let before = lines().await?;
+        // One commit of each killed worker may arrive late, and is no growth by these workers.
+        let before = lines().await? + 2;
+        let workers = [billing.worker(FLAGS)?, billing.worker(FLAGS)?];
         wait_until("the journal grows", TIMEOUT, async || {
             Ok(lines().await? > before)
         })
         .await?;
-        workers.iter_mut().try_for_each(|worker| worker.kill())?;
-        assert!(lines().await? < ROWS, "the kill came too late");
+        futures::future::try_join_all(workers.map(|worker| billing.kill(worker))).await?;
         shop.lose_state_file()?;
     }
     // Both workers write every result, because each has its own position in the audit log.
@@ -432,8 +431,8 @@ async fn an_open_attempt_is_resolved_while_its_row_is_missing(shop: Shop) -> Res
         FROM invoices WHERE id = :id";
     shop.write_queries(&format!("{OWED}{EVENTS}state = \"{state}\""))?;
     let billing = Billing::start(&shop).await?;
-    let (mut worker, _proxy) = billing.worker_in_mid_charge("--session-ttl 2s").await?;
-    worker.kill()?;
+    let (worker, _proxy) = billing.worker_in_mid_charge("").await?;
+    billing.kill(worker).await?;
     shop.admin("UPDATE customers SET id = 'anna' WHERE id = 'ana'")
         .await?;
     billing

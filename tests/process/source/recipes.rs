@@ -52,17 +52,17 @@ async fn check(name: &str, shop: &Shop, recipe: &Recipe) -> Result<()> {
     let read = |file| std::fs::read_to_string(Path::new(RECIPES).join(name).join(file));
     shop.admin(&read("schema.sql")?).await?;
     shop.write_config(&read("billing.toml")?)?;
-    assert_eq!(listed(shop)?, recipe.owed);
+    assert_eq!(shop.owed()?, recipe.owed);
 
     // The provider has taken the money for one invoice, and the worker never learns of it.
     let billing = Billing::start(shop).await?;
-    let (mut worker, _proxy) = billing.worker_in_mid_charge("--session-ttl 2s").await?;
-    worker.kill()?;
+    let (worker, _proxy) = billing.worker_in_mid_charge("").await?;
+    billing.kill(worker).await?;
     assert_eq!(billing.provider.charged().await?, 1);
     billing.charge_all(0, &[]).await?;
     assert_eq!(charged(&billing).await?, recipe.owed);
     assert_eq!(shop.sql(recipe.balances).await?, recipe.paid);
-    assert_eq!(listed(shop)?, "");
+    assert_eq!(shop.owed()?, "");
 
     let mut returned = recipe.paid.to_owned();
     for (old, new) in recipe.returned {
@@ -77,20 +77,6 @@ async fn check(name: &str, shop: &Shop, recipe: &Recipe) -> Result<()> {
     }
     assert_eq!(charged(&billing).await?, recipe.owed);
     Ok(())
-}
-
-/// The rows that `source check` would charge, in the form of [`Recipe::owed`].
-fn listed(shop: &Shop) -> Result<String> {
-    let csv = shop
-        .source(&["check", "--rows", "-o", "csv"])?
-        .expect(0, &[])?;
-    let rows = csv.lines().skip(1).map(|line| {
-        let cells: Vec<_> = line.split(',').collect();
-        format!("{}:{}:{}", cells[0], cells[2], cells[3])
-    });
-    let mut rows: Vec<_> = rows.collect();
-    rows.sort();
-    Ok(rows.join(" "))
 }
 
 /// The provider's successful charges, in the form of [`Recipe::owed`].

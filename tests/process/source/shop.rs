@@ -5,9 +5,11 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use billing_source::{Config, Database, Location, Source};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process,
-    Provider, TEST_KEY, TIMEOUT, binary, run, wait_until,
+    Cluster, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process, Provider,
+    TEST_KEY, TIMEOUT, binary, run, wait_until,
 };
+
+use crate::common::{end_sessions, one_node};
 
 /// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
 macro_rules! on_both_databases {
@@ -217,6 +219,20 @@ impl Shop {
         run(self.command("billingctl")?.arg("source").args(arguments))
     }
 
+    /// The rows that `source check` would charge, as `id:minor units:currency`.
+    pub fn owed(&self) -> Result<String> {
+        let csv = self
+            .source(&["check", "--rows", "-o", "csv"])?
+            .expect(0, &[])?;
+        let rows = csv.lines().skip(1).map(|line| {
+            let cells: Vec<_> = line.split(',').collect();
+            format!("{}:{}:{}", cells[0], cells[2], cells[3])
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort();
+        Ok(rows.join(" "))
+    }
+
     pub fn lose_state_file(&self) -> Result<()> {
         Ok(std::fs::remove_file(
             self.folder.path().join("billing.toml.state"),
@@ -270,10 +286,7 @@ impl Billing<'_> {
     }
 
     pub async fn with_sandbox<'a>(shop: &'a Shop, flags: &[&str]) -> Result<Billing<'a>> {
-        let options = ClusterOptions {
-            nodes: 1,
-            ..ClusterOptions::new(shop.folder.path().join("cluster"))
-        };
+        let options = one_node(shop.folder.path().join("cluster"));
         Ok(Billing {
             cluster: Cluster::start(options).await?,
             provider: Provider::start(shop.folder.path(), flags).await?,
@@ -285,7 +298,7 @@ impl Billing<'_> {
     pub fn worker(&self, arguments: &str) -> Result<Process> {
         let mut command = self.shop.command("billing-worker")?;
         command
-            .args(arguments.split(' '))
+            .args(arguments.split_whitespace())
             .env("BILLING_WORKER_ENDPOINTS", self.cluster.endpoint(1))
             .env(
                 "BILLING_WORKER_PROVIDER_URL",
@@ -298,6 +311,12 @@ impl Billing<'_> {
             command,
             &Output::File(self.shop.folder.path().join("worker.log")),
         )
+    }
+
+    /// Kills a worker and ends its session, so that the next worker need not wait for the TTL.
+    pub async fn kill(&self, mut worker: Process) -> Result<()> {
+        worker.kill()?;
+        end_sessions(&self.cluster.client, &format!("worker-{}", worker.pid())).await
     }
 
     /// Runs a worker on billing.toml until no row is left.
@@ -321,15 +340,6 @@ impl Billing<'_> {
         })
         .await?;
         Ok((worker, proxy))
-    }
-
-    /// Calls the sandbox as another program would. With a form it is a POST.
-    pub fn sandbox(&self, path: &str, form: Option<&str>) -> Result<serde_json::Value> {
-        let mut curl = Command::new("curl");
-        curl.args(["--silent", "--noproxy", "*", "--user", "sk_test_x:"])
-            .args(form.iter().flat_map(|form| ["--data", form]))
-            .arg(format!("http://{}{path}", self.provider.address()));
-        Ok(serde_json::from_str(&run(&mut curl)?.expect(0, &[])?)?)
     }
 
     /// Strikes the invoice's payment, as an operator does after a refund.

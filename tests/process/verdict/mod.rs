@@ -8,9 +8,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, binary, invoices, run};
+use billing_testkit::harness::{Cluster, Provider, binary, invoices, run};
 use billing_testkit::require_command;
 use serde_json::Value;
+
+use crate::common::one_node;
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
 
@@ -110,7 +112,7 @@ fn billingd_cures_a_node_job_that_charges_with_one_request() -> Result<()> {
 #[tokio::test]
 async fn billing_worker_charges_once_even_after_its_keys_expire() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let mut cluster = Cluster::start(one_node(folder.path())).await?;
     cluster.submit(invoices(20)).await?;
     let mut command = verdict(folder.path(), "-o json --expire-keys --overlap 1s")?;
     command

@@ -94,7 +94,8 @@ impl AcquireLoad {
             "a token was granted twice"
         );
         check_leases(client, leases).await?;
-        ensure!(self.session.close().await?, "the session was lost");
+        ensure!(self.session.is_valid(), "the session was lost");
+        self.session.close().await?;
         Ok(tokens.len())
     }
 }

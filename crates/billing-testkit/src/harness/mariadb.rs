@@ -9,7 +9,7 @@ use std::{
 use anyhow::Result;
 use tempfile::TempDir;
 
-use super::{Output, Process, free_ports, run};
+use super::{Output, Process, data_template::create_data_folder, free_ports, run};
 
 /// Small files and no syncs, because the data ends with the test. The character set is Debian's,
 /// and its default collation ignores case and trailing spaces.
@@ -41,12 +41,19 @@ impl MariaDb {
         };
         let folder = tempfile::tempdir()?;
         let mut install = command(Path::new("mariadb-install-db"), folder.path());
-        install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
-        run(&mut install)?.expect(0, &[])?;
+        let options = ["--auth-root-authentication-method=normal", "--skip-test-db"];
+        let options = [&SETTINGS[..], &options].concat();
+        create_data_folder(
+            &program,
+            &mut install,
+            &options,
+            &folder.path().join("data"),
+        )?;
 
         let port = free_ports(1)?[0];
         let mut server = command(&program, folder.path());
         server
+            .args(SETTINGS)
             .args(["--bind-address=127.0.0.1", &format!("--port={port}")])
             .arg(path_option("socket", &folder.path().join("socket")));
         // Without this option, the server refuses to run as root.
@@ -104,8 +111,7 @@ fn command(program: &Path, folder: &Path) -> Command {
         .arg("--no-defaults")
         .arg(path_option("datadir", &folder.join("data")))
         // A starting server deletes all temporary tables in this folder, also another server's.
-        .arg(path_option("tmpdir", folder))
-        .args(SETTINGS);
+        .arg(path_option("tmpdir", folder));
     command
 }
 

@@ -4,6 +4,7 @@
 mod acquire_load;
 mod cluster;
 mod command;
+mod data_template;
 mod faulty_disks;
 mod holding_proxy;
 mod mariadb;

@@ -1,54 +1,83 @@
-//! Finds free ports. Another process may take one before the caller binds it; the caller then fails
-//! with an error that names the port.
+//! Finds free ports. Test processes never get the same one. Another program may take a port before
+//! the caller binds it; the caller then fails with an error that names the port.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 use std::net::Ipv4Addr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use rand::seq::SliceRandom;
 use tokio::net::TcpSocket;
 
 /// Below the range from which Linux picks ports for outgoing connections, so that other programs
 /// rarely take one.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
-const TRIES_MAX: usize = 1_000;
+/// A process reserves this many ports at once, with one file descriptor.
+const BLOCK_PORTS: u16 = 25;
 /// By default, a node serves HTTP this far above its port for clients.
 pub(super) const HTTP_PORT_OFFSET: u16 = 1_000;
 
-/// A process repeats a port only after it has tried all others, because a stopped node of another
-/// test may need that port again. The queue omits 21000 to 21999, 23000 to 23999 and so on, which
-/// hold the default HTTP ports.
-static PORT_QUEUE: LazyLock<Mutex<VecDeque<u16>>> = LazyLock::new(|| {
-    let mut ports =
-        Vec::from_iter(RANGE.filter(|port| (port / HTTP_PORT_OFFSET).is_multiple_of(2)));
-    ports.shuffle(&mut rand::rng());
-    Mutex::new(ports.into())
-});
+static PORTS: LazyLock<Mutex<Ports>> = LazyLock::new(|| Mutex::new(Ports::new()));
+
+/// The ports as one process sees them.
+struct Ports {
+    /// A port is repeated only after all others, because a stopped node of another test may need it
+    /// again. The queue omits 21000 to 21999, 23000 to 23999 and so on: the default HTTP ports.
+    queue: VecDeque<u16>,
+    /// For each reserved block, a socket with the block's name. The kernel gives a name to one
+    /// socket only, and frees it when the process ends.
+    reserved: BTreeMap<u16, UnixDatagram>,
+}
+
+impl Ports {
+    fn new() -> Ports {
+        let usable = |port: &u16| (port / HTTP_PORT_OFFSET).is_multiple_of(2);
+        let mut blocks = Vec::from_iter(RANGE.step_by(BLOCK_PORTS.into()).filter(usable));
+        blocks.shuffle(&mut rand::rng());
+        let ports = blocks.iter().flat_map(|&first| first..first + BLOCK_PORTS);
+        Ports {
+            queue: ports.collect(),
+            reserved: BTreeMap::new(),
+        }
+    }
+
+    /// False if another process has reserved the port's block.
+    fn reserve(&mut self, port: u16) -> Result<bool> {
+        let block = port / BLOCK_PORTS;
+        if let Entry::Vacant(entry) = self.reserved.entry(block) {
+            let name = SocketAddr::from_abstract_name(format!("billing-test-ports-{block}"))?;
+            match UnixDatagram::bind_addr(&name) {
+                Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => return Ok(false),
+                socket => entry.insert(socket?),
+            };
+        }
+        Ok(true)
+    }
+
+    fn take(&mut self, count: usize) -> Result<Vec<u16>> {
+        let mut found = BTreeSet::new();
+        for _ in 0..self.queue.len() {
+            if found.len() == count {
+                break;
+            }
+            let port = self.queue[0];
+            self.queue.rotate_left(1);
+            if self.reserve(port)? && is_free(port)? && is_free(port + HTTP_PORT_OFFSET)? {
+                found.insert(port);
+            }
+        }
+        ensure!(found.len() == count, "no {count} free ports in {RANGE:?}");
+        Ok(found.into_iter().collect())
+    }
+}
 
 /// Returns `count` different ports of 127.0.0.1 on which nothing listens at this moment. The
 /// default HTTP port of each is free as well, and is none of the others.
 pub fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let mut queue = PORT_QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut found = BTreeSet::new();
-    for _ in 0..TRIES_MAX {
-        if found.len() == count {
-            break;
-        }
-        let port = queue[0];
-        queue.rotate_left(1);
-        if is_free(port)? && is_free(port + HTTP_PORT_OFFSET)? {
-            found.insert(port);
-        }
-    }
-    (found.len() == count)
-        .then(|| found.into_iter().collect())
-        .with_context(|| {
-            format!(
-                "no {count} free ports between {} and {}",
-                RANGE.start, RANGE.end
-            )
-        })
+    let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    ports.take(count)
 }
 
 /// Binds the port without listening. A child that another thread forks meanwhile keeps the socket
@@ -73,9 +102,11 @@ mod tests {
 
     #[test]
     fn a_port_that_no_node_has_bound_yet_is_not_handed_out_again() -> Result<()> {
+        let mut processes = [Ports::new(), Ports::new()];
+        processes[1].queue = processes[0].queue.clone();
         let mut taken = BTreeSet::new();
-        for _ in 0..100 {
-            for port in free_ports(5)? {
+        for turn in 0..100 {
+            for port in processes[turn % 2].take(5)? {
                 assert!(taken.insert(port) && taken.insert(port + HTTP_PORT_OFFSET));
             }
         }

@@ -13,10 +13,18 @@ use std::{
 use anyhow::Result;
 use tempfile::TempDir;
 
-use super::{Output, Process, free_ports, run};
+use super::{Output, Process, data_template::create_data_folder, free_ports, run};
 
 /// PostgreSQL refuses to run as root, so root starts it as this user.
 const NOBODY: u32 = 65_534;
+const INITDB_OPTIONS: [&str; 6] = [
+    "--username=admin",
+    "--locale=C",
+    "--encoding=UTF8",
+    "--auth-local=trust",
+    "--auth-host=scram-sha-256",
+    "--no-sync",
+];
 
 /// The running server. Its socket trusts every role, and its port asks for a password.
 #[derive(Debug)]
@@ -28,31 +36,47 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// `tls`: a certificate and its key, in PEM format. `None`: PostgreSQL is not installed.
+    /// For tests: small files, little memory and no syncs. `tls`: a certificate and its key, in PEM
+    /// format. `None`: PostgreSQL is not installed.
     pub async fn start(tls: Option<[&str; 2]>) -> Result<Option<Postgres>> {
+        let settings = ["--shared-buffers=16MB", "--fsync=off"];
+        Postgres::start_with(tls, &["--wal-segsize=1"], &settings).await
+    }
+
+    /// For benchmarks: the server has its default settings, and syncs each commit.
+    pub async fn start_with_defaults() -> Result<Option<Postgres>> {
+        Postgres::start_with(None, &[], &[]).await
+    }
+
+    async fn start_with(
+        tls: Option<[&str; 2]>,
+        initdb_options: &[&str],
+        settings: &[&str],
+    ) -> Result<Option<Postgres>> {
         let Some(programs) = find_programs() else {
             return Ok(None);
         };
         let folder = tempfile::tempdir()?;
         chown(folder.path(), owner(), owner())?;
         let mut initdb = command(&programs.join("initdb"), folder.path());
-        initdb.args(["-U", "admin", "-N", "--locale=C", "-E", "UTF8"]);
-        run(initdb.args(["--auth-local=trust", "--auth-host=scram-sha-256"]))?.expect(0, &[])?;
+        let (program, data) = (programs.join("postgres"), folder.path().join("data"));
+        let options = [&INITDB_OPTIONS, initdb_options].concat();
+        create_data_folder(&program, &mut initdb, &options, &data)?;
         for (name, pem) in ["server.crt", "server.key"]
             .iter()
             .zip(tls.iter().flatten())
         {
-            let file = folder.path().join("data").join(name);
+            let file = data.join(name);
             fs::write(&file, pem)?;
             fs::set_permissions(&file, Permissions::from_mode(0o600))?;
             chown(&file, owner(), owner())?;
         }
         let port = free_ports(1)?[0];
-        let mut server = command(&programs.join("postgres"), folder.path());
+        let mut server = command(&program, folder.path());
         server
             .args(["-h", "127.0.0.1", "-p", &port.to_string(), "-k"])
             .arg(folder.path());
-        server.args(tls.map(|_| "--ssl=on"));
+        server.args(settings).args(tls.map(|_| "--ssl=on"));
         let mut process =
             Process::start("postgres", server, &Output::File(folder.path().join("log")))?;
         process
