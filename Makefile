@@ -6,18 +6,28 @@ CARGO ?= cargo
 SHIPPED := -p billing-server -p billingctl -p billing-worker -p billing-sandbox -p billing-demo
 # Debug builds select the whole workspace, so that they all have the same features and compile each crate once.
 DEBUG_BUILD := $(CARGO) build --locked --workspace
+# cargo-nextest gives each test a process, a time limit and a printed duration. NEXTEST= runs without it.
+NEXTEST ?= $(shell $(CARGO) nextest --version 2>/dev/null | head -n 1)
+# Many tests wait for timers or for other processes.
+export NEXTEST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
+TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
+RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
+# The Python files that `make check` checks.
+PYTHON_FILES := tests/stalls.py
+RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
 BENCH ?= all
 SCENARIO ?= swarm
 SEED ?= 1
 SEEDS ?= 40
+STALL ?= 1
 FIRST_SEED ?= 1
 # deb, dist and test-install take the binaries from PROGRAMS. They build only the default.
 PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
-VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/billing-env/src/lib.rs)
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
@@ -25,7 +35,7 @@ PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # is in force until a run switches it off.
 SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
-.PHONY: help build debug profiled deb dist check fix test test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-canary model test-faults clean
+.PHONY: help build debug profiled deb dist check fix quick test test-stalls test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -49,61 +59,76 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
 
-deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.1.0+local1)
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.4.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual and licence notices (PROGRAMS and VERSION as for deb)
 	@crates/billing-server/packaging/archive '$(PROGRAMS)' '$(VERSION)' target/dist
 
-check: ## format, clippy with warnings denied, the shipped features, licences and sources where cargo-deny is installed
+check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources and Python
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --locked --test faults -- -D warnings
+	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
 	$(CARGO) check --locked $(SHIPPED)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
+	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
+	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
+	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy)"; fi
 
 fix: ## format, and apply clippy's own suggestions
 	$(CARGO) fmt --all
 	$(CARGO) clippy --fix --allow-dirty --allow-staged --all-targets
 
+# Its incremental build of our own crates is kept beside that of `make test`. The first run makes it.
+quick: ## after an edit: unit tests, stories, gate and command line (ARGS=NAME chooses)
+	CARGO_INCREMENTAL=1 $(RUN_TESTS) $(foreach crate,core model raft,--config profile.dev.package.billing-$(crate).opt-level=0) \
+	--lib --test stories --test gate --test cli $(ARGS)
+
 test: debug ## stories, model, disks, processes, the simulation's smoke test; ends with the list of skipped tests
 	@: > '$(SKIPPED)'
-	@SKIPPED_TESTS='$(SKIPPED)' $(CARGO) test --locked --workspace --no-fail-fast; status=$$?; \
+	@export SKIPPED_TESTS='$(SKIPPED)'; status=0; $(RUN_TESTS) || status=$$?; \
+	$(if $(NEXTEST),$(CARGO) test --locked --workspace --doc || status=$$?;) \
 	if [ -s '$(SKIPPED)' ]; then sort -u '$(SKIPPED)'; else echo "no test was skipped"; fi; exit $$status
 
+test-stalls: debug ## the tests, while one random thread after another stops for STALL=1 seconds (ARGS='--test process kills::' chooses)
+	$(CARGO) test --locked --workspace --no-run $(ARGS)
+	tests/stalls.py --seconds '$(STALL)' -- $(RUN_TESTS) $(ARGS)
+
 test-switches: ## without a cluster: switches of safety rules break the rules that they name
-	$(CARGO) test --quiet --locked --workspace --features billing-sim/sabotage --test sabotage
+	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage
 
 test-release: ## with a release build of billingd: a node whose state differs from the majority's must exit
 	$(CARGO) build --release --locked -p billing-server
-	TESTED_BILLINGD=target/release/billingd $(CARGO) test --locked --test process divergence::
+	TESTED_BILLINGD=target/release/billingd $(RUN_TESTS) --test process divergence::
 
 # This version of Stripe's package is generated from the API version in profiles.toml.
 test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
 	python3 -m venv target/tools/stripe-types
 	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
-	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(CARGO) test --locked --test gate -- --ignored stripe_types
+	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(RUN_TESTS) --test gate -- --ignored stripe_types
 
-test-upgrade: debug ## upgrade a cluster from each released version during a charge run; builds those versions first, from the history (UPGRADE_FROM=COMMIT chooses)
-	$(CARGO) test --locked --test releases -- --ignored
+test-upgrade: debug ## upgrade a cluster from the newest release during a charge run; builds that release first, from the history (UPGRADE_FROM=0.1 or all)
+	$(RUN_TESTS) --test releases -- --ignored
 
 # Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
 test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of them can run (FAULT=partition chooses)
-	$(CARGO) test --locked --test faults -- $(FAULT)
+	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
 
 # Needs root. It names the tools that are missing.
 test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; replace and upgrade nodes during a charge run (ARGS=--help)
 	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
 
-dev: debug ## a node, the sandbox, a worker with the HTTP API on port 7300, and the web UI; Ctrl-C ends all (ARGS='--nodes 3')
+dev: ## a node, the sandbox, a worker with the HTTP API on port 7300, and the web UI; Ctrl-C ends all (ARGS='--nodes 3')
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
 	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
 
 demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
 	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
 
-cluster: debug ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; OPERATOR_TOKEN=1 makes you the only operator; Ctrl-C ends all
-	@target/debug/billing-demo cluster --data '$(DATA)' $(if $(filter-out 0,$(OPERATOR_TOKEN)),--operator-token)
+cluster: ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; OPERATOR_TOKEN=1 makes you the only operator; Ctrl-C ends all
+	$(DEBUG_BUILD) --bin billingd --bin billingctl
+	@$(if $(filter-out 0,$(OPERATOR_TOKEN)),BILLINGD_OPERATOR_TOKEN=true) exec target/debug/billingctl dev --nodes-only --nodes 3 --data '$(DATA)' --exit-with-parent $(ARGS)
 
 WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
 
@@ -144,6 +169,9 @@ endif
 
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
 	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
+
+sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop
+	$(CARGO) $(TEST_RUNNER) --locked $(if $(NEXTEST),--cargo-profile,--profile) sim -p billing-sim --features sabotage --test smoke -- --ignored
 
 sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
 	@target/sim/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)

@@ -13,14 +13,21 @@ mod needs;
 mod partitions;
 mod snapshots;
 
-use std::{process::ExitCode, thread, time::Instant};
+use std::{
+    process::ExitCode,
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, bail};
 use futures::future::LocalBoxFuture;
 
 use needs::Need;
 
 const NODES: usize = 3;
+/// For each test. The processes of a test that exceeds it end with this program.
+const TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// A test of one fault.
 pub struct Fault {
@@ -43,11 +50,16 @@ fn run(fault: &Fault) -> Result<bool> {
             .block_on(run())?;
         Ok(true)
     };
-    let test = thread::Builder::new()
+    let (ends, ended) = mpsc::sync_channel(1);
+    thread::Builder::new()
         .name(fault.name.to_owned())
-        .spawn(test)
+        .spawn(move || ends.send(test()))
         .context("cannot start a thread")?;
-    test.join().map_err(|_| anyhow!("the test panicked"))?
+    match ended.recv_timeout(TIME_LIMIT) {
+        Ok(result) => result,
+        Err(RecvTimeoutError::Timeout) => bail!("the test did not end within {TIME_LIMIT:?}"),
+        Err(RecvTimeoutError::Disconnected) => bail!("the test panicked"),
+    }
 }
 
 fn main() -> ExitCode {

@@ -71,6 +71,7 @@ fn a_shop_is_repeatable() -> Result<()> {
 
 /// A scenario in which nothing happens would keep every property. So this test also counts events.
 #[test]
+#[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// The first ones are those with the most kinds of events.
     const SEEDS: [u64; 14] = [29, 52, 35, 17, 23, 10, 18, 65, 3, 12, 15, 7, 1, 2];

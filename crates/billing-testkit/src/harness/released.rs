@@ -13,12 +13,7 @@ use super::binary;
 /// The root of the repository.
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// The packages to build, and their programs.
-const PROGRAMS: [(&str, &str); 3] = [
-    ("billing-server", "billingd"),
-    ("billing-worker", "billing-worker"),
-    ("billingctl", "billingctl"),
-];
+const PROGRAMS: [&str; 3] = ["billingd", "billing-worker", "billingctl"];
 
 /// The programs of a released version.
 #[derive(Debug)]
@@ -31,7 +26,7 @@ pub struct ReleasedPrograms {
 
 impl ReleasedPrograms {
     /// Builds the programs of these commits in `target/released/`, which takes minutes. Later calls
-    /// find them there. Dependencies that the commits have in common are compiled once.
+    /// find them there.
     pub fn build(commits: &[String]) -> Result<Vec<ReleasedPrograms>> {
         // Above `target/debug`, which contains the programs of this version.
         let target = binary("billingd")?;
@@ -40,14 +35,14 @@ impl ReleasedPrograms {
         let mut built = Vec::new();
         for commit in commits {
             let folder = target.join("released").join(commit);
-            let programs = PROGRAMS.map(|(_, name)| folder.join(name));
+            let programs = PROGRAMS.map(|name| folder.join(name));
             if !programs.iter().all(|program| program.is_file()) {
                 let source = work.join(commit);
                 fs::create_dir_all(&source)?;
                 write_source(commit, &source)?;
-                compile(&source)?;
+                compile(&source, target)?;
                 fs::create_dir_all(&folder)?;
-                for (_, name) in PROGRAMS {
+                for name in PROGRAMS {
                     fs::rename(work.join("target/debug").join(name), folder.join(name))?;
                 }
             }
@@ -86,18 +81,36 @@ fn write_source(commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds into the folder `target` beside `source`.
-fn compile(source: &Path) -> Result<()> {
+/// Builds into the folder `target` beside `source`. Cargo keeps its intermediate files in
+/// `own_target`, and so finds the dependencies that have not changed since the release.
+fn compile(source: &Path, own_target: &Path) -> Result<()> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
     build
-        .args(["build", "--locked", "--target-dir", "../target"])
-        .args(PROGRAMS.iter().flat_map(|(package, _)| ["-p", package]))
+        // The whole workspace gives the dependencies the features of `make debug`.
+        .args(["build", "--locked", "--workspace"])
+        .args(PROGRAMS.iter().flat_map(|name| ["--bin", name]))
+        .args(["--target-dir", "../target"])
         .current_dir(source)
-        // None of these is of use for programs that are built once and run for a minute.
+        .env("CARGO_BUILD_BUILD_DIR", own_target)
+        // Cargo caches what a wrapper compiles under other names. So the release's crates do not
+        // overwrite ours.
+        .env("RUSTC_WORKSPACE_WRAPPER", "env")
+        // Our manifest's profiles replace the release's. Cargo ignores its other tables here.
+        .args(["--config", &format!("{REPOSITORY}/Cargo.toml")])
+        // These programs run for a minute.
         .args(["--config", "profile.dev.package.billing-core.opt-level=0"])
-        .env("CARGO_PROFILE_DEV_DEBUG", "0")
+        .args(["--config", "profile.dev.package.billing-raft.opt-level=0"])
         .env("CARGO_INCREMENTAL", "0");
+    // The test runner sets these variables. ring's build script watches them, so Cargo would compile
+    // ring and all that depends on it again.
+    for (name, _) in env::vars_os() {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+        let text = name.to_string_lossy();
+        if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+            build.env_remove(&name);
+        }
+    }
     let built = build.status().context("run cargo")?;
     ensure!(built.success(), "the released version does not compile");
     Ok(())
