@@ -8,7 +8,7 @@ use billing_proto::{
     DESCRIPTORS,
     status::{CODES, DOMAIN, NOT_APPLIED, OUTCOME_UNKNOWN},
 };
-use billing_testkit::harness::binary;
+use billing_testkit::harness::{binary, run};
 use prost::Message;
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -18,34 +18,18 @@ use prost_types::{
 const REWRITE: &str = "make debug && UPDATE_GOLDEN=1 cargo test --locked --test reference";
 
 #[test]
-fn the_api_page_is_current() -> Result<()> {
+fn the_pages_of_the_api_are_current() -> Result<()> {
     let set = FileDescriptorSet::decode(DESCRIPTORS)?;
-    check("api.md", &api(&proto_files(&set)))
+    let files = proto_files(&set);
+    check("api.md", &api(&files))?;
+    check("errors.md", &errors(&files)?)
 }
 
 #[test]
-fn the_errors_page_is_current() -> Result<()> {
-    let set = FileDescriptorSet::decode(DESCRIPTORS)?;
-    check("errors.md", &errors(&proto_files(&set))?)
-}
-
-#[test]
-fn the_configuration_page_is_current() -> Result<()> {
-    check("configuration.md", &configuration()?)
-}
-
-#[test]
-fn the_billingctl_page_is_current() -> Result<()> {
-    check("billingctl.md", &billingctl()?)
-}
-
-#[test]
-fn the_worker_page_is_current() -> Result<()> {
-    check("worker.md", &worker()?)
-}
-
-#[test]
-fn the_sandbox_page_is_current() -> Result<()> {
+fn the_pages_of_the_programs_are_current() -> Result<()> {
+    check("configuration.md", &configuration()?)?;
+    check("billingctl.md", &billingctl()?)?;
+    check("worker.md", &worker()?)?;
     check("sandbox.md", &sandbox()?)
 }
 
@@ -403,9 +387,7 @@ fn help_in_columns(program: &str, words: &str, flag: &str, columns: u32) -> Resu
     let mut command = Command::new(binary(program)?);
     command.env_clear().args(words.split_whitespace()).arg(flag);
     command.env("COLUMNS", columns.to_string());
-    let output = command.output().with_context(|| format!("{command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", output.status);
-    Ok(String::from_utf8(output.stdout)?)
+    run(&mut command)?.expect(0, &[])
 }
 
 /// Whether a block of a help text lists commands, arguments or options, and not examples.

@@ -4,19 +4,19 @@
 use std::{fs, path::Path};
 
 use crate::{
+    golden::replay_with,
     run::{CliResult, Terminal, run_billingctl},
     script::Script,
 };
 
 fn run(script: &Script, folder: &Path, words: &str) -> CliResult {
     // The folder's name differs in each run.
-    let words = words.replace("DIR", folder.to_str().expect("a path in UTF-8"));
-    let all: Vec<&str> = std::iter::once("billingctl")
-        .chain(words.split_whitespace())
-        .collect();
-    let mut result = run_billingctl(script, &Terminal::default(), &all);
+    let folder = folder.to_str().expect("a path in UTF-8");
+    let words = words.replace("DIR", folder);
+    let words: Vec<&str> = words.split_whitespace().collect();
+    let mut result = run_billingctl(script, &Terminal::default(), &words);
     for text in [&mut result.stdout, &mut result.stderr] {
-        *text = text.replace(folder.to_str().expect("a path in UTF-8"), "DIR");
+        *text = text.replace(folder, "DIR");
     }
     result
 }
@@ -46,69 +46,14 @@ fn without_hashes_and_sizes(text: &str) -> String {
     words.collect()
 }
 
-fn golden(name: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/golden")
-        .join(format!("{name}.txt"));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, text).expect("the golden file is written");
-    }
-    let golden = fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(
-        text,
-        golden,
-        "{}; UPDATE_GOLDEN=1 accepts it",
-        path.display()
-    );
-}
-
 #[test]
 fn a_backup_is_verified_and_overwritten_only_with_force() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut text = String::new();
-    for (code, words) in [
-        (0, "cluster backup --out DIR/ledger.backup"),
-        (2, "cluster backup --out DIR/ledger.backup"),
-        (0, "cluster backup --out DIR/ledger.backup --force -o name"),
-        (2, "cluster backup --out DIR/no/such/folder"),
-        (0, "cluster verify DIR/ledger.backup"),
-        (0, "cluster verify DIR/ledger.backup -o json"),
-        (2, "cluster verify DIR/none"),
-        (2, "cluster snapshot"),
-        (0, "cluster snapshot 127.0.0.1:7101 -o jsonl"),
-        (
-            2,
-            "cluster restore DIR/none --peers 1=a:1/a:2 --node 1=DIR/1",
-        ),
-        (
-            2,
-            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1:DIR",
-        ),
-        (
-            2,
-            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --node 2=DIR/1",
-        ),
-        (
-            2,
-            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --billingd DIR/none",
-        ),
-        (
-            2,
-            "cluster restore DIR/ledger.backup --peers 1=a:1/a:2 --node 1=DIR/1 --restore-id 1st",
-        ),
-    ] {
-        let result = run(&Script::three_nodes(), folder.path(), words);
-        text.push_str(&format!(
-            "$ billingctl {words}\n{}",
-            without_hashes_and_sizes(&result.stdout)
-        ));
-        for line in result.stderr.lines() {
-            text.push_str(&format!("2> {line}\n"));
-        }
-        text.push_str(&format!("[{}]\n\n", result.code));
-        assert_eq!(result.code, code, "{text}");
-    }
-    golden("backup", &text);
+    replay_with("backup", |command, _| {
+        let mut result = run(&Script::three_nodes(), folder.path(), command);
+        result.stdout = without_hashes_and_sizes(&result.stdout);
+        (result.code, result.output())
+    });
     let files: Vec<_> = fs::read_dir(folder.path())
         .expect("the folder")
         .map(|entry| entry.expect("an entry").file_name())

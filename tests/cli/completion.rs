@@ -6,18 +6,19 @@ use std::{
 };
 
 use crate::{
-    run::{Terminal, run_billingctl},
+    run::{CliResult, Terminal, run_billingctl},
     script::Script,
 };
+
+fn completion(shell: &str) -> CliResult {
+    let line = ["completion", shell];
+    run_billingctl(&Script::default(), &Terminal::default(), &line)
+}
 
 #[test]
 fn every_completion_script_lists_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
-        let result = run_billingctl(
-            &Script::default(),
-            &Terminal::default(),
-            &["billingctl", "completion", shell],
-        );
+        let result = completion(shell);
         assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{shell}");
         for word in ["force-release", "allow-charges", "in-doubt", "endpoints"] {
             assert!(
@@ -30,11 +31,7 @@ fn every_completion_script_lists_the_commands() {
 
 #[test]
 fn bash_completes_a_subcommand() -> anyhow::Result<()> {
-    let result = run_billingctl(
-        &Script::default(),
-        &Terminal::default(),
-        &["billingctl", "completion", "bash"],
-    );
+    let result = completion("bash");
     // The Makefile needs bash, so it is installed.
     let mut bash = Command::new("bash")
         .arg("--norc")

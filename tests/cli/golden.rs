@@ -15,7 +15,7 @@
 use std::{fs, path::Path};
 
 use crate::{
-    run::{Terminal, run_billingctl},
+    run::{CliResult, Terminal, run_billingctl},
     script::Script,
 };
 
@@ -23,6 +23,18 @@ const PROMPT: &str = "$ billingctl ";
 
 /// Runs the commands of `golden/<name>.txt` against a fake cluster.
 fn replay(name: &str, script: &Script) {
+    replay_with(name, |command, input| {
+        let result = run(script, command, input);
+        match (name, result.code) {
+            ("bench", 0) => (0, without_measurements(&result.output())),
+            (_, code) => (code, result.output()),
+        }
+    });
+}
+
+/// Gives each command of `golden/<name>.txt` and its input to `run`, which returns the exit code
+/// and the output.
+pub fn replay_with(name: &str, run: impl Fn(&str, &str) -> (u8, String)) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{name}.txt"));
     let path_shown = path.display();
     let golden = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path_shown}: {error}"));
@@ -32,7 +44,7 @@ fn replay(name: &str, script: &Script) {
         let (command, rest) = record.split_once('\n').unwrap_or((record, ""));
         let input = rest.lines().map_while(|line| line.strip_prefix("< "));
         let input: String = input.flat_map(|line| [line, "\n"]).collect();
-        let (code, output) = run(script, command, &input);
+        let (code, output) = run(command, &input);
         assert!(
             record.trim_end().ends_with(&format!("\n[{code}]")),
             "{path_shown}: `billingctl {command}` ended with {code}\n{output}"
@@ -41,11 +53,7 @@ fn replay(name: &str, script: &Script) {
         for line in input.lines() {
             text += &format!("< {line}\n");
         }
-        text += &match (name, code) {
-            ("bench", 0) => without_measurements(&output),
-            _ => output,
-        };
-        text += &format!("[{code}]\n\n");
+        text += &format!("{output}[{code}]\n\n");
     }
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         fs::write(&path, &text).unwrap_or_else(|error| panic!("{path_shown}: {error}"));
@@ -58,11 +66,10 @@ fn replay(name: &str, script: &Script) {
     assert_eq!(text, golden, "{path_shown}");
 }
 
-/// Returns the exit code, and the output with `2> ` before each line of stderr.
-fn run(script: &Script, command: &str, input: &str) -> (u8, String) {
+/// Runs a command as a transcript writes it.
+fn run(script: &Script, command: &str, input: &str) -> CliResult {
     let (line, columns) = command.split_once("   (").unwrap_or((command, ""));
-    let mut words = vec!["billingctl".to_owned()];
-    words.extend(line.split_whitespace().map(argument));
+    let words: Vec<String> = line.split_whitespace().map(argument).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let terminal = Terminal {
         stdin: input.as_bytes().to_vec(),
@@ -70,12 +77,7 @@ fn run(script: &Script, command: &str, input: &str) -> (u8, String) {
         // With the argument `-`, the input is a file. Otherwise an operator types it.
         interactive: !input.is_empty() && !words.contains(&"-"),
     };
-    let result = run_billingctl(script, &terminal, &words);
-    let mut output = result.stdout;
-    for line in result.stderr.lines() {
-        output += &format!("2> {line}\n");
-    }
-    (result.code, output)
+    run_billingctl(script, &terminal, &words)
 }
 
 /// `_` stands for a space inside an argument, except in a provider's id: `pi_1`, `ch_1`. `''` is an
@@ -103,98 +105,51 @@ fn without_measurements(output: &str) -> String {
     shown
 }
 
-#[test]
-fn every_help_text_matches_its_transcript() {
-    replay("help", &Script::three_nodes());
+/// Defines a test for each transcript, which it replays against three healthy nodes. Fields in
+/// braces change that [`Script`].
+macro_rules! transcript_tests {
+    ($($test:ident: $transcript:literal $({ $($field:ident: $value:expr),+ $(,)? })?,)+) => {$(
+        #[test]
+        fn $test() {
+            replay($transcript, &Script { $($($field: $value,)+)? ..Script::three_nodes() });
+        }
+    )+};
 }
 
-#[test]
-fn lease_commands_match_their_transcript() {
-    replay("lease", &Script::three_nodes());
-}
-
-#[test]
-fn lease_watch_matches_its_transcript() {
-    replay("watch", &Script::three_nodes());
-}
-
-#[test]
-fn invoice_commands_match_their_transcript() {
-    replay("invoice", &Script::three_nodes());
-}
-
-#[test]
-fn filters_csv_and_stories_match_their_transcript() {
-    replay("results", &Script::three_nodes());
-}
-
-#[test]
-fn changes_of_many_invoices_match_their_transcript() {
-    replay("bulk", &Script::three_nodes());
-}
-
-#[test]
-fn invoice_retry_matches_its_transcript() {
-    replay("retry", &Script::three_nodes());
-}
-
-#[test]
-fn invoice_paid_matches_its_transcript() {
-    replay("paid", &Script::three_nodes());
-}
-
-#[test]
-fn balances_match_their_transcript() {
-    replay("balances", &Script::three_nodes());
-}
-
-#[test]
-fn a_node_without_balances_is_still_understood() {
-    let older = Script {
-        older: true,
-        ..Script::three_nodes()
-    };
-    replay("older-node", &older);
-}
-
-#[test]
-fn invoice_cancel_matches_its_transcript() {
-    replay("cancel", &Script::three_nodes());
-}
-
-#[test]
-fn invoice_submit_explains_every_refused_csv_line() {
-    replay("csv", &Script::three_nodes());
-}
-
-#[test]
-fn charge_commands_match_their_transcript() {
-    replay("charge", &Script::three_nodes());
-}
-
-#[test]
-fn cluster_commands_match_their_transcript() {
-    replay("cluster", &Script::three_nodes());
-}
-
-#[test]
-fn membership_commands_match_their_transcript() {
-    replay("members", &Script::three_nodes());
-}
-
-#[test]
-fn audit_commands_match_their_transcript() {
-    replay("audit", &Script::three_nodes());
-}
-
-#[test]
-fn bench_matches_its_transcript() {
-    replay("bench", &Script::three_nodes());
-}
-
-#[test]
-fn doctor_matches_its_transcript() {
-    replay("doctor", &Script::three_nodes());
+transcript_tests! {
+    every_help_text_matches_its_transcript: "help",
+    lease_commands_match_their_transcript: "lease",
+    lease_watch_matches_its_transcript: "watch",
+    invoice_commands_match_their_transcript: "invoice",
+    filters_csv_and_stories_match_their_transcript: "results",
+    changes_of_many_invoices_match_their_transcript: "bulk",
+    invoice_retry_matches_its_transcript: "retry",
+    invoice_paid_matches_its_transcript: "paid",
+    balances_match_their_transcript: "balances",
+    invoice_cancel_matches_its_transcript: "cancel",
+    invoice_submit_explains_every_refused_csv_line: "csv",
+    charge_commands_match_their_transcript: "charge",
+    cluster_commands_match_their_transcript: "cluster",
+    membership_commands_match_their_transcript: "members",
+    audit_commands_match_their_transcript: "audit",
+    bench_matches_its_transcript: "bench",
+    doctor_matches_its_transcript: "doctor",
+    every_failure_has_its_exit_code_and_message: "errors",
+    tables_fit_a_narrow_terminal: "narrow",
+    a_node_without_balances_is_still_understood: "older-node" { older: true },
+    a_forged_audit_record_is_found: "audit-forged" { forged_record: Some(4) },
+    doctor_reports_every_problem_of_the_transcript: "doctor-ill" {
+        unhealthy: true,
+        lagging_learner: true,
+        faulty: true,
+    },
+    cluster_status_shows_a_stopped_node_and_fails: "cluster-in-trouble" {
+        nodes: vec!["127.0.0.1:7101", "127.0.0.1:7102"],
+        faulty: true,
+    },
+    a_lease_request_that_cannot_be_withdrawn_has_an_unknown_outcome: "errors-deaf" {
+        withdrawals_unanswered: true,
+    },
 }
 
 #[test]
@@ -204,20 +159,11 @@ fn doctor_waits_a_moment_for_nodes_that_are_not_ready() {
             not_ready_answers,
             ..Script::three_nodes()
         };
-        let (code, output) = run(&script, "doctor", "");
-        assert_eq!(code, expected, "{output}");
+        let result = run(&script, "doctor", "");
+        let output = result.output();
+        assert_eq!(result.code, expected, "{output}");
         assert_eq!(output.contains("is not ready"), expected == 1, "{output}");
     }
-}
-
-#[test]
-fn every_failure_has_its_exit_code_and_message() {
-    replay("errors", &Script::three_nodes());
-}
-
-#[test]
-fn tables_fit_a_narrow_terminal() {
-    replay("narrow", &Script::three_nodes());
 }
 
 #[test]
@@ -258,17 +204,6 @@ fn a_new_node_is_shown_until_it_has_caught_up() {
 }
 
 #[test]
-fn doctor_reports_every_problem_of_the_transcript() {
-    let unhealthy = Script {
-        unhealthy: true,
-        lagging_learner: true,
-        faulty: true,
-        ..Script::three_nodes()
-    };
-    replay("doctor-ill", &unhealthy);
-}
-
-#[test]
 fn a_cluster_of_one_node_is_checked() {
     let alone = Script {
         nodes: vec!["127.0.0.1:7101"],
@@ -280,32 +215,4 @@ fn a_cluster_of_one_node_is_checked() {
         ..alone
     };
     replay("cluster-paused", &paused);
-}
-
-#[test]
-fn cluster_status_shows_a_stopped_node_and_fails() {
-    let two = Script {
-        nodes: vec!["127.0.0.1:7101", "127.0.0.1:7102"],
-        faulty: true,
-        ..Script::default()
-    };
-    replay("cluster-in-trouble", &two);
-}
-
-#[test]
-fn a_forged_audit_record_is_found() {
-    let forged = Script {
-        forged_record: Some(4),
-        ..Script::three_nodes()
-    };
-    replay("audit-forged", &forged);
-}
-
-#[test]
-fn a_lease_request_that_cannot_be_withdrawn_has_an_unknown_outcome() {
-    let unanswered = Script {
-        withdrawals_unanswered: true,
-        ..Script::three_nodes()
-    };
-    replay("errors-deaf", &unanswered);
 }

@@ -13,7 +13,7 @@ use crate::{
 /// Runs `command` under a lease of 1 s on `invoice`. That time passes only while `billingctl`
 /// waits, so no stall ends the lease.
 fn hold(script: &Script, invoice: &str, command: &[&str]) -> CliResult {
-    let acquire = ["billingctl", "lease", "acquire", invoice, "--ttl=1s", "--"];
+    let acquire = ["lease", "acquire", invoice, "--ttl=1s", "--"];
     run_billingctl_with_child(script, &[&acquire, command].concat())
 }
 
@@ -21,6 +21,12 @@ fn hold(script: &Script, invoice: &str, command: &[&str]) -> CliResult {
 fn sh<'a>(code: &'a str, file: &'a Path) -> [&'a str; 5] {
     let file = file.to_str().expect("a path in UTF-8");
     ["sh", "-c", code, "sh", file]
+}
+
+#[track_caller]
+fn assert_failed(result: &CliResult, code: u8, beginning: &str) {
+    assert_eq!(result.code, code, "{result:?}");
+    assert!(result.stderr.starts_with(beginning), "{result:?}");
 }
 
 fn read(file: &Path) -> String {
@@ -88,13 +94,10 @@ fn without_a_lease_the_command_does_not_run() -> anyhow::Result<()> {
 fn missing_and_killed_commands_return_the_exit_codes_of_a_shell() {
     let run = |command: &[&str]| hold(&Script::three_nodes(), "inv-7", command);
     let result = run(&["no-such-command-anywhere"]);
-    assert_eq!(result.code, 127);
-    assert!(
-        result
-            .stderr
-            .starts_with("failed: cannot run no-such-command-anywhere: "),
-        "{}",
-        result.stderr
+    assert_failed(
+        &result,
+        127,
+        "failed: cannot run no-such-command-anywhere: ",
     );
     let result = run(&["/"]);
     assert_eq!(result.code, 126, "{}", result.stderr);
@@ -112,19 +115,8 @@ fn a_lost_lease_stops_the_command_and_its_children() -> anyhow::Result<()> {
     // The shell writes the file after it has set the trap, so SIGTERM cannot come too early.
     let code = "trap 'echo terminated >> $1; exit 0' TERM; sleep 1000 & echo $! > $1; wait";
     let result = hold(&expiring, "inv-7", &sh(code, &file));
-    assert_eq!(result.code, 2, "{}", result.stderr);
-    assert!(
-        result
-            .stderr
-            .starts_with("failed: the lease on inv-7 was lost ("),
-        "{}",
-        result.stderr
-    );
-    assert!(
-        result.stderr.contains("sh was stopped"),
-        "{}",
-        result.stderr
-    );
+    assert_failed(&result, 2, "failed: the lease on inv-7 was lost (");
+    assert!(result.stderr.contains("sh was stopped"), "{result:?}");
     let seen = read(&file);
     let mut lines = seen.lines();
     let child = lines.next().unwrap_or_default().to_owned();

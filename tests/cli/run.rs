@@ -24,6 +24,14 @@ pub struct CliResult {
     pub code: u8,
 }
 
+impl CliResult {
+    /// The output as a transcript shows it: stdout, then stderr with `2> ` before each line.
+    pub fn output(&self) -> String {
+        let stderr = self.stderr.lines().flat_map(|line| ["2> ", line, "\n"]);
+        self.stdout.clone() + &String::from_iter(stderr)
+    }
+}
+
 /// The terminal, or pipe, that a command runs in.
 #[derive(Clone, Debug, Default)]
 pub struct Terminal {
@@ -33,7 +41,7 @@ pub struct Terminal {
     pub interactive: bool,
 }
 
-/// Runs `billingctl`, whose waits take no real time. `line` begins with the program's name.
+/// Runs `billingctl`, whose waits take no real time. `line` has only the arguments.
 pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
     run_with(TestClock::default(), script, terminal, line)
 }
@@ -56,7 +64,7 @@ fn run_with(clock: TestClock, script: &Script, terminal: &Terminal, line: &[&str
     };
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     let exit = run(
-        line,
+        [&["billingctl"], line].concat(),
         env,
         Streams {
             stdin: &mut terminal.stdin.as_slice(),

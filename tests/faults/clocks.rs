@@ -16,7 +16,7 @@ use billing_testkit::harness::{
 };
 
 use crate::{
-    Fault, NODES,
+    Fault, GRANTS, NODES,
     needs::{Need, faketime},
 };
 
@@ -37,8 +37,6 @@ pub const FAULTS: &[Fault] = &[
         run: || Box::pin(drift_beyond_the_declared()),
     },
 ];
-
-const GRANTS: usize = 40;
 
 /// Which clocks of a node are wrong.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use billing_testkit::harness::{
 };
 
 use crate::{
-    Fault, NODES,
+    Fault, GRANTS, NODES,
     needs::{Need, lossy_disk},
 };
 
@@ -32,8 +32,6 @@ pub const FAULTS: &[Fault] = &[
         run: || Box::pin(power_fails()),
     },
 ];
-
-const GRANTS: usize = 40;
 
 async fn disk_becomes_full() -> Result<()> {
     const BATCH: usize = 500;

@@ -26,6 +26,8 @@ use futures::future::LocalBoxFuture;
 use needs::Need;
 
 const NODES: usize = 3;
+/// Leases granted before, during and after a fault.
+const GRANTS: usize = 40;
 /// For each test. The processes of a test that exceeds it end with this program.
 const TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
 

@@ -10,7 +10,7 @@ use billing_testkit::harness::{
     wait_until,
 };
 
-use crate::{Fault, NODES, needs::Need};
+use crate::{Fault, GRANTS, NODES, needs::Need};
 
 pub const FAULTS: &[Fault] = &[
     Fault {
@@ -50,8 +50,6 @@ pub const FAULTS: &[Fault] = &[
 const TERMS_MAX: u64 = 2;
 /// How long a partition lasts after the first grants: several election timeouts.
 const CUT_FOR: Duration = Duration::from_secs(6);
-/// Leases granted before, during and after a cut.
-const GRANTS: usize = 40;
 
 struct TestBed {
     folder: tempfile::TempDir,
@@ -86,9 +84,9 @@ impl TestBed {
         })
     }
 
-    /// Runs billingctl in the network of node `id`, with only that node as endpoint. Returns its
-    /// exit code and output.
-    async fn billingctl_at(&self, id: usize, words: &[&str]) -> Result<(Option<i32>, String)> {
+    /// Runs billingctl in the network of node `id`, with only that node as endpoint. The command
+    /// must fail, because the node has no majority.
+    async fn expect_failure_at(&self, id: usize, words: &[&str]) -> Result<()> {
         let mut command = self.lan.hosts()[id - 1].command(binary("billingctl")?);
         command
             .args(["--endpoints", &self.cluster.endpoint(id), "--timeout", "4s"])
@@ -99,7 +97,12 @@ impl TestBed {
             .ended(TIMEOUT)
             .await?
             .context("billingctl did not end")?;
-        Ok((status.code(), process.printed()))
+        ensure!(
+            !status.success(),
+            "node {id} served {words:?} without a majority: {}",
+            process.printed()
+        );
+        Ok(())
     }
 
     /// Checks that all nodes follow one leader, and that every acknowledged lease still has its
@@ -121,22 +124,11 @@ async fn leader_is_alone() -> Result<()> {
         .client
         .acquire("held", "ana", AcquireOptions::default())
         .await?;
+    let (read, acquire) = (["lease", "get", "held"], ["lease", "acquire", "new"]);
     test.lan.disconnect(old_leader)?;
     // Immediately after the cut, the old leader still believes that it leads.
-    let (read_exit, output) = test
-        .billingctl_at(old_leader, &["lease", "get", "held"])
-        .await?;
-    ensure!(
-        read_exit != Some(0),
-        "the old leader read without a majority: {output}"
-    );
-    let (acquire_exit, output) = test
-        .billingctl_at(old_leader, &["lease", "acquire", "new"])
-        .await?;
-    ensure!(
-        acquire_exit != Some(0),
-        "the old leader granted without a majority: {output}"
-    );
+    test.expect_failure_at(old_leader, &read).await?;
+    test.expect_failure_at(old_leader, &acquire).await?;
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} grants by the majority took {elapsed:.1?}");
     held.release().await?;
@@ -155,13 +147,7 @@ async fn leader_is_alone() -> Result<()> {
         );
     }
     // Later, the old leader has stepped down.
-    let (read_exit, output) = test
-        .billingctl_at(old_leader, &["lease", "get", "held"])
-        .await?;
-    ensure!(
-        read_exit != Some(0),
-        "the old leader read without a majority: {output}"
-    );
+    test.expect_failure_at(old_leader, &read).await?;
     test.lan.reconnect(old_leader)?;
     let found = test.client.get_lease("held", false).await?;
     ensure!(found.map(|lease| lease.token) == Some(next.token().0));

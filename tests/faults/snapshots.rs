@@ -59,6 +59,7 @@ async fn snapshot_installed_while_sessions_expire() -> Result<()> {
     let expiring: Vec<_> = (0..CLIENTS)
         .map(|client_id| ExpiringLeases::start(client.clone(), client_id))
         .collect();
+    let clients_run = || expiring.iter().all(|task| !task.0.is_finished());
     let leader_endpoint = cluster.endpoint(leader);
     let lagging_endpoint = cluster.endpoint(lagging);
     wait_until("the lagging node has log entries", TIMEOUT, async || {
@@ -71,10 +72,7 @@ async fn snapshot_installed_while_sessions_expire() -> Result<()> {
         "the leader purges the entries that the lagging node needs",
         PURGE_TIMEOUT,
         async || {
-            ensure!(
-                expiring.iter().all(|task| !task.0.is_finished()),
-                "a client stopped"
-            );
+            ensure!(clients_run(), "a client stopped");
             Ok(client.status_of(&leader_endpoint).await?.first_log_index > last_index_before + 100)
         },
     )
@@ -106,10 +104,7 @@ async fn snapshot_installed_while_sessions_expire() -> Result<()> {
         TIMEOUT,
         async || {
             cluster.all_running()?;
-            ensure!(
-                expiring.iter().all(|task| !task.0.is_finished()),
-                "a client stopped"
-            );
+            ensure!(clients_run(), "a client stopped");
             Ok(client.status_of(&lagging_endpoint).await?.applied_index >= goal)
         },
     )

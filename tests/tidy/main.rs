@@ -13,6 +13,8 @@ use std::{
     process::Command,
 };
 
+use billing_testkit::harness::run;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
@@ -247,21 +249,25 @@ const FORBIDDEN_IN_LEDGER: [&str; 9] = [
     "println!",
 ];
 
-fn sources(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    if !folder.is_dir() {
-        return Ok(found);
-    }
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(sources(&path)?);
+/// The Rust files below a folder, each with its path from the root and its text.
+fn sources(folder: impl AsRef<Path>) -> io::Result<BTreeMap<PathBuf, String>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(Path::new(ROOT).join(&folder))? {
+        let entry = entry?;
+        let path = folder.as_ref().join(entry.file_name());
+        if entry.path().is_dir() {
+            found.extend(sources(path)?);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
+            found.insert(path, fs::read_to_string(entry.path())?);
         }
     }
-    found.sort();
     Ok(found)
+}
+
+/// Fails with a line for each broken rule.
+fn report(wrong: &[String]) -> anyhow::Result<()> {
+    anyhow::ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
 }
 
 fn crates() -> io::Result<BTreeSet<String>> {
@@ -319,8 +325,7 @@ fn crates_depend_only_on_allowed_crates() -> anyhow::Result<()> {
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 #[test]
@@ -330,94 +335,71 @@ fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
         .map(|name| format!("crates/{name}/src"));
     let mut wrong = Vec::new();
     for folder in folders.chain(["proto".to_owned()]) {
-        let root = Path::new(ROOT).join(&folder);
         let mut files = Vec::new();
-        for path in sources(&root)? {
-            let name = path.strip_prefix(&root)?.display().to_string();
-            files.push((name, fs::read_to_string(&path)?));
+        for (path, text) in sources(&folder)? {
+            files.push((path.strip_prefix(&folder)?.display().to_string(), text));
         }
         for circle in imports::Modules::new(files).circles() {
             wrong.push(format!("a circle in {folder}:\n  {}", circle.join("\n  ")));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 #[test]
 fn restricted_words_stay_in_their_crates() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for name in crates()? {
-        for path in sources(&Path::new(ROOT).join("crates").join(&name).join("src"))? {
-            let text = product_code(&fs::read_to_string(&path)?);
-            for (words, owners, why) in RESTRICTED_WORDS {
-                for word in words.iter().filter(|word| text.contains(**word)) {
-                    if !owners.contains(&name.as_str()) {
-                        wrong.push(format!("{} uses {word}: {why}", path.display()));
-                    }
-                }
-            }
-            if name == "billing-core" {
-                for word in FORBIDDEN_IN_LEDGER
-                    .iter()
-                    .filter(|word| text.contains(**word))
-                {
-                    wrong.push(format!(
-                        "{} uses {word}: the ledger must be deterministic and do no I/O",
-                        path.display()
-                    ));
+        let mut forbidden: Vec<_> = RESTRICTED_WORDS
+            .iter()
+            .filter(|(_, owners, _)| !owners.contains(&name.as_str()))
+            .map(|(words, _, why)| (*words, *why))
+            .collect();
+        if name == "billing-core" {
+            let why = "the ledger must be deterministic and do no I/O";
+            forbidden.push((&FORBIDDEN_IN_LEDGER, why));
+        }
+        for (path, text) in sources(format!("crates/{name}/src"))? {
+            let code = product_code(&text);
+            for (words, why) in &forbidden {
+                for word in words.iter().filter(|word| code.contains(**word)) {
+                    wrong.push(format!("{} uses {word}: {why}", path.display()));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 #[test]
 fn files_begin_with_their_job_and_stay_short() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
-    let mut files = sources(&Path::new(ROOT).join("crates"))?;
-    files.extend(sources(&Path::new(ROOT).join("tests"))?);
-    files.extend(sources(&Path::new(ROOT).join("proto"))?);
+    let mut files = sources("crates")?;
+    files.extend(sources("tests")?);
+    files.extend(sources("proto")?);
     assert!(files.len() > 20, "this test found too few source files");
-    for path in files {
-        let text = fs::read_to_string(&path)?;
+    for (path, text) in files {
+        let mut found = |problem: &str| wrong.push(format!("{} {problem}", path.display()));
         if !text.starts_with("//!") {
-            wrong.push(format!(
-                "{} does not begin with a //! comment about its job",
-                path.display()
-            ));
+            found("does not begin with a //! comment about its job");
         }
         let lines = text.lines().count();
         if lines > FILE_LINES_MAX {
-            wrong.push(format!(
-                "{} has {lines} lines, {FILE_LINES_MAX} at most",
-                path.display()
-            ));
+            found(&format!("has {lines} lines, {FILE_LINES_MAX} at most"));
         }
         if text.contains(concat!("#[", "ignore]")) {
-            wrong.push(format!(
-                "{} ignores a test without a reason",
-                path.display()
-            ));
+            found("ignores a test without a reason");
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 #[test]
 fn the_code_map_lists_every_crate() -> anyhow::Result<()> {
     let map = fs::read_to_string(Path::new(ROOT).join("crates/README.md"))?;
-    let missing: Vec<_> = crates()?
-        .into_iter()
-        .filter(|name| !map.contains(&format!("`{name}`")))
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "crates/README.md does not mention {missing:?}"
-    );
+    let mut missing = crates()?;
+    missing.retain(|name| !map.contains(&format!("`{name}`")));
+    assert!(missing.is_empty(), "crates/README.md lacks {missing:?}");
     Ok(())
 }
 
@@ -439,17 +421,15 @@ fn no_shipped_crate_enables_a_test_feature() -> anyhow::Result<()> {
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 /// Every safety rule in `rules.rs` is checked somewhere. Only the feature `sabotage` switches rules
 /// off, and no other feature enables it.
 #[test]
 fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
-    let list = Path::new("billing-core").join("src").join("rules.rs");
-    let crates_folder = Path::new(ROOT).join("crates");
-    let declared: BTreeSet<String> = fs::read_to_string(crates_folder.join(&list))?
+    let list = Path::new("crates/billing-core/src/rules.rs");
+    let declared: BTreeSet<String> = fs::read_to_string(Path::new(ROOT).join(list))?
         .lines()
         .skip_while(|line| line.trim() != "rules! {")
         .take_while(|line| *line != "    }")
@@ -464,11 +444,10 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
     let mut used = BTreeSet::new();
     let mut wrong = Vec::new();
     for name in crates()? {
-        for path in sources(&crates_folder.join(&name).join("src"))? {
-            if path.ends_with(&list) {
+        for (path, text) in sources(format!("crates/{name}/src"))? {
+            if path == list {
                 continue;
             }
-            let text = fs::read_to_string(&path)?;
             let uses = text
                 .lines()
                 .filter(|line| !line.trim_start().starts_with("//"))
@@ -494,7 +473,7 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
             wrong.push("billing-store depends on billing-core in every build".to_owned());
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    report(&wrong)?;
     assert_eq!(
         used, declared,
         "left: rules that the code checks; right: rules that rules.rs declares"
@@ -504,14 +483,11 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
 
 /// Every tracked text file outside released data, with its path from the root.
 fn tracked_texts() -> anyhow::Result<Vec<(PathBuf, String)>> {
-    let git = Command::new("git")
-        .args(["ls-files", "-z", "--", ".", ":!tests/released"])
-        .current_dir(ROOT)
-        .output()?;
-    let error = String::from_utf8_lossy(&git.stderr);
-    anyhow::ensure!(git.status.success(), "git ls-files: {error}");
+    let mut git = Command::new("git");
+    git.args(["ls-files", "-z", "--", ".", ":!tests/released"]);
+    let paths = run(git.current_dir(ROOT))?.expect(0, &[])?;
     let mut texts = Vec::new();
-    for path in String::from_utf8(git.stdout)?.split_terminator('\0') {
+    for path in paths.split_terminator('\0') {
         // Fails for binary files, and for files that were deleted and are still tracked.
         if let Ok(text) = fs::read_to_string(Path::new(ROOT).join(path)) {
             texts.push((PathBuf::from(path), text));
@@ -535,8 +511,7 @@ fn no_file_refers_to_a_design_document() -> anyhow::Result<()> {
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }
 
 /// Whether a Markdown page has a heading with this anchor, as GitHub derives it.
@@ -587,6 +562,5 @@ fn links_lead_to_existing_files_and_headings() -> anyhow::Result<()> {
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    report(&wrong)
 }

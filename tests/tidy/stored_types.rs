@@ -2,9 +2,7 @@
 //! its position, in the log, in snapshots and between nodes. So a struct never changes, and an enum
 //! only grows at its end. `billing-core/src/extension.rs` takes new fields.
 
-use std::{fs, path::Path};
-
-use crate::{ROOT, sources};
+use crate::sources;
 
 /// One line for each type, and for each field of an extension. A release adds its new ones.
 const RELEASED: &str = include_str!("../released/stored_types.txt");
@@ -43,8 +41,7 @@ fn keeps(released: &str, now: &str) -> bool {
 #[test]
 fn released_types_are_stored_as_before() -> anyhow::Result<()> {
     let mut types = Vec::new();
-    for path in sources(&Path::new(ROOT).join("crates/billing-core/src"))? {
-        let text = fs::read_to_string(path)?;
+    for text in sources("crates/billing-core/src")?.into_values() {
         types.extend(stored_types(&text));
         let extension_fields = text.lines().filter(|line| line.contains(", since "));
         types.extend(extension_fields.map(|line| line.trim().to_owned()));
@@ -61,21 +58,18 @@ fn released_types_are_stored_as_before() -> anyhow::Result<()> {
 
 #[test]
 fn only_a_last_variant_or_a_skipped_field_may_be_added() {
-    let allowed = |released, now: &str| {
-        keeps(
-            released,
-            &stored_types(&format!("#[derive(Serialize)]\n{now}\n}}"))[0],
-        )
-    };
-    assert!(allowed("enum E { A }", "pub enum E {\n A,\n B,"));
-    assert!(!allowed("enum E { A }", "pub enum E {\n B,\n A,"));
-    assert!(!allowed("enum E { A }", "pub enum E {\n A(u8),"));
-    assert!(allowed(
-        "struct S { a: u8 }",
-        "struct S {\n pub a: u8,\n #[serde(skip)]\n b: u8,"
-    ));
-    assert!(!allowed(
-        "struct S { a: u8 }",
-        "struct S {\n a: u8,\n b: u8,"
-    ));
+    for (released, now, allowed) in [
+        ("enum E { A }", "pub enum E {\n A,\n B,", true),
+        ("enum E { A }", "pub enum E {\n B,\n A,", false),
+        ("enum E { A }", "pub enum E {\n A(u8),", false),
+        (
+            "struct S { a: u8 }",
+            "struct S {\n pub a: u8,\n #[serde(skip)]\n b: u8,",
+            true,
+        ),
+        ("struct S { a: u8 }", "struct S {\n a: u8,\n b: u8,", false),
+    ] {
+        let types = stored_types(&format!("#[derive(Serialize)]\n{now}\n}}"));
+        assert_eq!(keeps(released, &types[0]), allowed, "{now}");
+    }
 }

@@ -147,12 +147,11 @@ impl Node {
         let faulty = self.script.faulty && self.id == self.script.nodes.len() as u64;
         let mut members = self.members();
         let status_requests = self.status_requests.fetch_add(1, Ordering::Relaxed);
-        if !self.script.lagging_learner {
-            let joining = self.member(9, "127.0.0.1:7109", false);
-            members.extend(self.script.joining_node.then_some(v1::Member {
+        if self.script.joining_node {
+            members.push(v1::Member {
                 matched_index: (status_requests * ENTRIES_COPIED_PER_STATUS).min(LOG_END),
-                ..joining
-            }));
+                ..self.member(9, "127.0.0.1:7109", false)
+            });
         }
         let (role, leader_id, leader_address) = match (self.script.leaderless, self.id) {
             (true, _) => (v1::NodeRole::Follower, 0, ""),

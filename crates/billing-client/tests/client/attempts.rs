@@ -1,12 +1,8 @@
 //! How an application charges an invoice under a lease, also after lost responses and a suspend.
 
-use std::time::Duration;
-
 use billing_client::{Client, Failure, Loss, Outcome, Terms, v1};
 
-use crate::fake::{Fake, Fault, both_ways, invoice};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::fake::{Fake, Fault, SECOND, assert_matches, both_ways, invoice};
 
 #[tokio::test]
 async fn four_calls_charge_an_invoice() -> anyhow::Result<()> {
@@ -39,7 +35,7 @@ fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
 
         fake.fail_next("BeginCharge", [Fault::LoseReply]);
         let lost = lease.begin_charge(Terms::default()).await;
-        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        assert_matches!(lost, Err(Failure::Unknown(_)));
         let attempt = lease.begin_charge(Terms::default()).await?;
         let record = attempt.record();
         assert_eq!((record.number, record.taken_over), (1, true));
@@ -66,10 +62,7 @@ fn after_a_suspend_no_request_may_be_sent_but_a_payment_is_recorded() -> anyhow:
         laptop.sleep_through(60 * SECOND);
         assert!(!attempt.may_send());
         let refused = lease.begin_charge(Terms::default()).await;
-        assert!(
-            matches!(refused, Err(Failure::NotApplied(_))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Failure::NotApplied(_)));
         assert_eq!(fake.count("BeginCharge"), 1, "it was not sent");
         let status = attempt.settle(Outcome::charged("ch_1")?).await?;
         assert_eq!(status, v1::InvoiceStatus::Paid);

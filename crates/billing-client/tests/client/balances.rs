@@ -4,20 +4,16 @@ use billing_client::v1::{EntryKind, InvoiceStatus, ProviderAccount, RecordEntryR
 use billing_client::{Failure, Rejection, Terms, v1};
 use futures::TryStreamExt;
 
-use crate::fake::{Fake, invoice};
+use crate::fake::{Fake, assert_matches, invoice};
 
 #[tokio::test]
 async fn an_older_node_charges_only_the_whole_amount() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     client.submit_invoices([invoice("inv-7")], |_| {}).await?;
     let lease = client.session("ana").await?.acquire("inv-7").await?;
 
     let part = lease.begin_payment(Terms::default(), 1_000).await;
-    assert!(
-        matches!(part, Err(Failure::Rejected(Rejection::WrongTerms { .. }))),
-        "{part:?}"
-    );
+    assert_matches!(part, Err(Failure::Rejected(Rejection::WrongTerms { .. })));
     assert_eq!(fake.count("BeginCharge"), 0);
 
     let attempt = lease.begin_payment(Terms::default(), 1_250).await?;
@@ -35,17 +31,13 @@ async fn an_older_node_charges_only_the_whole_amount() -> anyhow::Result<()> {
     );
     assert_eq!(shown.balance, None);
     let unknown = client.get_balance("unknown", false).await;
-    assert!(matches!(
-        unknown,
-        Err(Failure::Rejected(Rejection::NotFound { .. }))
-    ));
+    assert_matches!(unknown, Err(Failure::Rejected(Rejection::NotFound { .. })));
     Ok(())
 }
 
 #[tokio::test]
 async fn a_call_without_an_older_form_waits_for_the_upgrade() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (_fake, client) = Fake::with_client(1)?;
     client.submit_invoices([invoice("inv-7")], |_| {}).await?;
     assert_eq!(client.ledger(false).await?.release, 1);
     let objects: Vec<_> = client.objects_to_close(None).try_collect().await?;
@@ -68,9 +60,9 @@ async fn a_call_without_an_older_form_waits_for_the_upgrade() -> anyhow::Result<
             .err(),
         session.claim_work(1, &account, None).await.err(),
     ] {
-        assert!(
-            matches!(&failure, Some(Failure::NotApplied(why)) if why.message().contains("upgrade")),
-            "{failure:?}"
+        assert_matches!(
+            failure,
+            Some(Failure::NotApplied(why)) if why.message().contains("upgrade")
         );
     }
     assert_eq!(

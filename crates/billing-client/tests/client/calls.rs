@@ -9,7 +9,7 @@ use billing_core::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use billing_testkit::clock::IdleClock;
 use futures::StreamExt;
 
-use crate::fake::{Fake, Fault, both_ways, eventually, invoice, kind, soon};
+use crate::fake::{Fake, Fault, assert_matches, both_ways, eventually, invoice, soon};
 
 /// An address of the fake network that refuses connections.
 const DOWN: &str = "down:1";
@@ -46,10 +46,8 @@ fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Res
         fake.set_hint(&fake.addresses[1]);
         fake.fail_next("BeginCharge", [Fault::NotApplied]);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        assert!(
-            matches!(refused, Err(Failure::Rejected(_))),
-            "the second attempt reached the ledger: {refused:?}"
-        );
+        // The second attempt reached the ledger.
+        assert_matches!(refused, Err(Failure::Rejected(_)));
         assert_eq!(fake.nodes_called("BeginCharge")[1..], [1]);
         Ok(())
     })
@@ -81,25 +79,20 @@ fn a_call_leaves_a_silent_leader_when_another_node_names_a_new_one() -> anyhow::
 async fn an_endpoint_without_a_server_fails_no_call_not_even_one_that_is_never_repeated()
 -> anyhow::Result<()> {
     let fake = Fake::in_memory(1)?;
+    let builder = || Client::builder().env(fake.env.clone());
     for _ in 0..4 {
-        let client = Client::builder()
-            .env(fake.env.clone())
-            .endpoints([DOWN, &fake.addresses[0]])
-            .build()?;
+        let client = builder().endpoints([DOWN, &fake.addresses[0]]).build()?;
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
+        assert_matches!(refused, Err(Failure::Rejected(_)));
     }
-    let client = Client::builder()
-        .env(fake.env.clone())
+    let client = builder()
         .endpoints([DOWN])
         .deadline(Duration::from_millis(200))
         .build()?;
     let begin = client.begin_charge("inv-7", FencingToken(1), None);
     let failed = soon("a refused connection", begin).await?;
-    assert!(
-        matches!(failed, Err(Failure::NotApplied(_))),
-        "no byte was sent: {failed:?}"
-    );
+    // No byte was sent.
+    assert_matches!(failed, Err(Failure::NotApplied(_)));
     Ok(())
 }
 
@@ -117,38 +110,25 @@ fn a_call_to_a_node_that_does_not_respond_goes_on_to_another() -> anyhow::Result
 }
 
 #[test]
-fn the_deadline_does_not_turn_a_full_disk_into_an_unknown_outcome() -> anyhow::Result<()> {
-    both_ways(1, async |fake| {
-        let limit = Duration::from_secs(2);
-        let client = fake.builder().deadline(limit).attempt(limit).build()?;
-        // A third attempt would begin before the deadline, and get its answer after it.
-        let full = [0, 1_100, 1_100].map(|ms| Fault::DiskFull(Duration::from_millis(ms)));
-        fake.fail_next("BeginCharge", full);
-        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        assert!(
-            matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("full")),
-            "{refused:?}"
-        );
-        assert_eq!(fake.count("BeginCharge"), 2);
-        Ok(())
-    })
-}
-
-#[test]
-fn the_deadline_does_not_turn_a_missing_leader_into_an_unknown_outcome() -> anyhow::Result<()> {
-    both_ways(1, async |fake| {
-        let limit = Duration::from_secs(2);
-        let client = fake.builder().deadline(limit).attempt(limit).build()?;
-        // A second attempt would begin before the deadline, and get its answer after it.
-        let slow = [1_600, 450].map(|ms| Fault::NoLeader(Duration::from_millis(ms)));
-        fake.fail_next("BeginCharge", slow);
-        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        assert!(
-            matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains("no leader")),
-            "{refused:?}"
-        );
-        Ok(())
-    })
+fn the_deadline_does_not_turn_a_refusal_into_an_unknown_outcome() -> anyhow::Result<()> {
+    // In each case, the last attempt would begin before the deadline, and get its answer after it.
+    let full = [0, 1_100, 1_100].map(|ms| Fault::DiskFull(Duration::from_millis(ms)));
+    let leaderless = [1_600, 450].map(|ms| Fault::NoLeader(Duration::from_millis(ms)));
+    for (faults, words) in [(&full[..], "full"), (&leaderless[..], "no leader")] {
+        both_ways(1, async |fake| {
+            let limit = Duration::from_secs(2);
+            let client = fake.builder().deadline(limit).attempt(limit).build()?;
+            fake.fail_next("BeginCharge", faults.to_vec());
+            let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+            assert!(
+                matches!(&refused, Err(Failure::NotApplied(why)) if why.message().contains(words)),
+                "{words}: {refused:?}"
+            );
+            assert_eq!(fake.count("BeginCharge"), faults.len() - 1, "{words}");
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -162,11 +142,8 @@ fn a_refusal_stays_certain_while_the_other_nodes_are_down() -> anyhow::Result<()
             let client = builder.deadline(Duration::from_millis(tenths * 100));
             let client = client.build()?;
             let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-            anyhow::ensure!(
-                matches!(refused, Err(Failure::NotApplied(_))),
-                "{refused:?}"
-            );
-            Ok(())
+            assert_matches!(refused, Err(Failure::NotApplied(_)));
+            anyhow::Ok(())
         });
         futures::future::try_join_all(calls).await?;
         Ok(())
@@ -184,7 +161,7 @@ fn a_call_goes_to_a_new_leader_shortly_before_its_deadline() -> anyhow::Result<(
         let slow = Fault::NoLeader(Duration::from_millis(1_600));
         fake.fail_next("BeginCharge", [slow]);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-        assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
+        assert_matches!(refused, Err(Failure::Rejected(_)));
         assert_eq!(fake.nodes_called("BeginCharge").pop(), Some(1));
         Ok(())
     })
@@ -287,9 +264,9 @@ fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
             .await?;
         // "Refused" would mean that nothing changed, and the caller would take attempt 1 for open.
         let settled = soon("the repeat's answer", settling).await??;
-        assert!(
-            matches!(&settled, Err(Failure::Unknown(status)) if status.message().contains("stale token")),
-            "{settled:?}"
+        assert_matches!(
+            settled,
+            Err(Failure::Unknown(status)) if status.message().contains("stale token")
         );
         Ok(())
     })
@@ -331,9 +308,9 @@ fn a_later_time_out_does_not_hide_what_a_node_reported() -> anyhow::Result<()> {
         fake.fail_always("ReleaseLease", Some(quiet));
         let release = client.release_lease("inv-7", FencingToken(1));
         let failed = soon("giving up", release).await?;
-        assert!(
-            matches!(&failed, Err(Failure::Unknown(status)) if !status.message().contains("no response")),
-            "{failed:?}"
+        assert_matches!(
+            failed,
+            Err(Failure::Unknown(status)) if !status.message().contains("no response")
         );
         assert_eq!(fake.count("ReleaseLease"), 2, "silence was met");
         Ok(())
@@ -344,18 +321,15 @@ fn a_later_time_out_does_not_hide_what_a_node_reported() -> anyhow::Result<()> {
 fn a_refusal_keeps_its_facts() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
         let client = fake.client()?;
-        match client.get_invoice("inv-9", false).await {
-            Err(Failure::Rejected(Rejection::NotFound { invoice })) => {
-                assert_eq!(invoice.as_str(), "inv-9")
-            }
-            other => panic!("{other:?}"),
-        }
-        match client.get_invoice("two words", false).await {
-            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) => {
-                assert_eq!(field, "invoice_id")
-            }
-            other => panic!("{other:?}"),
-        }
+        assert_matches!(
+            client.get_invoice("inv-9", false).await,
+            Err(Failure::Rejected(Rejection::NotFound { invoice })) if invoice.as_str() == "inv-9"
+        );
+        assert_matches!(
+            client.get_invoice("two words", false).await,
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
+                if field == "invoice_id"
+        );
         Ok(())
     })
 }
@@ -365,7 +339,7 @@ fn a_method_that_the_server_lacks_is_called_once() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
         let client = fake.client()?;
         let failed = soon("an answer at once", client.cancel_invoice("inv-7", "")).await?;
-        assert!(matches!(failed, Err(Failure::NotApplied(_))), "{failed:?}");
+        assert_matches!(failed, Err(Failure::NotApplied(_)));
         Ok(())
     })
 }
@@ -421,10 +395,18 @@ async fn a_read_without_a_response_is_never_an_unknown_outcome() -> anyhow::Resu
         );
     }
     let release = client.release_lease("inv-7", FencingToken(1)).await;
-    assert!(matches!(release, Err(Failure::Unknown(_))), "{release:?}");
+    assert_matches!(release, Err(Failure::Unknown(_)));
     Ok(())
 }
 
 async fn first_error<T>(items: impl futures::Stream<Item = Result<T, Failure>>) -> Option<Failure> {
     std::pin::pin!(items).next().await?.err()
+}
+
+fn kind(failure: &Failure) -> &'static str {
+    match failure {
+        Failure::Rejected(_) => "rejected",
+        Failure::NotApplied(_) => "not applied",
+        Failure::Unknown(_) => "unknown",
+    }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context;
-use billing_client::{Client, ClientBuilder, Failure, v1};
+use billing_client::{Client, ClientBuilder, Failure, Session, SessionOptions, v1};
 use billing_core::{CHAIN_START, InvoiceId, LeaseView};
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime};
 pub use billing_testkit::fake::Fault;
@@ -20,6 +20,17 @@ use billing_testkit::{
 };
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
+
+pub const SECOND: Duration = Duration::from_secs(1);
+
+/// Asserts that a value matches a pattern, and prints the value if it does not.
+macro_rules! assert_matches {
+    ($value:expr, $($pattern:tt)+) => {
+        let value = &$value;
+        assert!(matches!(value, $($pattern)+), "{value:?}");
+    };
+}
+pub(crate) use assert_matches;
 
 /// Runs a test twice, on new nodes: its clients use a Pipeline, then a call for each request.
 pub fn both_ways(
@@ -51,6 +62,13 @@ impl Fake {
     /// Nodes on a [`PausedClock`].
     pub fn in_memory(nodes: usize) -> anyhow::Result<Fake> {
         Fake::in_memory_with(PausedClock::start(), nodes)
+    }
+
+    /// Nodes on a [`PausedClock`], and their [`Fake::client`].
+    pub fn with_client(nodes: usize) -> anyhow::Result<(Fake, Client)> {
+        let fake = Fake::in_memory(nodes)?;
+        let client = fake.client()?;
+        Ok((fake, client))
     }
 
     pub fn in_memory_with(clock: Arc<dyn Clock>, nodes: usize) -> anyhow::Result<Fake> {
@@ -211,6 +229,11 @@ impl Clock for PausedClock {
     }
 }
 
+/// Opens a session of ana.
+pub async fn session_with_ttl(client: &Client, ttl: Duration) -> Result<Session, Failure> {
+    client.open_session(SessionOptions::new("ana", ttl)).await
+}
+
 /// An invoice that is due.
 pub fn invoice(id: &str) -> v1::Invoice {
     v1::Invoice {
@@ -241,12 +264,4 @@ pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> anyhow::Res
     tokio::time::timeout(Duration::from_secs(5), future)
         .await
         .with_context(|| format!("took too long: {what}"))
-}
-
-pub fn kind(failure: &Failure) -> &'static str {
-    match failure {
-        Failure::Rejected(_) => "rejected",
-        Failure::NotApplied(_) => "not applied",
-        Failure::Unknown(_) => "unknown",
-    }
 }

@@ -13,10 +13,11 @@ use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
 use billing_core::{AcquireLease, Command, ForceRelease, Requester, Seq, WaitMs};
 use billing_env::RealClock;
 
-use crate::fake::{Fake, Fault, both_ways, eventually, invoice, soon};
+use crate::fake::{
+    Fake, Fault, SECOND, assert_matches, both_ways, eventually, invoice, session_with_ttl, soon,
+};
 
 const TTL: Duration = Duration::from_secs(30);
-const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn threads_of_one_process_exclude_each_other() -> anyhow::Result<()> {
@@ -102,7 +103,7 @@ fn an_acquire_without_a_response_is_withdrawn() -> anyhow::Result<()> {
         let session = client.session("ana").await?;
         fake.fail_always("AcquireLease", Some(Fault::HangAfter));
         let lost = session.acquire("inv-7").await;
-        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        assert_matches!(lost, Err(Failure::Unknown(_)));
         fake.fail_always("AcquireLease", None);
         // Without the withdrawal the lease would stand as long as its session.
         fake.until_free("inv-7").await?;
@@ -124,7 +125,7 @@ fn a_process_that_exits_can_wait_until_a_lost_acquire_is_withdrawn() -> anyhow::
             fake.fail_always("AcquireLease", Some(Fault::HangAfter));
             let options = AcquireOptions::default().ttl(TTL);
             let lost = client.acquire("inv-7", "ana", options).await;
-            assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+            assert_matches!(lost, Err(Failure::Unknown(_)));
         };
         lose_one().await;
         assert!(client.given_back(10 * SECOND).await);
@@ -150,7 +151,7 @@ fn a_withdrawn_request_is_refused_when_it_arrives_late() -> anyhow::Result<()> {
         );
         fake.fail_always("AcquireLease", Some(Fault::LoseRequest));
         let lost = session.acquire("inv-7").await;
-        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        assert_matches!(lost, Err(Failure::Unknown(_)));
         eventually("withdrawn", || Ok(fake.count("ReleaseLeases") == 1)).await?;
         let late = AcquireLease {
             invoice: "inv-7".parse()?,
@@ -231,17 +232,11 @@ fn a_refusal_names_the_holder_of_the_lease() -> anyhow::Result<()> {
         let ana = client.session("ana").await?;
         let ben = client.session("ben").await?;
         let held = ana.acquire("inv-7").await?;
-        match ben.acquire("inv-7").await {
-            Err(Failure::Rejected(Rejection::HeldByOther {
-                holder,
-                expires_in_ms,
-                ..
-            })) => {
-                assert_eq!(holder.as_str(), "ana");
-                assert!((5_000..=10_000).contains(&expires_in_ms), "{expires_in_ms}");
-            }
-            other => panic!("{other:?}"),
-        }
+        assert_matches!(
+            ben.acquire("inv-7").await,
+            Err(Failure::Rejected(Rejection::HeldByOther { holder, expires_in_ms, .. }))
+                if holder.as_str() == "ana" && (5_000..=10_000).contains(expires_in_ms)
+        );
         assert!(ben.try_acquire("inv-7").await?.is_none());
         assert!(
             ana.try_acquire("inv-7").await?.is_none(),
@@ -287,7 +282,7 @@ fn a_failed_release_is_repeated_in_the_background() -> anyhow::Result<()> {
         fake.fail_always("ReleaseLease", Some(Fault::NotApplied));
         drop(dropped);
         let failed = released.release().await;
-        assert!(matches!(failed, Err(Failure::NotApplied(_))), "{failed:?}");
+        assert_matches!(failed, Err(Failure::NotApplied(_)));
         eventually("tried more than once", || {
             Ok(fake.count("ReleaseLeases") > 2)
         })
@@ -303,9 +298,7 @@ fn a_failed_release_is_repeated_in_the_background() -> anyhow::Result<()> {
 fn a_lease_with_its_own_ttl_counts_from_its_last_renewal_request() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
         let (client, laptop) = fake.laptop_client()?;
-        let session = client
-            .open_session(SessionOptions::new("ana", 300 * SECOND))
-            .await?;
+        let session = session_with_ttl(&client, 300 * SECOND).await?;
         let before = client.env().clock.boottime();
         let guard = session
             .acquire("inv-7", AcquireOptions::default().ttl(10 * SECOND))
@@ -373,12 +366,8 @@ fn a_lease_that_an_operator_ended_is_lost_at_its_renewal() -> anyhow::Result<()>
             reason: "stuck".parse()?,
         }))?;
         let refused = guard.renew(10 * SECOND).await;
-        assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
-        assert!(
-            matches!(guard.loss(), Some(Loss::Ended(_))),
-            "{:?}",
-            guard.loss()
-        );
+        assert_matches!(refused, Err(Failure::Rejected(_)));
+        assert_matches!(guard.loss(), Some(Loss::Ended(_)));
         assert!(session.is_valid());
         Ok(())
     })
@@ -404,7 +393,7 @@ fn a_lease_without_a_session_is_withdrawn_after_a_lost_response() -> anyhow::Res
 
         fake.fail_always("AcquireLease", Some(Fault::HangAfter));
         let lost = client.acquire("inv-9", "script", options).await;
-        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        assert_matches!(lost, Err(Failure::Unknown(_)));
         fake.until_free("inv-9").await
     })
 }
@@ -430,7 +419,7 @@ fn a_claim_leases_due_invoices_and_is_withdrawn_as_a_whole_after_a_lost_response
 
         fake.fail_always("ClaimInvoices", Some(Fault::HangAfter));
         let lost = session.claim(6).await;
-        assert!(matches!(lost, Err(Failure::Unknown(_))), "{lost:?}");
+        assert_matches!(lost, Err(Failure::Unknown(_)));
         fake.fail_always("ClaimInvoices", None);
         for nth in 4..10 {
             fake.until_free(&format!("inv-{nth}")).await?;

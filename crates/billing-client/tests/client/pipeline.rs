@@ -3,24 +3,20 @@
 
 use std::time::Duration;
 
-use billing_client::{AcquireOptions, Failure, FencingToken, Rejection, SessionOptions, v1};
-use futures::{FutureExt, future::join_all};
+use billing_client::{AcquireOptions, Failure, FencingToken, Rejection, v1};
+use futures::{FutureExt, future::try_join_all};
 
-use crate::fake::{Fake, Fault, eventually, kind, soon};
+use crate::fake::{Fake, Fault, SECOND, assert_matches, eventually, session_with_ttl, soon};
 
 const TTL: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn all_requests_to_a_node_share_one_stream() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let session = client.session("ana").await?;
     let ids: Vec<String> = (0..50).map(|nth| format!("inv-{nth}")).collect();
     let acquired = ids.iter().map(|id| session.acquire(id));
-    let guards = join_all(acquired)
-        .await
-        .into_iter()
-        .collect::<Result<Vec<_>, _>>()?;
+    let guards = try_join_all(acquired).await?;
     for guard in guards {
         assert!(guard.release().await?);
     }
@@ -47,7 +43,7 @@ async fn a_node_without_a_pipeline_gets_each_request_as_a_call() -> anyhow::Resu
     let client = fake.client()?;
     // This also works for a request that is never repeated.
     let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
-    assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
+    assert_matches!(refused, Err(Failure::Rejected(_)));
     let session = client.session("ana").await?;
     let guard = session.acquire("inv-7").await?;
     assert!(guard.release().await?);
@@ -67,16 +63,13 @@ async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow:
     let read = client.get_invoice("inv-7", false);
     tokio::pin!(begin, read);
     fake.fail_always("GetInvoice", Some(Fault::Hang));
-    let both_asked = || async {
-        eventually("both are on their way", || {
-            Ok(fake.count("BeginCharge") == 1 && fake.count("GetInvoice") >= 1)
-        })
-        .await
-    };
+    let both_asked = eventually("both are on their way", || {
+        Ok(fake.count("BeginCharge") == 1 && fake.count("GetInvoice") >= 1)
+    });
     tokio::select! {
         begun = &mut begin => panic!("{begun:?}"),
         read = &mut read => panic!("{read:?}"),
-        asked = both_asked() => asked?,
+        asked = both_asked => asked?,
     }
     fake.fail_always("GetInvoice", None);
     fake.fail_next("GetLease", [Fault::LoseReply]);
@@ -85,25 +78,18 @@ async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow:
     })
     .await?;
     assert!(lease?.is_none(), "a read is repeated");
-    assert_eq!(
-        begun.as_ref().map_err(kind).err(),
-        Some("unknown"),
-        "never repeated: {begun:?}"
-    );
+    // The change is never repeated.
+    assert_matches!(begun, Err(Failure::Unknown(_)));
     assert_eq!(fake.count("BeginCharge"), 1);
-    let read = read.map_err(|failure| failure.rejection().cloned());
-    assert!(
-        matches!(read, Err(Some(Rejection::NotFound { .. }))),
-        "its repeat was answered: {read:?}"
-    );
+    // The repeat of the read was answered.
+    assert_matches!(read, Err(Failure::Rejected(Rejection::NotFound { .. })));
     assert!(fake.count("Pipeline") >= 2, "another stream");
     Ok(())
 }
 
 #[tokio::test]
 async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(3)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(3)?;
     let session = client.session("ana").await?;
     let before = fake.nodes_called("Pipeline");
     let next = (before[0] + 1) % 3;
@@ -121,10 +107,8 @@ async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow
 async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
     let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;
-    let short = Duration::from_secs(5);
-    let session = client
-        .open_session(SessionOptions::new("ana", short))
-        .await?;
+
+    let session = session_with_ttl(&client, 5 * SECOND).await?;
     // Far more than may be unanswered at once, and the node answers none of them.
     fake.fail_always("GetLease", Some(Fault::Hang));
     let reads: Vec<_> = (0..6_000)
@@ -147,8 +131,7 @@ async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn requests_are_answered_while_another_waits_for_a_lease() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let session = client.session("ana").await?;
     let held = session.acquire("inv-7").await?;
     let waits = session.acquire_with("inv-7", AcquireOptions::wait(TTL));
@@ -168,8 +151,7 @@ async fn requests_are_answered_while_another_waits_for_a_lease() -> anyhow::Resu
 
 #[tokio::test]
 async fn a_dropped_wait_is_withdrawn() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let session = client.session("ana").await?;
     let _held = session.acquire("inv-7").await?;
     // The session's own withdrawal fails, so only the cancellation over the stream is left.
@@ -189,8 +171,7 @@ async fn a_dropped_wait_is_withdrawn() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn the_stream_ends_with_the_last_client() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     client.get_lease("inv-7", false).await?;
     assert_eq!(fake.pipelines_ended(), 0);
     drop(client);
@@ -199,12 +180,11 @@ async fn the_stream_ends_with_the_last_client() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_request_that_is_too_large_is_not_sent_and_breaks_nothing() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     client.get_lease("inv-7", false).await?;
     let huge = "x".repeat(5 << 20);
     let refused = client.get_lease(&huge, false).await;
-    assert_eq!(refused.as_ref().map_err(kind).err(), Some("not applied"));
+    assert_matches!(refused, Err(Failure::NotApplied(_)));
     client.get_lease("inv-7", false).await?;
     assert_eq!(fake.nodes_called("Pipeline"), [0]);
     Ok(())
@@ -212,8 +192,7 @@ async fn a_request_that_is_too_large_is_not_sent_and_breaks_nothing() -> anyhow:
 
 #[tokio::test]
 async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let ana = client.session("ana").await?;
     let ben = client.session("ben").await?;
     let held = ben.acquire("inv-2").await?;
@@ -221,10 +200,9 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
     let ids = ["inv-1", "inv-2", "inv-3"];
     let mut results = ana.acquire_each(&ids, options).await?;
     assert_eq!(results.len(), 3);
-    assert!(
-        matches!(&results[1], Err(Failure::Rejected(Rejection::HeldByOther { holder, .. })) if holder.as_str() == "ben"),
-        "{:?}",
-        results[1]
+    assert_matches!(
+        results[1],
+        Err(Failure::Rejected(Rejection::HeldByOther { holder, .. })) if holder.as_str() == "ben"
     );
     let third = results.remove(2)?;
     assert_eq!(third.invoice_id(), "inv-3");
@@ -234,9 +212,9 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
     assert!(ana.acquire_each(&ids[..0], options).await?.is_empty());
     let many = vec!["inv-1"; 1_001];
     let refused = ana.acquire_each(&many, options).await;
-    assert!(
-        matches!(&refused, Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) if field == "items"),
-        "{refused:?}"
+    assert_matches!(
+        refused,
+        Err(Failure::Rejected(Rejection::InvalidArgument { field, .. })) if field == "items"
     );
     drop(held);
     Ok(())
@@ -245,8 +223,7 @@ async fn a_batch_returns_a_guard_or_the_holder_for_each_invoice() -> anyhow::Res
 #[tokio::test]
 async fn a_batch_whose_response_is_lost_is_repeated_and_gets_the_same_leases() -> anyhow::Result<()>
 {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let item = |id: &str| v1::AcquireLeaseRequest {
         invoice_id: id.into(),
         holder: "ana".into(),
@@ -270,12 +247,9 @@ async fn a_batch_whose_response_is_lost_is_repeated_and_gets_the_same_leases() -
     let renewed = client
         .renew_leases(leases.iter().map(renew).collect())
         .await?;
-    assert!(
-        renewed
-            .iter()
-            .all(|one| matches!(one, Ok(lease) if lease.expires_in_ms > 30_000)),
-        "{renewed:?}"
-    );
+    for one in renewed {
+        assert_matches!(one, Ok(lease) if lease.expires_in_ms > 30_000);
+    }
     let release = |lease: &v1::Lease| v1::ReleaseLeaseRequest {
         invoice_id: lease.invoice_id.clone(),
         token: lease.token,
@@ -284,9 +258,6 @@ async fn a_batch_whose_response_is_lost_is_repeated_and_gets_the_same_leases() -
     let released = client
         .release_leases(leases.iter().map(release).collect())
         .await?;
-    assert!(
-        released.iter().all(|one| matches!(one, Ok(true))),
-        "{released:?}"
-    );
+    assert_matches!(released[..], [Ok(true), Ok(true)]);
     Ok(())
 }

@@ -5,17 +5,13 @@ use std::time::Duration;
 use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
 use billing_core::{CloseSession, Command};
 
-use crate::fake::{Fault, both_ways, eventually, soon};
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::fake::{Fault, SECOND, assert_matches, both_ways, eventually, session_with_ttl, soon};
 
 #[test]
 fn a_session_outlives_its_ttl_while_keep_alives_arrive() -> anyhow::Result<()> {
     both_ways(2, async |fake| {
         let client = fake.client()?;
-        let session = client
-            .open_session(SessionOptions::new("ana", SECOND))
-            .await?;
+        let session = session_with_ttl(&client, SECOND).await?;
         let guard = session.acquire("inv-7", AcquireOptions::default()).await?;
         // Every second keep-alive fails.
         let faults = [
@@ -42,9 +38,7 @@ fn without_keep_alives_the_guard_is_lost_before_the_cluster_grants_the_lease_aga
     for fault in [Fault::Hang, Fault::LoseRequest, Fault::NotApplied] {
         both_ways(1, async |fake| {
             let client = fake.client()?;
-            let session = client
-                .open_session(SessionOptions::new("ana", SECOND))
-                .await?;
+            let session = session_with_ttl(&client, SECOND).await?;
             let guard = session.acquire("inv-7", AcquireOptions::default()).await?;
             fake.fail_always("KeepAlive", Some(fault.clone()));
             let loss = soon("the loss", guard.lost()).await?;
@@ -79,10 +73,7 @@ fn after_a_suspend_the_session_is_lost_at_once_and_a_new_one_can_be_opened() -> 
         assert!(!guard.is_valid());
         assert_eq!(soon("the signal", lost).await?, Loss::Expired);
         let refused = session.acquire("inv-8").await;
-        assert!(
-            matches!(refused, Err(Failure::NotApplied(_))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Failure::NotApplied(_)));
         assert_eq!(fake.lease("inv-8")?, None, "not even asked");
 
         let anew = client.session("ana").await?;
@@ -95,10 +86,7 @@ fn after_a_suspend_the_session_is_lost_at_once_and_a_new_one_can_be_opened() -> 
 #[test]
 fn a_session_that_the_cluster_ended_is_lost_with_its_reason() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
-        let session = fake
-            .client()?
-            .open_session(SessionOptions::new("ana", SECOND))
-            .await?;
+        let session = session_with_ttl(&fake.client()?, SECOND).await?;
         let guard = session.acquire("inv-7", AcquireOptions::default()).await?;
         fake.ledger.apply(Command::CloseSession(CloseSession {
             session: session.id(),
@@ -109,12 +97,9 @@ fn a_session_that_the_cluster_ended_is_lost_with_its_reason() -> anyhow::Result<
         assert_eq!(soon("the next beat", guard.lost()).await?, ended);
         assert_eq!(session.lost().await, ended);
         let refused = session.acquire("inv-8", AcquireOptions::default()).await;
-        assert!(
-            matches!(
-                refused,
-                Err(Failure::Rejected(Rejection::SessionEnded { .. }))
-            ),
-            "{refused:?}"
+        assert_matches!(
+            refused,
+            Err(Failure::Rejected(Rejection::SessionEnded { .. }))
         );
         Ok(())
     })
@@ -169,9 +154,7 @@ fn a_repeated_open_counts_the_time_that_the_cluster_has_left() -> anyhow::Result
         let client = fake.client()?;
         let before = client.env().clock.boottime();
         fake.fail_next("OpenSession", [Fault::LoseReply, Fault::NotApplied]);
-        let session = client
-            .open_session(SessionOptions::new("ana", 10 * SECOND))
-            .await?;
+        let session = session_with_ttl(&client, 10 * SECOND).await?;
         assert_eq!(fake.count("OpenSession"), 3);
         assert!(session.valid_until() >= before + Duration::from_millis(9_700));
         assert!(

@@ -6,7 +6,7 @@ use billing_client::{Failure, Submitted, v1};
 use futures::TryStreamExt;
 use tonic::Status;
 
-use crate::fake::{Fake, Fault, invoice};
+use crate::fake::{Fake, Fault, assert_matches, invoice};
 
 fn invoices(count: usize) -> impl Iterator<Item = v1::Invoice> {
     (0..count).map(|nth| invoice(&format!("inv-{nth:05}")))
@@ -14,8 +14,7 @@ fn invoices(count: usize) -> impl Iterator<Item = v1::Invoice> {
 
 #[tokio::test]
 async fn progress_counts_acknowledged_invoices() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (_fake, client) = Fake::with_client(1)?;
     let mut seen = Vec::new();
     let done = client
         .submit_invoices(invoices(2_500), |sum| seen.push(sum.acknowledged()))
@@ -34,17 +33,16 @@ async fn progress_counts_acknowledged_invoices() -> anyhow::Result<()> {
 #[tokio::test]
 async fn bad_invoices_are_refused_with_their_position_and_good_ones_are_kept() -> anyhow::Result<()>
 {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (_fake, client) = Fake::with_client(1)?;
     let spoiled = invoices(2_100).enumerate().map(|(nth, mut invoice)| {
         match nth {
             3 => invoice.currency = "XXX".into(),
             1_500 => invoice.amount_minor = 0,
-            2_050 => invoice.invoice_id = "inv-00000".into(),
+            2_050 => {
+                invoice.invoice_id = "inv-00000".into();
+                invoice.amount_minor = 7;
+            }
             _ => {}
-        }
-        if nth == 2_050 {
-            invoice.amount_minor = 7;
         }
         invoice
     });
@@ -64,8 +62,7 @@ async fn bad_invoices_are_refused_with_their_position_and_good_ones_are_kept() -
 
 #[tokio::test]
 async fn a_chunk_whose_response_is_lost_is_sent_again() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(2)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(2)?;
     fake.fail_next("SubmitInvoices", [Fault::LoseReply, Fault::NotApplied]);
     let done = client.submit_invoices(invoices(10), |_| {}).await?;
     assert_eq!(done.acknowledged(), 10);
@@ -87,15 +84,14 @@ async fn a_failed_submission_keeps_the_acknowledged_invoices() -> anyhow::Result
             fake.fail_always("SubmitInvoices", Some(Fault::LoseReply));
         })
         .await;
-    assert!(matches!(failed, Err(Failure::Unknown(_))), "{failed:?}");
+    assert_matches!(failed, Err(Failure::Unknown(_)));
     assert_eq!(acknowledged, 1_000);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_list_has_no_gap_and_no_duplicate_between_pages() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let session = client.session("ana").await?;
     let mut guards = Vec::new();
     for nth in 0..7 {
@@ -114,15 +110,14 @@ async fn a_list_has_no_gap_and_no_duplicate_between_pages() -> anyhow::Result<()
         ..request
     };
     let refused = client.leases(bad).try_collect::<Vec<_>>().await;
-    assert!(matches!(refused, Err(Failure::Rejected(_))), "{refused:?}");
+    assert_matches!(refused, Err(Failure::Rejected(_)));
     Ok(())
 }
 
 #[tokio::test]
 async fn the_audit_log_continues_after_its_last_record_when_the_stream_breaks() -> anyhow::Result<()>
 {
-    let fake = Fake::in_memory(2)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(2)?;
     let broken = Fault::FailAfter(3, Status::unavailable("connection reset"));
     fake.fail_next("ReadAuditLog", [broken.clone(), broken.clone()]);
     let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;

@@ -5,7 +5,7 @@ use billing_proto::status::refused;
 use futures::{Stream, TryStreamExt};
 use tonic::Status;
 
-use crate::fake::{Fake, Fault};
+use crate::fake::{Fake, Fault, assert_matches};
 
 /// The next `count` events, without the progress items between them.
 async fn events(
@@ -35,8 +35,7 @@ async fn pairs(client: &Client, count: usize) -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_broken_watch_continues_at_another_node_without_a_gap_or_a_duplicate()
 -> anyhow::Result<()> {
-    let fake = Fake::in_memory(2)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(2)?;
     let broken = Fault::FailAfter(3, Status::unknown("the connection broke"));
     let breaks = [broken.clone(), Fault::NotApplied, broken.clone(), broken];
     fake.fail_next("WatchLeases", breaks);
@@ -65,27 +64,19 @@ async fn a_broken_watch_continues_at_another_node_without_a_gap_or_a_duplicate()
 
 #[tokio::test]
 async fn a_watch_from_a_purged_index_ends_with_the_reason() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.client()?;
+    let (fake, client) = Fake::with_client(1)?;
     let purged = refused(&Rejection::IndexPurged {
         requested: 1,
         oldest: 1_000,
     });
     fake.fail_next("WatchLeases", [Fault::FailAfter(1, purged)]);
-    let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));
-    let ended = loop {
-        match watch.try_next().await {
-            Ok(Some(_)) => {}
-            Ok(None) => anyhow::bail!("it ended without a kind"),
-            Err(failure) => break failure,
-        }
-    };
-    assert!(
-        matches!(
-            ended.rejection(),
-            Some(Rejection::IndexPurged { oldest: 1_000, .. })
-        ),
-        "{ended:?}"
+    let watch = client.watch_leases(WatchOptions::all());
+    assert_matches!(
+        watch.try_collect::<Vec<_>>().await,
+        Err(Failure::Rejected(Rejection::IndexPurged {
+            oldest: 1_000,
+            ..
+        }))
     );
     assert_eq!(fake.count("WatchLeases"), 1, "not asked again");
     Ok(())
@@ -98,6 +89,6 @@ async fn a_watch_without_a_response_ends_at_the_deadline() -> anyhow::Result<()>
     fake.fail_always("WatchLeases", Some(Fault::NotApplied));
     let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));
     let ended = watch.try_next().await;
-    assert!(matches!(ended, Err(Failure::NotApplied(_))), "{ended:?}");
+    assert_matches!(ended, Err(Failure::NotApplied(_)));
     Ok(())
 }
