@@ -48,6 +48,7 @@ pub fn check_with(config: Config, story: &str) {
     }
 }
 
+#[derive(Clone)]
 pub struct Play {
     pub ledger: Ledger,
     /// Archive every settled invoice, and go through a snapshot after every log entry.
@@ -113,7 +114,8 @@ impl Play {
         })
     }
 
-    fn tell(&mut self, story: &str) {
+    /// Plays these lines of a story.
+    pub fn tell(&mut self, story: &str) {
         for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let line = line.split("  #").next().unwrap_or(line).trim();
             if let Some(command) = line.strip_prefix("& ") {

@@ -2,12 +2,21 @@
 
 use crate::check::check;
 
-#[test]
-fn an_invoice_that_is_paid_another_way_closes_its_object() {
-    check("
+/// A story that begins with inv of 80 in ana's open attempt 1, which has the object pi_1.
+fn with_object(story: &str) {
+    check(&format!(
+        "
         from release 3
          0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
          0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+         {story}
+    "
+    ));
+}
+
+#[test]
+fn an_invoice_that_is_paid_another_way_closes_its_object() {
+    with_object("
          1s  ana settles inv/1 with token 1 declined 3ds object waits never => FAILED
          2s  objects to close                                 => []
          2s  op marks inv paid by t1                          => PAID
@@ -20,11 +29,8 @@ fn an_invoice_that_is_paid_another_way_closes_its_object() {
 
 #[test]
 fn a_cancelled_invoice_closes_its_object_and_is_not_charged_until_then() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 declined 3ds object waits never => FAILED
          2s  op cancels inv                                   => CANCELLED
          2s  objects to close                                 => [pi_1 L.1.inv]
@@ -39,10 +45,7 @@ fn a_cancelled_invoice_closes_its_object_and_is_not_charged_until_then() {
 
 #[test]
 fn a_lowered_invoice_gets_a_new_object_once_the_old_one_is_cancelled() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    with_object("
          1s  ana settles inv/1 with token 1 declined no_funds object waits 1s => PENDING
          2s  op records credit cn1 of 30 on inv               => PENDING
          2s  balance of inv                                   => PENDING, owed 50, credited 30, due 50, closing pi_1
@@ -57,10 +60,7 @@ fn a_lowered_invoice_gets_a_new_object_once_the_old_one_is_cancelled() {
 
 #[test]
 fn a_customer_who_completes_the_object_of_a_closed_invoice_causes_a_review() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    with_object("
          1s  ana settles inv/1 with token 1 declined 3ds object waits never => FAILED
          2s  op marks inv paid by t1                          => PAID
          3s  ben settles inv/1 charged pi_1                   => REVIEW
@@ -72,11 +72,8 @@ fn a_customer_who_completes_the_object_of_a_closed_invoice_causes_a_review() {
 
 #[test]
 fn an_invoice_in_review_closes_its_object() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 declined 3ds object waits never => FAILED
          2s  hook records payment pi_a of 80 in USD on inv    => REVIEW
              alarm: inv pi_a: charged with another sum than invoiced
@@ -87,11 +84,8 @@ fn an_invoice_in_review_closes_its_object() {
 
 #[test]
 fn a_challenge_that_is_completed_days_later_pays_the_invoice() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 declined 3ds object waits never => FAILED
          3d  hook settles inv/1 charged pi_1                  => PAID
          3d  objects to close                                 => []
@@ -101,10 +95,7 @@ fn a_challenge_that_is_completed_days_later_pays_the_invoice() {
 
 #[test]
 fn a_part_payment_withdraws_the_open_attempt_and_the_rest_is_charged_at_once() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    with_object("
          1s  op records transfer t1 of 30 on inv              => CHARGING
          1s  balance of inv                                   => CHARGING, owed 80, paid 30, due 50, outdated, closing pi_1
          1s  ana begins inv with token 1 charging 50 lookup   => refused: attempt 1 of invoice inv is closing: a look-up counts in 3659001 ms
@@ -128,10 +119,7 @@ fn the_status_waits_for_the_end_of_a_withdrawn_attempt() {
 
 #[test]
 fn a_waiting_debit_that_beats_a_credit_note_causes_a_review() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    with_object("
          1s  ana settles inv/1 with token 1 pending 5d        => WAITING
          2s  op records credit cn1 of 30 on inv               => IN_DOUBT
          3s  ben acquires inv for 60s                         => token 2, attempt 1 Withdrawn
@@ -144,11 +132,8 @@ fn a_waiting_debit_that_beats_a_credit_note_causes_a_review() {
 
 #[test]
 fn a_charge_that_beats_a_cancellation_is_refunded_and_a_requeue_needs_a_new_object() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  op revokes inv                                   => CHARGING
          1s  balance of inv                                   => CHARGING
          2s  ana settles inv/1 with token 1 charged pi_1      => REVIEW
@@ -200,11 +185,8 @@ fn a_late_payment_through_the_object_of_a_lowered_invoice_needs_no_key() {
 
 #[test]
 fn an_outcome_with_another_reference_than_the_object_leaves_nothing_to_close() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 charged ch_1      => PAID
          1s  objects to close                                 => []
     ",
@@ -213,11 +195,8 @@ fn an_outcome_with_another_reference_than_the_object_leaves_nothing_to_close() {
 
 #[test]
 fn an_object_that_no_worker_can_close_is_forgotten_by_an_operator() {
-    check(
+    with_object(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 declined no_funds object waits 1s => PENDING
          2s  op records transfer t1 of 30 on inv              => PENDING
          2h  op forgets pi_1 of inv                           => PENDING

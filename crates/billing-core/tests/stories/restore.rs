@@ -3,108 +3,60 @@
 
 use billing_core::*;
 
-const BORN_MS: u64 = 1_790_000_000_000;
+use crate::check::Play;
 
-fn apply(ledger: &mut Ledger, at_ms: u64, command: Command) -> Result<Reply, Rejection> {
-    let stamp = Stamp {
-        base: ClusterTime(0),
-        elapsed_ms: ledger.now().0 + 1,
-        wall: WallTime(BORN_MS + at_ms),
-        wall_jumped_ms: 0,
-    };
-    let applied = ledger.apply(stamp, &[(Actor::ledger(), command)]);
-    applied.results.into_iter().next().expect("one result")
-}
-
-fn invoice() -> InvoiceId {
-    InvoiceId::new("inv-7").expect("short")
-}
-
-fn acquire(request: u8) -> Command {
-    Command::AcquireLease(AcquireLease {
-        invoice: invoice(),
-        wait: WaitMs::new(0).expect("none"),
-        requester: Requester::Implicit {
-            request: RequestId::new([request; 16]),
-            holder: HolderId::new("ana").expect("short"),
-            ttl: TtlMs::new(1_000).expect("the shortest"),
-        },
-    })
-}
-
-fn token(reply: Result<Reply, Rejection>) -> FencingToken {
-    match reply {
-        Ok(Reply::Leased(leased)) => leased.lease.token,
-        other => panic!("not leased: {other:?}"),
-    }
+/// The token of the current lease on inv-7.
+fn token(play: &Play) -> FencingToken {
+    let lease = play.view("inv-7").and_then(|view| view.lease);
+    lease.expect("inv-7 is leased").token
 }
 
 /// A ledger whose longest TTL is the shortest there is, and its first token.
-fn founded() -> (Ledger, FencingToken) {
-    let mut ledger = Ledger::new(Config::default());
-    let bootstrap = Bootstrap {
-        ledger_id: LedgerId::new("L").expect("short"),
-        no_prior_charges: true,
-    };
-    let within = BootstrapWithin {
-        bootstrap,
-        ttl_max: TtlMs::new(1_000).expect("the shortest"),
-    };
-    apply(&mut ledger, 0, Command::BootstrapWithin(within)).expect("bootstrapped");
-    let first = token(apply(&mut ledger, 1, acquire(1)));
-    (ledger, first)
+fn founded() -> (Play, FencingToken) {
+    let mut play = Play::new(Config::default(), 1, false);
+    play.tell("0s  op bootstraps L for 1s, no prior charges => bootstrapped L");
+    play.ask(1, "ana acquires inv-7 for 1s");
+    let first = token(&play);
+    (play, first)
 }
 
-fn restore() -> Command {
-    Command::Restore(Restore {
-        reason: Evidence::new("disks lost").expect("short"),
-    })
-}
-
-/// Restores `backup` at `at_ms` and returns the ledger with its first new token.
-fn restore_and_acquire(backup: &Ledger, at_ms: u64, request: u8) -> (Ledger, FencingToken) {
-    let mut ledger = backup.clone();
-    ledger.await_restore();
-    apply(&mut ledger, at_ms, restore()).expect("restored");
-    let mut waited = ledger.grants_in_ms();
-    assert_eq!(waited, 1_000, "the longest TTL");
-    while waited > 0 {
-        apply(&mut ledger, at_ms + 1_000, Command::Tick).expect("time");
-        waited = ledger.grants_in_ms();
-    }
-    let granted = token(apply(&mut ledger, at_ms + 1_000, acquire(request)));
-    (ledger, granted)
+/// Restores `backup` when the wall clock shows `wall_ms`, and returns the ledger with its first new
+/// token. ClusterTime goes on from the backup.
+fn restore_and_acquire(backup: &Play, wall_ms: u64) -> (Play, FencingToken) {
+    let mut play = backup.clone();
+    play.ledger.await_restore();
+    let now_ms = play.ledger.now().0;
+    play.tell(&format!("0s  wall is {}ms ahead", wall_ms - now_ms));
+    assert_eq!(play.ask(now_ms, "op restores"), "restored L");
+    assert_eq!(play.ledger.grants_in_ms(), 1_000, "the longest TTL");
+    let answer = play.ask(now_ms + 1_000, "ana acquires inv-7 for 1s");
+    assert!(answer.starts_with("token"), "{answer}");
+    let granted = token(&play);
+    (play, granted)
 }
 
 #[test]
 fn a_ledger_that_awaits_its_restore_refuses_every_other_command() {
-    let (mut ledger, first) = founded();
-    ledger.await_restore();
-    assert!(ledger.awaits_restore());
-    let release = ReleaseLease::ByToken {
-        invoice: invoice(),
-        token: first,
-    };
-    let allow = AllowCharges {
-        evidence: Evidence::new("none").expect("short"),
-    };
+    let (mut play, first) = founded();
+    play.ledger.await_restore();
+    assert!(play.ledger.awaits_restore());
     for command in [
-        acquire(3),
-        Command::ReleaseLease(release),
-        Command::AllowCharges(allow),
-        Command::KeepAlive(KeepAlive {
-            session: SessionId::new([1; 16]),
-        }),
+        "ana acquires inv-7 for 1s",
+        &format!("ana releases inv-7 with token {}", first.0),
+        "op allows charges",
+        "ana keeps alive",
     ] {
-        let told = apply(&mut ledger, 5, command.clone());
-        assert_eq!(told, Err(Rejection::NotBootstrapped), "{command:?}");
+        let answer = play.ask(5, command);
+        assert_eq!(
+            answer, "refused: the ledger is not bootstrapped",
+            "{command}"
+        );
     }
-    let standing = ledger.lease(&invoice()).map(|lease| lease.token);
-    assert_eq!(standing, Some(first));
-    apply(&mut ledger, 6, restore()).expect("restored");
-    assert!(!ledger.awaits_restore());
-    assert_eq!(ledger.leases_count(), 0, "the restore ends all leases");
-    assert!(!ledger.charges_allowed());
+    assert_eq!(token(&play), first);
+    assert_eq!(play.ask(6, "op restores"), "restored L");
+    assert!(!play.ledger.awaits_restore());
+    assert_eq!(play.ledger.leases_count(), 0, "the restore ends all leases");
+    assert!(!play.ledger.charges_allowed());
 }
 
 #[test]
@@ -113,14 +65,14 @@ fn a_backup_that_is_restored_twice_grants_no_token_twice() {
     // The first restore takes place after this time, and the second one when the first has granted a
     // lease.
     for lost_after_ms in [10, 1_000, 3_600_000] {
-        let (one, granted) = restore_and_acquire(&backup, lost_after_ms, 2);
+        let (one, granted) = restore_and_acquire(&backup, lost_after_ms);
         assert!(granted > first);
-        let (_, again) = restore_and_acquire(&backup, lost_after_ms + 1_001, 2);
+        let (_, again) = restore_and_acquire(&backup, lost_after_ms + 1_001);
         assert!(
             again > granted,
             "lost after {lost_after_ms} ms: token {again} is not above {granted}"
         );
-        let (_, nested) = restore_and_acquire(&one, lost_after_ms + 1_002, 3);
+        let (_, nested) = restore_and_acquire(&one, lost_after_ms + 1_002);
         assert!(nested > granted);
     }
 }

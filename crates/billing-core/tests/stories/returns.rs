@@ -2,13 +2,22 @@
 
 use crate::check::check;
 
-#[test]
-fn a_refund_leaves_the_invoice_paid() {
-    check("
+/// A story that begins with inv of 80 paid by pi_1, in ana's attempt 1.
+fn paid(story: &str) {
+    check(&format!(
+        "
         from release 3
          0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
          0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+         {story}
+    "
+    ));
+}
+
+#[test]
+fn a_refund_leaves_the_invoice_paid() {
+    paid("
          2s  hook records refund re_1 from pi_1 on inv        => PAID
          2s  hook records refund re_1 from pi_1 on inv        => PAID
          2s  balance of inv                                   => PAID, owed 80, paid 80, refunded 80
@@ -54,11 +63,7 @@ fn a_refunded_payment_that_a_restore_forgot_is_not_charged_again() {
 
 #[test]
 fn a_dispute_of_10_is_10_and_only_an_operator_charges_it() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records dispute du_1 of 10 from pi_1 on inv => FAILED
          2s  hook records dispute du_1 of 10 from pi_1 on inv => FAILED
          2s  balance of inv                                   => FAILED, owed 80, paid 70, disputed 10, due 10
@@ -75,11 +80,7 @@ fn a_dispute_of_10_is_10_and_only_an_operator_charges_it() {
 
 #[test]
 fn a_returned_debit_pays_nothing_and_stays_struck() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records dispute du_1 from pi_1 on inv       => FAILED
          3s  hook settles inv/1 charged pi_1                  => FAILED
          3s  hook records payment pi_1 of 80 on inv           => FAILED
@@ -90,12 +91,8 @@ fn a_returned_debit_pays_nothing_and_stays_struck() {
 
 #[test]
 fn a_struck_payment_ends_no_lease() {
-    check(
+    paid(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  op strikes pi_1 of inv                           => FAILED
          2s  op retries inv                                   => PENDING
          3s  ben acquires inv for 60s                         => token 2
@@ -106,11 +103,7 @@ fn a_struck_payment_ends_no_lease() {
 
 #[test]
 fn refunds_and_disputes_need_their_payment_and_are_capped_at_its_amount() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records refund re_1 of 10 from pi_9 on inv  => refused: payment_id must be that of a recorded payment
          2s  hook records refund re_1 of 10 in USD from pi_1 on inv => refused: currency must be that of the payment
          3s  hook records refund re_1 of 50 from pi_1 on inv  => PAID
@@ -124,12 +117,8 @@ fn refunds_and_disputes_need_their_payment_and_are_capped_at_its_amount() {
 
 #[test]
 fn a_dispute_of_the_second_payment_ends_the_review() {
-    check(
+    paid(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  hook records payment pi_a of 80 on inv           => REVIEW
              alarm: inv pi_a: charged a second time
          3s  hook records dispute du_1 from pi_a on inv       => PAID
@@ -139,11 +128,7 @@ fn a_dispute_of_the_second_payment_ends_the_review() {
 
 #[test]
 fn a_refunded_overpayment_does_not_stand_in_for_a_payment_that_the_bank_takes_back() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records payment pi_a of 80 on inv           => REVIEW
              alarm: inv pi_a: charged a second time
          3s  hook records refund re_1 from pi_a on inv        => PAID
@@ -168,11 +153,7 @@ fn a_refund_that_fails_is_struck_and_the_excess_is_back() {
 
 #[test]
 fn the_refund_of_a_struck_payment_hides_no_later_excess() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records refund re_1 from pi_1 on inv        => PAID
          3s  op strikes pi_1 of inv                           => FAILED
          4s  op records transfer t1 of 100 on inv             => REVIEW
@@ -183,11 +164,7 @@ fn the_refund_of_a_struck_payment_hides_no_later_excess() {
 
 #[test]
 fn only_an_operators_word_that_the_invoice_is_paid_brings_a_struck_payment_back() {
-    check("
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
+    paid("
          2s  hook records dispute du_1 from pi_1 on inv       => FAILED
          3s  op strikes du_1 of inv                           => refused: reference must be no dispute of a struck payment: if pi_1 stands, mark the invoice as paid with it
          3s  op records transfer pi_1 of 80 on inv            => refused: entry_id must be new: an entry with this id was struck
@@ -197,12 +174,8 @@ fn only_an_operators_word_that_the_invoice_is_paid_brings_a_struck_payment_back(
 
 #[test]
 fn a_struck_dispute_of_a_part_pays_the_invoice_again() {
-    check(
+    paid(
         "
-        from release 3
-         0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
-         1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  hook records dispute du_1 of 10 from pi_1 on inv => FAILED
          3s  op strikes du_1 of inv                           => PAID
     ",

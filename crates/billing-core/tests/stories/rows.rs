@@ -2,6 +2,20 @@
 
 use crate::check::check;
 
+/// A story that begins with a row of 80 in ana's open attempt 1, which has the object pi_1.
+fn charging_row(story: &str) {
+    check(&format!(
+        "
+        from release 3
+         0s  db reports inv of 80                             => submitted
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
+         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+         {story}
+    "
+    ));
+}
+
 #[test]
 fn a_row_is_corrected_until_the_first_attempt() {
     check("
@@ -18,12 +32,7 @@ fn a_row_is_corrected_until_the_first_attempt() {
 
 #[test]
 fn a_row_that_falls_after_a_decline_is_charged_the_rest() {
-    check("
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    charging_row("
          1s  ana settles inv/1 with token 1 declined no_funds object waits 1s => PENDING
          2s  db reports inv of 50 to other                    => refused: invoice inv was submitted with customer_id cus-1, not other; its amount and due date can be corrected until the first charge attempt
          2s  db reports inv of 50 in USD                      => refused: invoice inv was submitted with currency EUR, not USD; its amount and due date can be corrected until the first charge attempt
@@ -99,13 +108,8 @@ fn a_full_payment_pays_a_row_unless_its_amount_is_a_remainder() {
 
 #[test]
 fn a_closed_row_cancels_its_invoice_until_that_is_requeued() {
-    check(
+    charging_row(
         "
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  db reports inv of 80 closed                      => corrected
          1s  balance of inv                                   => CHARGING, outdated, closing pi_1
          2s  ana settles inv/1 with token 1 cancelled pi_1    => CANCELLED
@@ -119,13 +123,8 @@ fn a_closed_row_cancels_its_invoice_until_that_is_requeued() {
 
 #[test]
 fn a_charge_that_beats_a_closed_row_causes_a_review() {
-    check(
+    charging_row(
         "
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  db reports inv of 80 closed                      => corrected
          2s  ana settles inv/1 with token 1 charged pi_1      => REVIEW
              alarm: inv pi_1: charged although cancelled
@@ -136,13 +135,8 @@ fn a_charge_that_beats_a_closed_row_causes_a_review() {
 
 #[test]
 fn a_row_does_not_reopen_a_paid_invoice() {
-    check(
+    charging_row(
         "
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  db reports inv of 80                             => unchanged
          2s  db reports inv of 120                            => unchanged
@@ -154,12 +148,7 @@ fn a_row_does_not_reopen_a_paid_invoice() {
 
 #[test]
 fn a_closed_row_that_lacks_our_payment_says_that_it_was_not_owed() {
-    check("
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    charging_row("
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  db reports inv of 80 closed table crm            => refused: source must be shop, the table of this invoice
          2s  db reports inv of 80 closed                      => corrected
@@ -170,12 +159,7 @@ fn a_closed_row_that_lacks_our_payment_says_that_it_was_not_owed() {
 
 #[test]
 fn a_row_that_falls_after_a_dispute_may_count_our_own_payment() {
-    check("
-        from release 3
-         0s  db reports inv of 80                             => submitted
-         0s  ana acquires inv for 60s                         => token 1
-         0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
-         0s  ana attaches pi_1 to inv with token 1            => attached pi_1
+    charging_row("
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  hook records dispute du_1 of 40 from pi_1 on inv => FAILED
          3s  db reports inv of 40                             => corrected
