@@ -10,9 +10,9 @@ use billing_core::{
 use billing_gate::{BegunAttempt, Endpoint, Gate, LedgerPort, LocalLedger, Receipt};
 use billing_proto::Failure;
 
-use crate::earlier::{BY_CARD, VISA, invoiced};
+use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};
-use crate::world::{Desk, World, id, summary};
+use crate::world::{Desk, VISA, World, id, summary};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -58,10 +58,7 @@ pub fn retry(world: &World) {
         reason: None,
         only_waiting: false,
     };
-    world
-        .desk
-        .apply(Command::RetryInvoice(retry))
-        .expect("retried");
+    world.desk.accept(Command::RetryInvoice(retry));
 }
 
 #[tokio::test]
@@ -73,7 +70,7 @@ async fn the_remainder_is_charged_once_after_part_payments() {
             (&[750, 750], Status::Paid, &[750, 750]),
             (&[1000, 1000], Status::Review, &[1000, 1000]),
         ] {
-            let (world, customer) = invoiced(false).await;
+            let (world, customer, _) = invoiced(false).await;
             for part in parts {
                 pay(&world, &customer, *part, "").await;
             }
@@ -91,9 +88,8 @@ async fn the_remainder_is_charged_once_after_part_payments() {
 
 #[tokio::test]
 async fn a_part_payment_after_a_decline_replaces_the_object() {
-    let (world, customer) = invoiced(true).await;
+    let (world, customer, gate) = invoiced(true).await;
     pay(&world, &customer, 400, "").await;
-    let gate = world.gate_of_customer(&customer, VISA);
     assert_eq!(
         collect(&world, &gate).await,
         (Status::Paid, vec![400, 1100])
@@ -105,9 +101,8 @@ async fn a_part_payment_after_a_decline_replaces_the_object() {
 #[tokio::test]
 async fn a_guests_payment_counts_unless_it_names_another_customer() {
     for (named, books) in [("ana", vec![1500]), ("ben", vec![1500, 1500])] {
-        let (world, customer) = invoiced(false).await;
+        let (world, _, gate) = invoiced(false).await;
         let paid = pay(&world, "", 1500, &format!("&metadata[customer_id]={named}")).await;
-        let gate = world.gate_of_customer(&customer, VISA);
         assert_eq!(collect(&world, &gate).await, (Status::Paid, books));
         assert!(matches!(record(&world, &paid).await, Receipt::Ignored(_)));
     }
@@ -120,7 +115,7 @@ async fn an_account_without_search_is_charged_and_a_failed_search_is_repeated() 
         (403, "charged: PAID"),
         (500, "not handled"),
     ] {
-        let (world, customer) = invoiced(false).await;
+        let (world, customer, _) = invoiced(false).await;
         let error = serde_json::json!({ "type": "invalid_request_error" });
         let proxy = Proxy::start(&world, Script::Reject("/search", status, error)).await;
         let gate = proxy.gate(&world, "stripe", &customer, VISA);
@@ -130,10 +125,9 @@ async fn an_account_without_search_is_charged_and_a_failed_search_is_repeated() 
 
 #[tokio::test]
 async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, gate) = invoiced(false).await;
     let paid = pay(&world, &customer, 1500, "").await;
     refund(&world, &paid, 1500).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     assert_eq!(collect(&world, &gate).await, (Status::Paid, vec![1500]));
     assert_eq!(world.view("inv-1").balance.refunded, 1500);
 
@@ -142,10 +136,7 @@ async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
         reference: Reference::new(&paid).expect("an id"),
         evidence: Evidence::new("paid with the wrong card").expect("a text"),
     };
-    world
-        .desk
-        .apply(Command::StrikePayment(strike))
-        .expect("struck");
+    world.desk.accept(Command::StrikePayment(strike));
     retry(&world);
     assert_eq!(
         collect(&world, &gate).await,
@@ -157,10 +148,9 @@ async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
 async fn what_the_bank_took_back_pays_nothing_even_if_the_holder_dies_before_it_records_that() {
     for (lost, books) in [(1500, vec![1500]), (300, vec![1500, 300])] {
         for (declined, dies) in [(false, false), (false, true), (true, true)] {
-            let (world, customer) = invoiced(declined).await;
+            let (world, customer, gate) = invoiced(declined).await;
             let paid = pay(&world, &customer, 1500, "").await;
             lose_dispute(&world, &paid, lost).await;
-            let gate = world.gate_of_customer(&customer, VISA);
             if dies {
                 world.dies_at("before_return", &gate, "inv-1").await;
                 assert_eq!(world.view("inv-1").balance.due, 0);
@@ -174,8 +164,7 @@ async fn what_the_bank_took_back_pays_nothing_even_if_the_holder_dies_before_it_
 
 #[tokio::test]
 async fn a_lost_dispute_is_owed_again_and_charged_only_after_a_retry() {
-    let (world, customer) = invoiced(false).await;
-    let gate = world.gate_of_customer(&customer, VISA);
+    let (world, _, gate) = invoiced(false).await;
     world.check_paid_once(&gate, "inv-1").await;
     let paid = world.reference("inv-1");
     lose_dispute(&world, &paid, 300).await;
@@ -191,7 +180,7 @@ async fn a_lost_dispute_is_owed_again_and_charged_only_after_a_retry() {
 
 #[tokio::test]
 async fn a_debit_that_was_returned_before_its_look_up_does_not_leave_the_invoice_paid() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, _) = invoiced(false).await;
     let gate = world.gate_of_customer(&customer, "pm_usBankAccount");
     world.check(&gate, "inv-1", "pending: WAITING").await;
     world.clock.advance(4 * DAY);
@@ -202,7 +191,7 @@ async fn a_debit_that_was_returned_before_its_look_up_does_not_leave_the_invoice
 
 #[tokio::test]
 async fn a_returned_debit_pays_nothing_if_the_holder_dies_or_cannot_read_the_disputes() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, _) = invoiced(false).await;
     let gate = world.gate_of_customer(&customer, "pm_usBankAccount");
     world.check(&gate, "inv-1", "pending: WAITING").await;
     world.clock.advance(4 * DAY);
@@ -224,7 +213,7 @@ async fn a_returned_debit_pays_nothing_if_the_holder_dies_or_cannot_read_the_dis
 
 #[tokio::test]
 async fn a_refund_of_the_excess_ends_the_review_until_it_fails() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, _) = invoiced(false).await;
     let paid = pay(&world, &customer, 2000, "").await;
     record(&world, &paid).await;
     assert_eq!(world.status("inv-1"), Status::Review);
@@ -241,7 +230,7 @@ async fn a_refund_of_the_excess_ends_the_review_until_it_fails() {
 
 #[tokio::test]
 async fn a_refund_that_fails_while_it_is_being_recorded_does_not_count() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, _) = invoiced(false).await;
     let paid = pay(&world, &customer, 2000, "").await;
     let path = format!("/_config/fail_refund/{}", refund(&world, &paid, 500).await);
     let provider = world.sandbox.witness();
@@ -254,8 +243,7 @@ async fn a_refund_that_fails_while_it_is_being_recorded_does_not_count() {
 #[tokio::test]
 async fn a_payment_has_the_date_of_its_charge() {
     for ours in [true, false] {
-        let (world, customer) = invoiced(true).await;
-        let gate = world.gate_of_customer(&customer, VISA);
+        let (world, customer, gate) = invoiced(true).await;
         if ours {
             let debit = world.gate_of_customer(&customer, "pm_usBankAccount");
             world.check(&debit, "inv-1", "pending: WAITING").await;
@@ -300,7 +288,7 @@ async fn an_unknown_invoice_gets_only_a_payment_with_this_ledgers_key() {
 async fn a_restored_ledger_adopts_its_own_refunded_payment() {
     for profile in ["stripe", "stripe-charges"] {
         for keys_forgotten in [false, true] {
-            let (lost, customer) = invoiced(false).await;
+            let (lost, customer, _) = invoiced(false).await;
             let proxy = Proxy::start(&lost, Script::Forward).await;
             let gate = proxy.gate(&lost, profile, &customer, VISA);
             lost.check_paid_once(&gate, "inv-1").await;
@@ -322,7 +310,7 @@ async fn a_restored_ledger_adopts_its_own_refunded_payment() {
 /// The backup lacks a transfer of 500, so the ledger cannot know that nothing is due.
 #[tokio::test]
 async fn a_key_that_paid_another_amount_before_the_restore_leads_to_a_review() {
-    let (lost, customer) = invoiced(false).await;
+    let (lost, customer, _) = invoiced(false).await;
 
     let first_key = "&metadata[customer_id]=ana&metadata[idempotency_key]=test.1.inv-1";
     pay(&lost, &customer, 1000, first_key).await;
@@ -353,20 +341,18 @@ async fn a_key_that_was_declined_with_another_amount_before_the_restore_costs_no
 
 #[tokio::test]
 async fn nothing_is_charged_while_another_payment_cannot_be_recorded() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, gate) = invoiced(false).await;
     for number in 0..64 {
         world.transfer(&format!("t-{number}"), 1);
     }
     pay(&world, &customer, 400, "").await;
-    let gate = world.gate_of_customer(&customer, VISA);
     assert_eq!(collect(&world, &gate).await.1, [400]);
 }
 
 #[tokio::test]
 async fn the_cache_hides_no_dispute_and_no_later_payment() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, gate) = invoiced(false).await;
     let first = pay(&world, &customer, 400, "").await;
-    let gate = world.gate_of_customer(&customer, VISA);
     world.check(&gate, "inv-1", "not handled").await;
     world.clock.advance(Duration::from_secs(60));
     lose_dispute(&world, &first, 100).await;
@@ -427,14 +413,11 @@ async fn a_port_without_balances_charges_and_hands_a_part_payment_to_an_operator
         (400, "charged earlier: REVIEW", 400),
         (1500, "charged earlier: PAID", 1500),
     ] {
-        let (world, customer) = invoiced(false).await;
+        let (world, customer, gate) = invoiced(false).await;
         if paid > 0 {
             pay(&world, &customer, paid, "").await;
         }
-        let (gate, held) = (
-            world.gate_of_customer(&customer, VISA),
-            world.lease("inv-1"),
-        );
+        let held = world.lease("inv-1");
         let outcome = gate
             .charge(&Released(&world.desk), &held, &held.bill, None)
             .await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use billing_core::InvoiceStatus;
 use billing_gate::Gate;
-use billing_sandbox::{Faults, Settings};
+use billing_sandbox::Faults;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::Notify;
@@ -38,10 +38,9 @@ async fn random_faults_never_charge_an_invoice_twice() {
             forget_declines: seed % 2 == 1,
             ..frequent_faults()
         };
-        let world = World::with(Settings {
-            seed,
-            faults,
-            ..Settings::default()
+        let world = World::with(|settings| {
+            settings.seed = seed;
+            settings.faults = faults;
         })
         .await;
         let gate = || world.gate("pm_card_visa");
@@ -76,11 +75,10 @@ async fn one_charge_by_key_while_keys_are_kept_and_at_most_one_without() {
             forget_declines: !sticky,
             ..frequent_faults()
         };
-        let world = World::with(Settings {
-            seed,
-            faults,
-            key_retention: KEY_RETENTION,
-            ..Settings::default()
+        let world = World::with(|settings| {
+            settings.seed = seed;
+            settings.faults = faults;
+            settings.key_retention = KEY_RETENTION;
         })
         .await;
         let gate = || promises.gate(&world, "tok_visa");

@@ -7,16 +7,12 @@ use billing_core::InvoiceStatus;
 use billing_env::Env;
 use billing_gate::{Endpoint, Gate, GateConfig, GateError, Outcome, Payers, Profile};
 use billing_gate::{SHIPPED, SecretKey};
-use billing_sandbox::Settings;
 
-use crate::world::{World, everyone};
-
-const VISA: &str = "pm_card_visa";
+use crate::world::{VISA, World, everyone};
 
 #[tokio::test]
 async fn a_due_invoice_is_charged_once_and_its_reference_is_the_object() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     world.check_paid_once(&world.gate(VISA), "inv-1").await;
     assert!(world.reference("inv-1").starts_with("pi_"));
     assert!(world.try_lease("inv-1").is_none(), "nothing is left to do");
@@ -24,8 +20,7 @@ async fn a_due_invoice_is_charged_once_and_its_reference_is_the_object() {
 
 #[tokio::test]
 async fn a_soft_decline_is_tried_again_on_the_same_object() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let poor = world.gate("pm_card_visa_chargeDeclinedInsufficientFunds");
     world.check(&poor, "inv-1", "declined: PENDING").await;
     // The customer has another card now. A new attempt may have another fingerprint.
@@ -42,8 +37,7 @@ async fn a_hard_decline_fails_the_invoice() {
         // The customer is not there to authenticate.
         "pm_card_authenticationRequired",
     ] {
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         world
             .check(&world.gate(card), "inv-1", "declined: FAILED")
             .await;
@@ -67,11 +61,7 @@ pub async fn check_bank_debits(gate: impl Fn(&World, &str) -> Gate) {
         ),
     ] {
         println!("{method}");
-        let world = World::with(Settings {
-            processing: Duration::from_secs(600),
-            ..Settings::default()
-        })
-        .await;
+        let world = World::with(|settings| settings.processing = Duration::from_secs(600)).await;
         world.submit("inv-1");
         let gate = gate(&world, method);
         world.check(&gate, "inv-1", "pending: WAITING").await;
@@ -86,8 +76,7 @@ pub async fn check_bank_debits(gate: impl Fn(&World, &str) -> Gate) {
 
 #[tokio::test]
 async fn a_customer_without_a_payment_method_is_waited_for() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate_with("", |config| {
         config.payers = Payers::Listed(Default::default())
     });
@@ -141,8 +130,7 @@ async fn a_profile_without_a_provider_and_a_live_key_in_plain_text_are_refused()
 
 #[tokio::test]
 async fn a_provider_that_is_not_there_leaves_no_doubt_and_uses_up_no_attempt() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let stopped = World::new().await.sandbox;
     let address = stopped.local_addr().to_string();
     let stopped = Arc::into_inner(stopped).expect("no other owner");

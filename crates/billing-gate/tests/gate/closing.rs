@@ -8,9 +8,9 @@ use billing_gate::{Closed, Gate, Outcome};
 use billing_proto::v1;
 
 use crate::balances::{collect, lose_dispute, retry};
-use crate::earlier::{BY_CARD, VISA, invoiced};
+use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};
-use crate::world::World;
+use crate::world::{VISA, World};
 
 /// Closes the object of `inv-1`, which the ledger must have marked for that.
 async fn close(world: &World, gate: &Gate) -> Closed {
@@ -37,7 +37,7 @@ async fn a_transfer_after_the_attempt_began_stops_the_old_amount() {
         ("stripe", true),
         ("stripe-charges", false),
     ] {
-        let (world, customer) = invoiced(declined).await;
+        let (world, customer, _) = invoiced(declined).await;
         let proxy = Proxy::start(&world, Script::Forward).await;
         let gate = proxy.gate(&world, profile, &customer, VISA);
         let transfer = async { world.transfer("t-1", 500) };
@@ -56,8 +56,7 @@ async fn a_transfer_after_the_attempt_began_stops_the_old_amount() {
 
 #[tokio::test]
 async fn a_charge_without_an_answer_is_not_sent_again_after_a_transfer() {
-    let (world, customer) = invoiced(false).await;
-    let gate = world.gate_of_customer(&customer, VISA);
+    let (world, customer, gate) = invoiced(false).await;
     let proxy = Proxy::start(
         &world,
         Script::Reject("/confirm", 503, serde_json::json!({})),
@@ -76,7 +75,7 @@ async fn a_charge_without_an_answer_is_not_sent_again_after_a_transfer() {
 
 #[tokio::test]
 async fn a_debit_of_the_old_amount_that_succeeds_leaves_the_excess_to_refund() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, _) = invoiced(false).await;
     let gate = world.gate_of_customer(&customer, "pm_usBankAccount");
     world.check(&gate, "inv-1", "pending: WAITING").await;
     world.transfer("t-1", 500);
@@ -92,12 +91,11 @@ async fn the_object_of_a_paid_invoice_is_cancelled_or_its_payment_is_recorded() 
         (false, Closed::Cancelled, Status::Paid),
         (true, Closed::Paid, Status::Review),
     ] {
-        let (world, customer) = invoiced(true).await;
+        let (world, _, gate) = invoiced(true).await;
         world.transfer("t-1", 1500);
         if completed {
             complete_challenge(&world).await;
         }
-        let gate = world.gate_of_customer(&customer, VISA);
         assert_eq!(close(&world, &gate).await, closed);
         world.assert_charged("inv-1", status, usize::from(completed));
         assert!(!world.view("inv-1").closing_object);
@@ -107,11 +105,10 @@ async fn the_object_of_a_paid_invoice_is_cancelled_or_its_payment_is_recorded() 
 
 #[tokio::test]
 async fn a_payment_that_an_operator_recorded_by_its_charge_counts_once() {
-    let (world, customer) = invoiced(true).await;
+    let (world, _, gate) = invoiced(true).await;
     complete_challenge(&world).await;
     let charge = world.intents("latest_charge").await.remove(0);
     world.transfer(charge.as_str().expect("an id"), 1500);
-    let gate = world.gate_of_customer(&customer, VISA);
     assert_eq!(close(&world, &gate).await, Closed::Paid);
     world.assert_paid_once("inv-1");
     assert!(!world.view("inv-1").closing_object);
@@ -119,13 +116,12 @@ async fn a_payment_that_an_operator_recorded_by_its_charge_counts_once() {
 
 #[tokio::test]
 async fn a_payment_that_was_lost_under_its_charges_id_does_not_undo_a_retry() {
-    let (world, customer) = invoiced(true).await;
+    let (world, _, gate) = invoiced(true).await;
     complete_challenge(&world).await;
     let charge = world.intents("latest_charge").await.remove(0);
     let charge = charge.as_str().expect("an id");
     world.transfer(charge, 1500);
     lose_dispute(&world, charge, 1500).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     let recorded = gate.record_payment(&world.desk, charge).await;
     recorded.expect("recorded");
     retry(&world);
@@ -135,10 +131,9 @@ async fn a_payment_that_was_lost_under_its_charges_id_does_not_undo_a_retry() {
 
 #[tokio::test]
 async fn closing_an_object_first_records_the_dispute_that_a_dead_holder_left_out() {
-    let (world, customer) = invoiced(true).await;
+    let (world, customer, gate) = invoiced(true).await;
     let paid = world.shop_payment(&customer, BY_CARD).await;
     lose_dispute(&world, &paid, 1500).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     world.dies_at("before_return", &gate, "inv-1").await;
     assert_eq!(close(&world, &gate).await, Closed::Cancelled);
     world.assert_charged("inv-1", Status::Pending, 0);
@@ -146,10 +141,9 @@ async fn closing_an_object_first_records_the_dispute_that_a_dead_holder_left_out
 
 #[tokio::test]
 async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hour() {
-    let (world, customer) = invoiced(true).await;
+    let (world, _, gate) = invoiced(true).await;
     world.open_challenge().await;
     retry(&world);
-    let gate = world.gate_of_customer(&customer, VISA);
     let waits = world.run(&gate, "inv-1").await;
     assert!(matches!(waits, Outcome::NotHandled { .. }), "{waits:?}");
     let reason = world.view("inv-1").reason.expect("a reason");
@@ -172,16 +166,15 @@ async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hou
 
 #[tokio::test]
 async fn a_challenge_that_was_completed_late_pays_the_invoice() {
-    let (world, customer) = invoiced(true).await;
+    let (world, _, gate) = invoiced(true).await;
     world.clock.advance(Duration::from_secs(7_200));
     complete_challenge(&world).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     world.check_paid_once(&gate, "inv-1").await;
 }
 
 #[tokio::test]
 async fn a_new_customer_gets_a_new_object() {
-    let (world, _) = invoiced(true).await;
+    let (world, _, _) = invoiced(true).await;
     let gate = world.gate_of_customer(&world.customer_with(VISA).await, "");
     world.check(&gate, "inv-1", "cancelled: PENDING").await;
     world.check_paid_once(&gate, "inv-1").await;
@@ -190,7 +183,7 @@ async fn a_new_customer_gets_a_new_object() {
 
 #[tokio::test]
 async fn a_payment_of_the_former_customer_counts_although_the_search_lags() {
-    let (world, former) = invoiced(true).await;
+    let (world, former, _) = invoiced(true).await;
     world.shop_payment(&former, BY_CARD).await;
     let lags = Script::Edit(|answer| {
         if answer["object"] == "search_result" {

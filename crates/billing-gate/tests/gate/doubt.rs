@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use billing_core::InvoiceStatus;
 
-use crate::world::{QUIET, World, summary};
-
-const VISA: &str = "pm_card_visa";
+use crate::world::{QUIET, VISA, World, summary};
 
 #[tokio::test]
 async fn a_confirmation_without_a_clear_answer_is_looked_up() {
@@ -19,8 +17,7 @@ async fn a_confirmation_without_a_clear_answer_is_looked_up() {
         "garble_share=1",
     ] {
         println!("{faults}");
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         world.faults_at("before_send", faults);
         world.check_paid_once(&world.gate(VISA), "inv-1").await;
     }
@@ -45,8 +42,7 @@ async fn a_creation_without_a_clear_answer_is_repeated_under_its_key() {
 /// which proves nothing about the first confirmation.
 #[tokio::test]
 async fn a_payment_that_was_sent_is_not_taken_for_unsent_when_the_provider_then_refuses_the_key() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     world.faults_at("before_send", "lose_reply_every=1");
     world.faults_at("after_send", "refuse_all=401");
     // The worker has to end.
@@ -58,8 +54,7 @@ async fn a_payment_that_was_sent_is_not_taken_for_unsent_when_the_provider_then_
 
 #[tokio::test]
 async fn a_stored_500_with_nothing_done_ends_by_a_look_up_in_time_and_the_next_key_charges() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     world.faults_at("before_send", "error_before_share=1");
     let sends = Arc::new(AtomicU64::new(0));
     for _ in 0..3 {
@@ -84,8 +79,7 @@ async fn a_stored_500_with_nothing_done_ends_by_a_look_up_in_time_and_the_next_k
 
 #[tokio::test]
 async fn a_look_up_too_early_proves_nothing() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     // The send window ends before the gate sends. A look-up proves nothing yet, because
     // `in_flight_max` has not passed since.
     world.advance_at("before_send", Duration::from_secs(31 * 60));
@@ -103,8 +97,7 @@ async fn a_look_up_too_early_proves_nothing() {
 async fn nothing_is_sent_under_a_lost_lease() {
     for place in ["before_begin", "before_send"] {
         println!("{place}");
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         let held = world.lease("inv-1");
         world.lose_lease_at(place, &held);
         let outcome = world.charge(&world.gate(VISA), &held).await;
@@ -119,8 +112,7 @@ async fn nothing_is_sent_under_a_lost_lease() {
 /// worker has charged the invoice meanwhile.
 #[tokio::test]
 async fn a_worker_that_slept_while_another_one_charged_has_lost_its_lease() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let slept = world.lease("inv-1");
     world.release(&slept);
     world.check_paid_once(&world.gate(VISA), "inv-1").await;
@@ -132,8 +124,7 @@ async fn a_worker_that_slept_while_another_one_charged_has_lost_its_lease() {
 #[tokio::test]
 async fn a_send_that_comes_an_hour_late_changes_nothing() {
     for forget in [false, true] {
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         let (slow, fast) = (world.gate(VISA), world.gate(VISA));
         world.charge_late(&slow, &fast, "inv-1", forget).await;
         world.assert_paid_once("inv-1");
@@ -142,8 +133,7 @@ async fn a_send_that_comes_an_hour_late_changes_nothing() {
 
 #[tokio::test]
 async fn a_holder_that_died_before_sending_is_continued_under_its_key_on_its_object() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate(VISA);
     world.dies_at("before_send", &gate, "inv-1").await;
     world.check_paid_once(&world.gate(VISA), "inv-1").await;
@@ -153,8 +143,7 @@ async fn a_holder_that_died_before_sending_is_continued_under_its_key_on_its_obj
 
 #[tokio::test]
 async fn a_holder_that_died_after_sending_is_found_out_by_a_look_up() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate(VISA);
     world.dies_at("after_send", &gate, "inv-1").await;
     assert_eq!(world.charged("inv-1"), 1);
@@ -164,8 +153,7 @@ async fn a_holder_that_died_after_sending_is_found_out_by_a_look_up() {
 
 #[tokio::test]
 async fn a_confirmation_still_at_work_is_in_use_and_then_found() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let first = world.lease("inv-1");
     world.faults_at("before_send", "delay_ms=400");
     let gate = world.gate(VISA);
@@ -241,8 +229,7 @@ async fn lost_answers_of_the_ledger_are_asked_for_again() {
     for lost in 1..=3 {
         for place in ["before_begin", "after_begin", "before_settle"] {
             println!("{lost} lost {place}");
-            let world = World::new().await;
-            world.submit("inv-1");
+            let world = World::with_invoice().await;
             world.clock.skip_pauses();
             world.lose_answers_at(place, lost);
             world.run(&world.gate(VISA), "inv-1").await;
@@ -257,8 +244,7 @@ async fn lost_answers_of_the_ledger_are_asked_for_again() {
 
 #[tokio::test]
 async fn an_attempt_with_other_parameters_is_looked_up_and_never_sent_with_ours() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate(VISA);
     world.dies_at("before_send", &gate, "inv-1").await;
     let other = world.gate("pm_card_mastercard");

@@ -5,26 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::InvoiceStatus;
+use billing_gate::Gate;
 use serde_json::json;
 use tokio::sync::Barrier;
 
 use crate::proxy::{Proxy, Script};
-use crate::world::World;
+use crate::world::{VISA, World};
 
-pub const VISA: &str = "pm_card_visa";
 pub const BY_CARD: &str = "confirm=true&payment_method=pm_card_mastercard";
 const BY_3D_SECURE: &str = "confirm=true&payment_method=pm_card_authenticationRequired";
 
-/// Returns the world and the customer. `inv-1` is submitted, and if `declined` it was declined once.
-pub async fn invoiced(declined: bool) -> (World, String) {
-    let world = World::new().await;
+/// Returns the world, the customer and a gate that charges the customer's Visa card. `inv-1` is
+/// submitted, and if `declined` it was declined once.
+pub async fn invoiced(declined: bool) -> (World, String, Gate) {
+    let world = World::with_invoice().await;
     let customer = world.customer("").await;
-    world.submit("inv-1");
     if declined {
         let poor = world.gate_of_customer(&customer, "pm_card_chargeDeclinedInsufficientFunds");
         world.check(&poor, "inv-1", "declined: PENDING").await;
     }
-    (world, customer)
+    let gate = world.gate_of_customer(&customer, VISA);
+    (world, customer, gate)
 }
 
 #[tokio::test]
@@ -84,9 +85,8 @@ async fn two_ledgers_that_charge_at_the_same_moment_charge_once() {
 
 #[tokio::test]
 async fn a_customer_who_pays_the_shop_after_a_decline_is_not_charged_by_the_retry() {
-    let (world, customer) = invoiced(true).await;
+    let (world, customer, gate) = invoiced(true).await;
     let paid = world.shop_payment(&customer, BY_CARD).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     world.check(&gate, "inv-1", "charged earlier: PAID").await;
     world.assert_paid_once("inv-1");
     assert_eq!(world.reference("inv-1"), paid);
@@ -95,8 +95,7 @@ async fn a_customer_who_pays_the_shop_after_a_decline_is_not_charged_by_the_retr
 
 #[tokio::test]
 async fn a_late_confirmation_cannot_charge_after_the_shops_payment_was_recorded() {
-    let (world, customer) = invoiced(false).await;
-    let gate = world.gate_of_customer(&customer, VISA);
+    let (world, customer, gate) = invoiced(false).await;
     let slow = world.lease("inv-1");
     let (stalled, wake) = world.places.stall("checked");
     let meanwhile = async {
@@ -113,10 +112,9 @@ async fn a_late_confirmation_cannot_charge_after_the_shops_payment_was_recorded(
 #[tokio::test]
 async fn a_running_debit_holds_back_every_attempt_and_uses_up_none() {
     for declined in [false, true] {
-        let (world, customer) = invoiced(declined).await;
+        let (world, customer, gate) = invoiced(declined).await;
         let debit = "confirm=true&payment_method=pm_usBankAccount_processing";
         world.shop_payment(&customer, debit).await;
-        let gate = world.gate_of_customer(&customer, VISA);
         for _ in 0..20 {
             world.check(&gate, "inv-1", "not handled").await;
         }
@@ -127,9 +125,8 @@ async fn a_running_debit_holds_back_every_attempt_and_uses_up_none() {
 
 #[tokio::test]
 async fn the_shops_3d_secure_page_delays_the_charge_only_while_the_customer_may_be_there() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, gate) = invoiced(false).await;
     world.shop_payment(&customer, BY_3D_SECURE).await;
-    let gate = world.gate_of_customer(&customer, VISA);
     world.check(&gate, "inv-1", "not handled").await;
     world.clock.advance(Duration::from_secs(3_600));
     world.check_paid_once(&gate, "inv-1").await;
@@ -138,7 +135,7 @@ async fn the_shops_3d_secure_page_delays_the_charge_only_while_the_customer_may_
 
 #[tokio::test]
 async fn a_debit_that_waits_for_micro_deposits_holds_the_charge_back_for_days() {
-    let (world, customer) = invoiced(true).await;
+    let (world, customer, _) = invoiced(true).await;
     world.shop_payment(&customer, BY_3D_SECURE).await;
     let deposits = Script::Edit(|answer| {
         if let Some(action) = answer.pointer_mut("/data/0/next_action/type") {
@@ -165,11 +162,10 @@ async fn only_an_object_with_a_ledgers_key_of_the_invoice_is_cancelled() {
         ),
         ("&metadata[idempotency_key]=pilot.1.inv-1", "canceled"),
     ] {
-        let (world, customer) = invoiced(false).await;
+        let (world, customer, gate) = invoiced(false).await;
         world
             .shop_payment(&customer, &format!("metadata[customer_id]=ana{key}"))
             .await;
-        let gate = world.gate_of_customer(&customer, VISA);
         world.check_paid_once(&gate, "inv-1").await;
         assert_eq!(world.intents("status").await[0], status, "{key}");
     }
@@ -177,7 +173,7 @@ async fn only_an_object_with_a_ledgers_key_of_the_invoice_is_cancelled() {
 
 #[tokio::test]
 async fn a_page_of_payments_that_is_too_large_is_read_in_parts() {
-    let (world, customer) = invoiced(false).await;
+    let (world, customer, gate) = invoiced(false).await;
     world.shop_payment(&customer, BY_CARD).await;
     let large = format!(
         "description={}",
@@ -186,6 +182,5 @@ async fn a_page_of_payments_that_is_too_large_is_read_in_parts() {
     for _ in 0..50 {
         world.shop_payment(&customer, &large).await;
     }
-    let gate = world.gate_of_customer(&customer, VISA);
     world.check(&gate, "inv-1", "charged earlier: PAID").await;
 }

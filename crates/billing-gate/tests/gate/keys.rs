@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use billing_core::InvoiceStatus;
 use billing_gate::{Gate, GateConfig, Payers, Profile, SHIPPED};
-use billing_sandbox::Settings;
 
 use crate::charges::check_bank_debits;
 use crate::world::{QUIET, World, summary};
@@ -72,8 +71,7 @@ impl Promises {
 
 #[tokio::test]
 async fn a_due_invoice_is_charged_once_and_its_reference_is_the_charge() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate_with(VISA, |config| {
         config.provider = "stripe-charges".to_owned();
         config.profile = Profile::named("stripe-charges", SHIPPED).expect("shipped");
@@ -88,8 +86,7 @@ async fn the_next_lease_holder_continues_with_the_same_key() {
     for promises in [ALL, LOOSE, BLIND] {
         for place in ["after_begin", "before_send", "after_send", "before_settle"] {
             println!("{place}, {promises:?}");
-            let world = World::new().await;
-            world.submit("inv-1");
+            let world = World::with_invoice().await;
             let gate = promises.gate(&world, VISA);
             world.dies_at(place, &gate, "inv-1").await;
             let next = promises.gate(&world, VISA);
@@ -104,8 +101,7 @@ async fn a_stored_decline_is_final_after_a_take_over_too() {
     for promises in [ALL, BLIND] {
         for taken_over_at in [None, Some("before_send"), Some("after_send")] {
             println!("{taken_over_at:?}, {promises:?}");
-            let world = World::new().await;
-            world.submit("inv-1");
+            let world = World::with_invoice().await;
             let poor = promises.gate(&world, NO_FUNDS);
             if let Some(place) = taken_over_at {
                 world.dies_at(place, &poor, "inv-1").await;
@@ -169,8 +165,7 @@ async fn a_decline_that_is_not_kept_is_final_after_a_sole_send_only() {
 #[tokio::test]
 async fn a_decline_counts_as_kept_only_where_the_terms_and_the_profile_say_so() {
     for (opens, takes_over) in [(ALL, LOOSE), (LOOSE, ALL)] {
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         let first = opens.gate(&world, NO_FUNDS);
         world.dies_at("before_send", &first, "inv-1").await;
         let next = takes_over.gate(&world, NO_FUNDS);
@@ -210,11 +205,7 @@ async fn a_lost_reply_without_a_look_up_is_asked_for_again_under_its_key() {
 #[tokio::test]
 async fn a_look_up_that_is_behind_is_no_reason_for_another_key() {
     let lag = Duration::from_secs(300);
-    let world = World::with(Settings {
-        search_lag: lag,
-        ..Settings::default()
-    })
-    .await;
+    let world = World::with(|settings| settings.search_lag = lag).await;
     let gate = ALL.gate_with(&world, VISA, |config| config.profile.look_up_lag = lag);
     world.submit("inv-1");
     world.faults_at("before_send", "lose_reply_every=1");
@@ -230,8 +221,7 @@ async fn a_look_up_that_is_behind_is_no_reason_for_another_key() {
 async fn a_kept_error_with_nothing_done_ends_by_a_look_up_in_time_or_in_review() {
     for promises in [ALL, BLIND] {
         println!("{promises:?}");
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         world.faults_at("before_send", "error_before_share=1");
         let gate = promises.gate(&world, VISA);
         world.check(&gate, "inv-1", "in doubt").await;
@@ -275,8 +265,7 @@ async fn nothing_is_sent_after_the_window_or_under_a_lost_lease() {
 #[tokio::test]
 async fn a_late_send_changes_nothing_while_its_key_is_kept_and_is_not_silent_after() {
     for forget in [false, true] {
-        let world = World::new().await;
-        world.submit("inv-1");
+        let world = World::with_invoice().await;
         let (slow, fast) = (ALL.gate(&world, VISA), ALL.gate(&world, VISA));
         world.charge_late(&slow, &fast, "inv-1", forget).await;
         if forget {
@@ -292,11 +281,7 @@ async fn a_late_send_changes_nothing_while_its_key_is_kept_and_is_not_silent_aft
 
 #[tokio::test]
 async fn two_charges_with_one_key_are_both_recorded() {
-    let world = World::with(Settings {
-        search_lag: Duration::from_secs(60),
-        ..Settings::default()
-    })
-    .await;
+    let world = World::with(|settings| settings.search_lag = Duration::from_secs(60)).await;
     // The profile says that the provider keeps keys, but it ignores them.
     world.faults("ignore_keys=true&lose_reply_every=1");
     world.submit("inv-1");
@@ -321,11 +306,8 @@ async fn a_bank_debit_waits_and_its_later_end_is_found() {
 async fn a_payment_that_outlasts_the_send_window_is_still_pending() {
     for promises in [ALL, LOOSE] {
         println!("{promises:?}");
-        let world = World::with(Settings {
-            processing: Duration::from_secs(90 * 60),
-            ..Settings::default()
-        })
-        .await;
+        let world =
+            World::with(|settings| settings.processing = Duration::from_secs(90 * 60)).await;
         world.submit("inv-1");
         let gate = promises.gate(&world, "pm_usBankAccount");
         world.dies_at("after_send", &gate, "inv-1").await;

@@ -63,8 +63,7 @@ async fn a_debit_that_is_returned_for_an_unknown_reason_is_not_repeated() {
 
 #[tokio::test]
 async fn a_gate_without_a_payer_still_records_why_a_debit_was_returned() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate("pm_usBankAccount_accountClosed");
     world.check(&gate, "inv-1", "pending: WAITING").await;
     world.clock.advance(DEBIT_TAKES);

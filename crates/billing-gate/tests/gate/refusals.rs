@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use billing_core::{CancelInvoice, Command, InvoiceStatus};
 use billing_gate::{Outcome, ProviderProblem, Slowed};
-use billing_sandbox::Settings;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};
-use crate::world::{World, everyone, id, summary};
-
-const VISA: &str = "pm_card_visa";
+use crate::world::{VISA, World, everyone, id, summary};
 
 #[tokio::test]
 async fn a_rate_limit_slows_the_whole_gate_and_leaves_no_doubt() {
@@ -52,28 +49,19 @@ async fn a_refused_key_uses_up_no_attempt_and_shows_before_the_first_charge() {
 
 #[tokio::test]
 async fn an_amount_below_the_minimum_fails_at_once_with_the_providers_words() {
-    let world = World::with(Settings {
-        amount_min: 2_000,
-        ..Settings::default()
-    })
-    .await;
+    let world = World::with(|settings| settings.amount_min = 2_000).await;
     world.submit("inv-1");
     let no = world.run(&world.gate(VISA), "inv-1").await;
     assert!(
         matches!(&no, Outcome::Declined { code, status: InvoiceStatus::Failed, .. } if code.as_str() == "amount_too_small"),
         "{no:?}"
     );
-    let reason = world.view("inv-1").reason.expect("a reason");
-    assert!(
-        reason.as_str().contains("Amount must be at least"),
-        "{reason}"
-    );
+    world.assert_reason("inv-1", "Amount must be at least");
 }
 
 #[tokio::test]
 async fn a_typing_error_among_the_payers_costs_a_minute() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate_of_customer("cus_typo", VISA);
     world.check(&gate, "inv-1", "declined: PENDING").await;
     assert!(world.view("inv-1").next_try_in_ms <= 60_000);
@@ -84,10 +72,8 @@ async fn a_typing_error_among_the_payers_costs_a_minute() {
 #[tokio::test]
 async fn a_customer_pays_by_the_default_method_that_the_provider_has() {
     let world = World::new().await;
-    let default =
-        "payment_method=pm_card_visa&invoice_settings[default_payment_method]=pm_card_visa";
     for (invoice, customer, outcome) in [
-        ("paid", world.customer(default).await, "charged: PAID"),
+        ("paid", world.customer_with(VISA).await, "charged: PAID"),
         ("waits", world.customer("").await, "postponed"),
     ] {
         world.submit(invoice);
@@ -95,11 +81,7 @@ async fn a_customer_pays_by_the_default_method_that_the_provider_has() {
         world.check(&gate, invoice, outcome).await;
     }
     assert_eq!(world.status("waits"), InvoiceStatus::Pending);
-    let reason = world.view("waits").reason.expect("a reason");
-    assert!(
-        reason.as_str().contains("no default payment method"),
-        "{reason}"
-    );
+    world.assert_reason("waits", "no default payment method");
 }
 
 #[tokio::test]
@@ -116,11 +98,7 @@ async fn a_returned_bank_debit_keeps_its_reason_and_a_closed_account_is_not_debi
             InvoiceStatus::Failed,
         ),
     ] {
-        let world = World::with(Settings {
-            processing: Duration::from_secs(600),
-            ..Settings::default()
-        })
-        .await;
+        let world = World::with(|settings| settings.processing = Duration::from_secs(600)).await;
         world.submit("inv-1");
         let gate = world.gate(method);
         world.check(&gate, "inv-1", "pending: WAITING").await;
@@ -138,8 +116,7 @@ async fn a_returned_bank_debit_keeps_its_reason_and_a_closed_account_is_not_debi
 
 #[tokio::test]
 async fn a_withdrawn_invoice_is_cancelled_at_the_provider_first() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate(VISA);
     // The worker loses its lease after the ledger recorded the object, and before it confirms it.
     let held = world.lease("inv-1");
@@ -152,18 +129,14 @@ async fn a_withdrawn_invoice_is_cancelled_at_the_provider_first() {
         invoice: id("inv-1"),
         reason: None,
     };
-    world
-        .desk
-        .apply(Command::WithdrawInvoice(withdraw))
-        .expect("taken");
+    world.desk.accept(Command::WithdrawInvoice(withdraw));
     world.check(&gate, "inv-1", "cancelled: CANCELLED").await;
     assert_eq!(world.charged("inv-1"), 0);
 }
 
 #[tokio::test]
 async fn a_missing_object_names_the_command_that_frees_the_invoice() {
-    let world = World::new().await;
-    world.submit("inv-1");
+    let world = World::with_invoice().await;
     let gate = world.gate(VISA);
     let witness = world.sandbox.witness();
     world.places.once("before_send", async move {

@@ -6,9 +6,9 @@ use billing_gate::Gate;
 use futures::future::{abortable, join_all};
 use serde_json::{Value, json};
 
-use crate::earlier::{BY_CARD, VISA};
+use crate::earlier::BY_CARD;
 use crate::proxy::{Proxy, Script};
-use crate::world::{World, summary};
+use crate::world::{VISA, World, summary};
 
 async fn paced_gate(world: &World, proxy: &Proxy, profile: &str) -> Gate {
     let customer = world.customer("").await;

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use billing_gate::{Gate, ProviderProblem, SecretKey};
-use billing_sandbox::{Settings, Tls};
+use billing_sandbox::Tls;
 
 use crate::world::World;
 
@@ -31,10 +31,9 @@ impl Certificate {
     }
 
     async fn world(&self) -> World {
-        World::with(Settings {
-            tls: Some(self.tls.clone()),
-            live: true,
-            ..Settings::default()
+        World::with(|settings| {
+            settings.tls = Some(self.tls.clone());
+            settings.live = true;
         })
         .await
     }

@@ -25,6 +25,8 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tonic::Status;
 
+pub const VISA: &str = "pm_card_visa";
+
 /// The gate's back-offs are at most this long, and its time-outs are longer.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -123,7 +125,13 @@ pub struct Desk {
 }
 
 impl Desk {
-    pub fn apply(&self, command: Command) -> Result<Reply, Rejection> {
+    /// Applies a command that the ledger must accept.
+    #[track_caller]
+    pub fn accept(&self, command: Command) {
+        self.apply(command).expect("the ledger accepts it");
+    }
+
+    fn apply(&self, command: Command) -> Result<Reply, Rejection> {
         let stamp = Stamp {
             base: ClusterTime(0),
             elapsed_ms: self.clock.monotonic().since(self.began_at).as_millis() as u64,
@@ -195,7 +203,14 @@ pub struct World {
 
 impl World {
     pub async fn new() -> World {
-        World::with(Settings::default()).await
+        World::with(|_| {}).await
+    }
+
+    /// `inv-1` is submitted.
+    pub async fn with_invoice() -> World {
+        let world = World::new().await;
+        world.submit("inv-1");
+        world
     }
 
     /// `faults`: as in `World::faults`.
@@ -205,7 +220,10 @@ impl World {
         world
     }
 
-    pub async fn with(settings: Settings) -> World {
+    /// `change`: how the provider differs from the default.
+    pub async fn with(change: impl FnOnce(&mut Settings)) -> World {
+        let mut settings = Settings::default();
+        change(&mut settings);
         let clock = Arc::new(MovedClock::default());
         let env = Env {
             clock: clock.clone(),
@@ -241,17 +259,15 @@ impl World {
             leases: AtomicU64::new(0),
             lost_answers: Arc::default(),
         };
-        desk.apply(Command::Bootstrap(Bootstrap {
+        desk.accept(Command::Bootstrap(Bootstrap {
             ledger_id: LedgerId::new(ledger_id).expect("an id"),
             no_prior_charges: true,
-        }))
-        .expect("bootstrapped");
-        desk.apply(Command::StartRelease(FinishUpgrade {
+        }));
+        desk.accept(Command::StartRelease(FinishUpgrade {
             release: billing_core::release::RELEASE,
             settled_kept: u32::MAX,
             audit_kept: u32::MAX,
-        }))
-        .expect("upgraded");
+        }));
         let places = Arc::new(Places::default());
         let env = Env {
             clock: clock.clone(),
@@ -403,9 +419,7 @@ impl World {
             due_at: None,
             priority: Priority::default(),
         };
-        self.desk
-            .apply(Command::SubmitInvoice(submit))
-            .expect("submitted");
+        self.desk.accept(Command::SubmitInvoice(submit));
     }
 
     /// An operator records a bank transfer for `inv-1`.
@@ -413,8 +427,7 @@ impl World {
         let reference = Reference::new(reference).expect("a reference");
         let mut entry = RecordEntry::new(&id("inv-1"), &reference, EntryKind::Transfer);
         entry.amount = AmountMinor::new(amount_minor).ok();
-        let recorded = self.desk.apply(Command::RecordEntry(Box::new(entry)));
-        recorded.expect("recorded");
+        self.desk.accept(Command::RecordEntry(Box::new(entry)));
     }
 
     /// Leases the invoice. Advances the clock past its back-off if necessary.
@@ -490,9 +503,7 @@ impl World {
             invoice: held.bill.invoice.clone(),
             token: held.token,
         };
-        self.desk
-            .apply(Command::ReleaseLease(release))
-            .expect("released");
+        self.desk.accept(Command::ReleaseLease(release));
     }
 
     pub async fn charge(&self, gate: &Gate, held: &Held) -> Outcome {
@@ -553,6 +564,13 @@ impl World {
         assert_eq!(self.alarms(), 0);
     }
 
+    /// The reason that the ledger shows for the invoice contains `words`.
+    #[track_caller]
+    pub fn assert_reason(&self, invoice: &str, words: &str) {
+        let reason = self.view(invoice).reason.expect("a reason");
+        assert!(reason.as_str().contains(words), "{reason}");
+    }
+
     /// `times`: how often the provider has charged the invoice.
     #[track_caller]
     pub fn assert_charged(&self, invoice: &str, status: InvoiceStatus, times: usize) {
@@ -593,7 +611,7 @@ impl World {
 
     pub fn status(&self, invoice: &str) -> InvoiceStatus {
         // The ledger handles expired deadlines when it applies a command.
-        self.desk.apply(Command::Tick).expect("ticked");
+        self.desk.accept(Command::Tick);
         self.view(invoice).status
     }
 

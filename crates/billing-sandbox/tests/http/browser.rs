@@ -26,7 +26,7 @@ impl Page {
 
     async fn pay(&self, card: &str) -> HttpResponse {
         let form = format!("client_secret={}&payment_method={card}", self.secret);
-        self.browser.confirm(&self.intent, None, &form).await
+        self.browser.confirm(&self.intent, &form).await
     }
 
     fn challenge(&self, outcome: &str) -> Result<Value, Value> {
@@ -82,22 +82,20 @@ async fn a_cancellation_ends_the_challenge_and_the_client_secret() {
 async fn a_publishable_key_needs_the_client_secret_and_sees_no_merchant_fields() {
     let page = Page::open().await;
     let (browser, intent) = (&page.browser, &page.intent);
-    let without = browser.confirm(intent, None, VISA).await;
+    let without = browser.confirm(intent, VISA).await;
     assert_eq!(without.refusal(), (400, "parameter_missing"));
     let wrong = format!("{VISA}&client_secret={intent}_secret_other");
-    let wrong = browser.confirm(intent, None, &wrong).await;
+    let wrong = browser.confirm(intent, &wrong).await;
     assert_eq!(wrong.refusal(), (400, "payment_intent_invalid_parameter"));
     for refused in [
         browser.get(PAYMENT_INTENTS).await,
-        browser
-            .post(PAYMENT_INTENTS, None, &charge_form("inv-2"))
-            .await,
+        browser.post(PAYMENT_INTENTS, &charge_form("inv-2")).await,
     ] {
         assert_eq!(refused.refusal(), (403, "secret_key_required"));
     }
 
     let card = "type=card&card[number]=4242424242424242";
-    let card = browser.post("/v1/payment_methods", None, card).await;
+    let card = browser.post("/v1/payment_methods", card).await;
     let paid = page.pay(card.text("/id")).await;
     assert_eq!(paid.text("/status"), "succeeded");
     assert_eq!(paid.body.get("metadata"), None);

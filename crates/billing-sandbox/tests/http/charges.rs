@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use billing_sandbox::Settings;
-
 use crate::support::{HttpResponse, TestClient};
 
 const CHARGES: &str = "/v1/charges";
@@ -19,28 +17,14 @@ fn charge_form(invoice: &str, source: &str) -> String {
 
 async fn charge(client: &TestClient, key: Option<&str>, source: &str) -> HttpResponse {
     let form = charge_form("inv-1", source);
-    client.post(CHARGES, key, &form).await
+    client.post_keyed(CHARGES, key, &form).await
 }
 
-async fn search(client: &TestClient, key: &str) -> Vec<(String, String)> {
-    let query: String = form_urlencoded::byte_serialize(
-        format!("metadata['idempotency_key']:\"{key}\"").as_bytes(),
-    )
-    .collect();
-    let found = client
-        .get(&format!("/v1/charges/search?query={query}"))
-        .await;
+async fn search(client: &TestClient, key: &str) -> HttpResponse {
+    let query = format!("metadata['idempotency_key']:\"{key}\"");
+    let found = client.search(CHARGES, &query).await;
     assert_eq!(found.status, 200, "{found:?}");
-    found.body["data"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default()
-        .iter()
-        .map(|charge| {
-            let text = |field: &str| charge[field].as_str().unwrap_or_default().to_owned();
-            (text("id"), text("status"))
-        })
-        .collect()
+    found
 }
 
 #[tokio::test]
@@ -59,12 +43,11 @@ async fn a_charge_is_made_at_once_and_replayed_and_found_by_its_key() {
     assert!(again.replayed && again.body == paid.body);
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
     let id = paid.text("/id");
-    assert_eq!(
-        search(&client, "t.1.inv-1").await,
-        [(id.to_owned(), "succeeded".to_owned())]
-    );
-    assert!(search(&client, "t.2.inv-1").await.is_empty());
-    let one = client.get(&format!("/v1/charges/{id}")).await;
+    let found = search(&client, "t.1.inv-1").await;
+    assert_eq!(found.listed("/id"), [id]);
+    assert_eq!(found.listed("/status"), ["succeeded"]);
+    assert!(search(&client, "t.2.inv-1").await.listed("/id").is_empty());
+    let one = client.get_charge(id).await;
     assert_eq!(one.body, paid.body);
 }
 
@@ -93,18 +76,14 @@ async fn a_decline_returns_402_and_is_replayed_unless_declines_are_forgotten() {
         assert_eq!(no.refusal(), (402, "card_declined"));
         assert_eq!(no.text("/error/type"), "card_error");
         assert_eq!(no.text("/error/decline_code"), "insufficient_funds");
-        let failed = client
-            .get(&format!("/v1/charges/{}", no.text("/error/charge")))
-            .await;
+        let failed = client.get_charge(no.text("/error/charge")).await;
         assert_eq!(failed.text("/status"), "failed");
         assert_eq!(failed.text("/failure_code"), "card_declined");
         assert_eq!(failed.text("/outcome/reason"), "insufficient_funds");
         let again = charge(&client, Some("k"), NO_FUNDS).await;
         assert_eq!(again.replayed, !forget_declines);
-        assert_eq!(
-            search(&client, "t.1.inv-1").await.len(),
-            1 + usize::from(forget_declines)
-        );
+        let found = search(&client, "t.1.inv-1").await;
+        assert_eq!(found.listed("/id").len(), 1 + usize::from(forget_declines));
     }
     let client = TestClient::with_faults("decline_share=1").await;
     let drawn = charge(&client, Some("k"), VISA).await;
@@ -125,21 +104,17 @@ async fn the_books_show_charges_after_lost_responses_and_ignored_or_forgotten_ke
     client.set_faults("ignore_keys=true");
     assert!(!charge(&client, Some("k"), VISA).await.replayed);
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"; 3]);
-    assert_eq!(search(&client, "t.1.inv-1").await.len(), 3);
+    let found = search(&client, "t.1.inv-1").await;
+    assert_eq!(found.listed("/id").len(), 3);
 }
 
 #[tokio::test]
 async fn search_has_a_lag_and_retrieval_has_none() {
-    let client = TestClient::with_settings(Settings {
-        search_lag: Duration::from_secs(3_600),
-        ..Settings::default()
-    })
-    .await;
+    let client =
+        TestClient::with(|settings| settings.search_lag = Duration::from_secs(3_600)).await;
     let paid = charge(&client, None, VISA).await;
-    assert!(search(&client, "t.1.inv-1").await.is_empty());
-    let one = client
-        .get(&format!("/v1/charges/{}", paid.text("/id")))
-        .await;
+    assert!(search(&client, "t.1.inv-1").await.listed("/id").is_empty());
+    let one = client.get_charge(paid.text("/id")).await;
     assert_eq!(one.text("/status"), "succeeded");
 }
 
@@ -149,18 +124,16 @@ async fn a_bank_debit_is_pending_before_it_succeeds_or_fails() {
         ("pm_usBankAccount", "succeeded"),
         ("pm_usBankAccount_insufficientFunds", "failed"),
     ] {
-        let client = TestClient::with_settings(Settings {
-            processing: Duration::from_millis(150),
-            ..Settings::default()
-        })
-        .await;
+        let client =
+            TestClient::with(|settings| settings.processing = Duration::from_millis(150)).await;
         let pending = charge(&client, Some("k"), source).await;
         assert_eq!(pending.text("/status"), "pending");
         client.wait_for_charges("inv-1", &[ends]).await;
         let replayed = charge(&client, Some("k"), source).await;
         assert!(replayed.replayed);
         assert_eq!(replayed.body, pending.body);
-        assert_eq!(search(&client, "t.1.inv-1").await[0].1, ends);
+        let found = search(&client, "t.1.inv-1").await;
+        assert_eq!(found.text("/data/0/status"), ends);
     }
 }
 
@@ -184,7 +157,7 @@ async fn invalid_parameters_are_named_and_quotes_in_a_search_are_escaped() {
             "customer",
         ),
     ] {
-        let refused = client.post(CHARGES, Some("k"), body).await;
+        let refused = client.post_keyed(CHARGES, Some("k"), body).await;
         assert_eq!(refused.status, 400, "{body}");
         assert_eq!(refused.text("/error/param"), param, "{body}");
     }
@@ -192,9 +165,7 @@ async fn invalid_parameters_are_named_and_quotes_in_a_search_are_escaped() {
     let absent = charge(&client, None, "tok_authenticationRequired").await;
     assert_eq!(absent.text("/error/code"), "authentication_required");
     let odd = charge_form("a%22b%5C", VISA);
-    let paid = client.post(CHARGES, None, &odd).await;
-    assert_eq!(
-        search(&client, "t.1.a\\\"b\\\\").await[0].0,
-        paid.text("/id")
-    );
+    let paid = client.post(CHARGES, &odd).await;
+    let found = search(&client, "t.1.a\\\"b\\\\").await;
+    assert_eq!(found.listed("/id")[0], paid.text("/id"));
 }

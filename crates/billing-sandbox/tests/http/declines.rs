@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use billing_sandbox::Settings;
 use serde_json::{Value, json};
 
 use crate::support::TestClient;
@@ -63,16 +62,14 @@ async fn a_declined_card_has_stripes_codes_and_advice() {
     ] {
         let intent = client.intent(card).await;
         let no = client
-            .confirm(&intent, None, &format!("payment_method={card}"))
+            .confirm(&intent, &format!("payment_method={card}"))
             .await;
         assert_eq!(no.status, 402);
         let error = &no.body["error"];
         assert_eq!(reasons(error), reason, "{card}");
         let last = &error["payment_intent"]["last_payment_error"];
         assert_eq!(reasons(last), reason, "{card}");
-        let charge = client
-            .get(&format!("/v1/charges/{}", no.text("/error/charge")))
-            .await;
+        let charge = client.get_charge(no.text("/error/charge")).await;
         assert_eq!(
             [
                 charge.text("/failure_code"),
@@ -88,11 +85,7 @@ async fn a_declined_card_has_stripes_codes_and_advice() {
 
 #[tokio::test]
 async fn a_returned_bank_debit_has_the_banks_reason() {
-    let client = TestClient::with_settings(Settings {
-        processing: Duration::from_millis(50),
-        ..Settings::default()
-    })
-    .await;
+    let client = TestClient::with(|settings| settings.processing = Duration::from_millis(50)).await;
     for (account, reason) in [
         (
             "insufficientFunds",
@@ -113,7 +106,7 @@ async fn a_returned_bank_debit_has_the_banks_reason() {
     ] {
         let intent = client.intent(account).await;
         let method = format!("payment_method=pm_usBankAccount_{account}");
-        let begun = client.confirm(&intent, None, &method).await;
+        let begun = client.confirm(&intent, &method).await;
         assert_eq!(begun.text("/status"), "processing");
         assert_eq!(begun.body["last_payment_error"], json!(null));
         client.wait_for_charges(account, &["failed"]).await;

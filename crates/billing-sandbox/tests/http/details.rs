@@ -13,18 +13,18 @@ async fn a_payment_intent_keeps_its_details_and_passes_them_to_its_charge() {
         "{SUM}&description=May&receipt_email=old@example.com&statement_descriptor_suffix=MAY\
          &payment_method_types[]=us_bank_account&metadata[plan]=gold"
     );
-    let created = client.post(PAYMENT_INTENTS, None, &form).await;
+    let created = client.post(PAYMENT_INTENTS, &form).await;
     let id = created.text("/id");
-    let excluded = client.confirm(id, None, VISA).await;
+    let excluded = client.confirm(id, VISA).await;
     let incompatible = "payment_intent_incompatible_payment_method";
     assert_eq!(excluded.refusal(), (400, incompatible));
-    let undocumented = client.confirm(id, None, "description=June").await;
+    let undocumented = client.confirm(id, "description=June").await;
     assert_eq!(undocumented.refusal(), (400, "parameter_unknown"));
 
     let form = format!(
         "{VISA}&receipt_email=new@example.com&payment_method_types[0]=card&expand[]=latest_charge"
     );
-    let paid = client.confirm(id, None, &form).await.body;
+    let paid = client.confirm(id, &form).await.body;
     assert_eq!(paid["payment_method_types"], json!(["card"]));
     for object in [&paid, &paid["latest_charge"]] {
         assert_eq!(object["description"], "May");
@@ -52,7 +52,7 @@ async fn details_beyond_stripes_limits_are_refused_by_name() {
         ),
     ] {
         let form = format!("{SUM}&{form}");
-        let refused = client.post(PAYMENT_INTENTS, None, &form).await;
+        let refused = client.post(PAYMENT_INTENTS, &form).await;
         assert_eq!(refused.status, 400);
         assert_eq!(refused.text("/error/param"), param);
     }

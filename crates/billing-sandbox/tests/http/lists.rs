@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use billing_sandbox::Settings;
 use serde_json::{Value, json};
 
 use crate::support::{PAYMENT_INTENTS, TestClient, VISA};
@@ -13,7 +12,7 @@ async fn pay(client: &TestClient, customer: &str, invoice: &str) -> Value {
     let body = format!(
         "amount=1500&currency=usd&{VISA}&confirm=true&customer={customer}&metadata[invoice_id]={invoice}"
     );
-    let paid = client.post(PAYMENT_INTENTS, None, &body).await;
+    let paid = client.post(PAYMENT_INTENTS, &body).await;
     assert_eq!(paid.text("/status"), "succeeded");
     paid.body
 }
@@ -22,26 +21,18 @@ async fn pay(client: &TestClient, customer: &str, invoice: &str) -> Value {
 async fn invoices(client: &TestClient, path: &str) -> Vec<String> {
     let list = client.get(path).await;
     assert_eq!(list.status, 200, "{path}");
-    let objects = list.body["data"].as_array().cloned().unwrap_or_default();
-    let names = objects
-        .iter()
-        .map(|object| &object["metadata"]["invoice_id"]);
-    names
-        .map(|name| name.as_str().unwrap_or_default().to_owned())
-        .collect()
+    let names = list.listed("/metadata/invoice_id");
+    names.into_iter().map(str::to_owned).collect()
 }
 
 #[tokio::test]
 async fn a_customers_payments_are_listed_immediately_newest_first_with_their_charges() {
     // Search finds nothing for an hour, so the lists must not depend on it.
-    let client = TestClient::with_settings(Settings {
-        search_lag: Duration::from_secs(3_600),
-        ..Settings::default()
-    })
-    .await;
+    let client =
+        TestClient::with(|settings| settings.search_lag = Duration::from_secs(3_600)).await;
     for id in ["cus_a", "cus_b"] {
         let body = format!("id={id}");
-        let made = client.post("/_config/customers", None, &body).await;
+        let made = client.post("/_config/customers", &body).await;
         assert_eq!(made.status, 200);
     }
     let first = pay(&client, "cus_a", "inv-1").await;
@@ -85,7 +76,7 @@ async fn a_customers_payments_are_listed_immediately_newest_first_with_their_cha
 #[tokio::test]
 async fn no_more_is_refunded_than_was_paid() {
     let client = TestClient::new().await;
-    let made = client.post("/_config/customers", None, "id=cus_a").await;
+    let made = client.post("/_config/customers", "id=cus_a").await;
     assert_eq!(made.status, 200);
     let by_intent = pay(&client, "cus_a", "inv-1").await;
     let by_charge = pay(&client, "cus_a", "inv-2").await;
@@ -95,16 +86,16 @@ async fn no_more_is_refunded_than_was_paid() {
         format!("charge={}&amount=1500", text(&by_charge["latest_charge"])),
     ];
     for refund in &refunds {
-        let given_back = client.post("/v1/refunds", Some(refund), refund).await;
+        let given_back = client.post_keyed("/v1/refunds", Some(refund), refund).await;
         assert_eq!(given_back.text("/status"), "succeeded", "{given_back:?}");
         assert_eq!(given_back.body["amount"], 1500);
         assert!(
             client
-                .post("/v1/refunds", Some(refund), refund)
+                .post_keyed("/v1/refunds", Some(refund), refund)
                 .await
                 .replayed
         );
-        let twice = client.post("/v1/refunds", None, refund).await;
+        let twice = client.post("/v1/refunds", refund).await;
         assert_eq!(twice.text("/error/code"), "charge_already_refunded");
     }
     let list = client
@@ -134,7 +125,7 @@ async fn no_more_is_refunded_than_was_paid() {
         ("charge=ch_nobody".to_owned(), 404),
         (String::new(), 400),
     ] {
-        let refused = client.post("/v1/refunds", None, &body).await;
+        let refused = client.post("/v1/refunds", &body).await;
         assert_eq!(refused.status, status, "{body}");
     }
 }
@@ -152,32 +143,28 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     let client = TestClient::new().await;
     let form =
         format!("amount=1500&currency=usd&{VISA}&confirm=true&metadata[invoice_id]=inv-1&at=100");
-    let paid = client
-        .post("/_config/v1/payment_intents", None, &form)
-        .await;
+    let paid = client.post("/_config/v1/payment_intents", &form).await;
     let (intent, charge) = (paid.text("/id"), paid.text("/latest_charge"));
-    client.post("/_config/events", None, "").await;
+    client.post("/_config/events", "").await;
     let refund = async |form: &str| {
         let form = format!("payment_intent={intent}&{form}");
-        client.post("/_config/v1/refunds", None, &form).await
+        client.post("/_config/v1/refunds", &form).await
     };
     let bank = format!("/_config/return/{intent}");
 
     refund("amount=100&at=200").await;
     let second = refund("amount=200&at=300").await;
     let failure = format!("/_config/fail_refund/{}", second.text("/id"));
-    client.post(&failure, None, "").await;
+    client.post(&failure, "").await;
     client
-        .post(&bank, None, "amount=400&status=under_review&at=400")
+        .post(&bank, "amount=400&status=under_review&at=400")
         .await;
     assert_eq!(
         refund("amount=1").await.text("/error/code"),
         "charge_disputed"
     );
-    client.post(&bank, None, "status=lost").await;
-    client
-        .post(&bank, None, "amount=50&status=won&at=500")
-        .await;
+    client.post(&bank, "status=lost").await;
+    client.post(&bank, "amount=50&status=won&at=500").await;
     assert_eq!(refund("at=600").await.body["amount"], 1000);
 
     for (path, expected) in [
@@ -198,7 +185,7 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     let fields = ["created", "amount_refunded", "refunded", "disputed"].map(|name| &charge[name]);
     assert_eq!(json!(fields), json!([100, 1100, false, true]));
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
-    let events = client.post("/_config/events", None, "").await.body;
+    let events = client.post("/_config/events", "").await.body;
     let count = |kind: &str| {
         let events = events.as_array().expect("a list").iter();
         events.filter(|event| event["type"] == kind).count()

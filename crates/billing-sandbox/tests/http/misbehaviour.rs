@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use billing_sandbox::Settings;
-
 use crate::support::{PAYMENT_INTENTS, TestClient, VISA, charge_form};
 
 #[tokio::test]
@@ -16,9 +14,10 @@ async fn successes_and_declines_are_replayed_under_their_key() {
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
 
     let intent = client.intent("inv-2").await;
+    let confirm = format!("{PAYMENT_INTENTS}/{intent}/confirm");
     for replayed in [false, true] {
         let declined = "payment_method=pm_card_chargeDeclined";
-        let no = client.confirm(&intent, Some("k2"), declined).await;
+        let no = client.post_keyed(&confirm, Some("k2"), declined).await;
         assert_eq!((no.status, no.replayed), (402, replayed));
     }
     assert_eq!(
@@ -33,7 +32,9 @@ async fn a_key_with_other_parameters_or_another_path_is_refused_without_a_charge
     let client = TestClient::new().await;
     client.charge(Some("k"), "inv-1").await;
     for (path, invoice) in [(PAYMENT_INTENTS, "inv-2"), ("/v1/customers", "inv-1")] {
-        let other = client.post(path, Some("k"), &charge_form(invoice)).await;
+        let other = client
+            .post_keyed(path, Some("k"), &charge_form(invoice))
+            .await;
         assert_eq!(other.status, 400);
         assert_eq!(other.text("/error/type"), "idempotency_error");
     }
@@ -54,7 +55,7 @@ async fn each_account_has_its_own_idempotency_keys() {
 async fn a_key_does_not_store_validation_errors() {
     let client = TestClient::new().await;
     let invalid = "amount=no&currency=usd";
-    let refused = client.post(PAYMENT_INTENTS, Some("k"), invalid).await;
+    let refused = client.post_keyed(PAYMENT_INTENTS, Some("k"), invalid).await;
     assert_eq!(refused.status, 400);
     let mended = client.charge(Some("k"), "inv-1").await;
     assert_eq!((mended.status, mended.replayed), (200, false));
@@ -94,7 +95,7 @@ async fn fifty_requests_charge_fifty_times_if_keys_are_ignored() {
 async fn a_payment_intent_is_paid_once_even_if_keys_are_ignored() {
     let client = TestClient::with_faults("ignore_keys=true&delay_ms=0..20").await;
     let intent = client.intent("inv-1").await;
-    let responses = run_concurrently(50, || client.confirm(&intent, None, VISA)).await;
+    let responses = run_concurrently(50, || client.confirm(&intent, VISA)).await;
     let paid = responses.iter().filter(|response| response.status == 200);
     assert_eq!(paid.count(), 1);
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
@@ -169,7 +170,7 @@ async fn forgotten_objects_are_hidden_from_the_api_and_stay_in_the_books() {
     let client = TestClient::new().await;
     let paid = client.charge(None, "inv-1").await;
     let open = client.intent("inv-2").await;
-    let forgotten = client.post("/_config/forget_objects", None, "").await;
+    let forgotten = client.post("/_config/forget_objects", "").await;
     assert_eq!(forgotten.body["forgotten"], 2);
     let search = "search?query=metadata%5B%27invoice_id%27%5D%3A%27inv-1%27";
     for path in [
@@ -181,10 +182,10 @@ async fn forgotten_objects_are_hidden_from_the_api_and_stay_in_the_books() {
         let found = client.get(&path).await;
         assert_eq!(found.body["data"], serde_json::json!([]), "{path}");
     }
-    let gone = client.confirm(&open, None, VISA).await;
+    let gone = client.confirm(&open, VISA).await;
     assert_eq!(gone.refusal(), (404, "resource_missing"));
-    let charge_path = format!("/v1/charges/{}", paid.text("/latest_charge"));
-    assert_eq!(client.get(&charge_path).await.status, 404);
+    let charge = client.get_charge(paid.text("/latest_charge")).await;
+    assert_eq!(charge.status, 404);
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
 
     let new = client.charge(None, "inv-3").await;
@@ -196,16 +197,13 @@ async fn forgotten_objects_are_hidden_from_the_api_and_stay_in_the_books() {
 
 #[tokio::test]
 async fn a_request_with_a_forgotten_key_charges_again() {
-    let client = TestClient::with_settings(Settings {
-        key_retention: Duration::from_millis(200),
-        ..Settings::default()
-    })
-    .await;
+    let client =
+        TestClient::with(|settings| settings.key_retention = Duration::from_millis(200)).await;
     client.charge(Some("k"), "inv-1").await;
     assert!(client.charge(Some("k"), "inv-1").await.replayed);
     tokio::time::sleep(Duration::from_millis(250)).await; // Longer than the retention.
     assert!(!client.charge(Some("k"), "inv-1").await.replayed);
-    let forgotten = client.post("/_config/forget_keys", None, "").await;
+    let forgotten = client.post("/_config/forget_keys", "").await;
     assert_eq!(forgotten.body["forgotten"], 1);
     assert!(!client.charge(Some("k"), "inv-1").await.replayed);
     assert_eq!(client.charge_statuses("inv-1").await.len(), 3);
@@ -215,7 +213,7 @@ async fn a_request_with_a_forgotten_key_charges_again() {
 async fn a_forgotten_decline_is_executed_again() {
     let client = TestClient::with_faults("forget_declines=true&decline_share=1").await;
     assert_eq!(client.charge(Some("k"), "inv-1").await.status, 402);
-    let change = async |form: &str| client.post("/_config/faults", None, form).await;
+    let change = async |form: &str| client.post("/_config/faults", form).await;
     let changed = change("decline_share=0").await;
     assert_eq!(
         changed.body["forget_declines"], true,
@@ -241,11 +239,7 @@ async fn a_request_with_a_garbled_response_was_executed() {
 async fn the_same_seed_injects_the_same_faults() {
     let mut runs = Vec::new();
     for _ in 0..2 {
-        let client = TestClient::with_settings(Settings {
-            seed: 3053,
-            ..Settings::default()
-        })
-        .await;
+        let client = TestClient::with(|settings| settings.seed = 3053).await;
         client.set_faults("error_before_share=0.3&decline_share=0.3");
         let mut statuses = Vec::new();
         for _ in 0..40 {

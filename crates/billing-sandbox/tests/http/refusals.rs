@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use billing_sandbox::Settings;
-
 use crate::support::{HttpResponse, PAYMENT_INTENTS, TestClient};
 
 fn limit_headers(response: &HttpResponse) -> [Option<&str>; 3] {
@@ -50,7 +48,7 @@ async fn a_rate_limited_request_is_not_executed_and_its_key_can_be_used_again() 
 async fn refuse_all_refuses_every_request_until_it_is_switched_off() {
     let client = TestClient::new().await;
     let set = async |faults: &str| {
-        let changed = client.post("/_config/faults", None, faults).await;
+        let changed = client.post("/_config/faults", faults).await;
         assert_eq!(changed.status, 200, "{faults}");
     };
     for (status, code) in [(401, "api_key_expired"), (403, ""), (429, "rate_limit")] {
@@ -75,7 +73,7 @@ async fn refuse_all_refuses_every_request_until_it_is_switched_off() {
     let paid = client.charge(Some("k"), "inv-1").await;
     assert_eq!((paid.status, paid.replayed), (200, false));
 
-    let unknown = client.post("/_config/faults", None, "refuse_all=418").await;
+    let unknown = client.post("/_config/faults", "refuse_all=418").await;
     assert_eq!(unknown.text("/error/param"), "refuse_all");
 }
 
@@ -96,19 +94,13 @@ async fn an_error_shows_only_the_end_of_the_api_key() {
 
 #[tokio::test]
 async fn a_key_stores_the_refusal_of_an_amount_below_stripes_minimum() {
-    let client = TestClient::with_settings(Settings {
-        stripe_amounts: true,
-        ..Settings::default()
-    })
-    .await;
+    let client = TestClient::with(|settings| settings.stripe_amounts = true).await;
     let body = "amount=49&currency=usd";
     for replayed in [false, true] {
-        let refused = client.post(PAYMENT_INTENTS, Some("k"), body).await;
+        let refused = client.post_keyed(PAYMENT_INTENTS, Some("k"), body).await;
         assert_eq!(refused.refusal(), (400, "amount_too_small"));
         assert_eq!(refused.replayed, replayed);
     }
-    let taken = client
-        .post(PAYMENT_INTENTS, None, "amount=30&currency=gbp")
-        .await;
+    let taken = client.post(PAYMENT_INTENTS, "amount=30&currency=gbp").await;
     assert_eq!(taken.status, 200);
 }

@@ -23,21 +23,18 @@ async fn payments_declines_and_ended_debits_outlast_a_kill() -> anyhow::Result<(
     let folder = tempfile::tempdir()?;
     let (file, copy) = (folder.path().join("state"), folder.path().join("copy"));
     let client = TestClient::with_settings(settings(&file)).await;
-    let post = async |path: &str, form: &str| {
-        let response = client.send("POST", path, None, form).await;
-        response.expect("no reply is lost")
-    };
-    post(PAYMENT_INTENTS, &(charge_form("inv-1") + "&customer=cus_1")).await;
+    let form = charge_form("inv-1") + "&customer=cus_1";
+    client.post(PAYMENT_INTENTS, &form).await;
     let failing_debit = "pm_usBankAccount_insufficientFunds";
     let form = charge_form("inv-2").replace("pm_card_visa", failing_debit);
-    let debit = post(PAYMENT_INTENTS, &form).await;
+    let debit = client.post(PAYMENT_INTENTS, &form).await;
     let confirm = format!("{PAYMENT_INTENTS}/{}/confirm", debit.text("/id"));
-    let paid = post(&confirm, "payment_method=pm_card_visa").await;
+    let paid = client.post(&confirm, "payment_method=pm_card_visa").await;
     assert_eq!(paid.text("/status"), "succeeded");
     let json = r#"{"amount": 700, "currency": "usd", "source": "tok_visa", "invoice": "inv-3"}"#;
-    assert_eq!(post("/json/payments", json).await.status, 200);
+    assert_eq!(client.post("/json/payments", json).await.status, 200);
     client.set_faults("decline_share=1");
-    let declined = post(PAYMENT_INTENTS, &charge_form("inv-4")).await;
+    let declined = client.post(PAYMENT_INTENTS, &charge_form("inv-4")).await;
     assert_eq!(declined.status, 402);
 
     std::fs::copy(&file, &copy)?;

@@ -2,24 +2,22 @@
 
 use std::time::Duration;
 
-use crate::support::{TestClient, VISA};
-use billing_sandbox::Settings;
+use crate::support::{PAYMENT_INTENTS, TestClient, VISA};
 use serde_json::json;
 
 #[tokio::test]
 async fn a_customers_card_is_charged_once_and_the_charge_carries_the_metadata() {
     let client = TestClient::new().await;
     let customer = client
-        .post("/v1/customers", None, "name=Ana&metadata[ours]=cust-1")
+        .post("/v1/customers", "name=Ana&metadata[ours]=cust-1")
         .await;
     let card = client
-        .post("/v1/payment_methods", None, "type=card&card[number]=4242424242424242&card[exp_month]=4&card[exp_year]=2040&card[cvc]=314")
+        .post("/v1/payment_methods", "type=card&card[number]=4242424242424242&card[exp_month]=4&card[exp_year]=2040&card[cvc]=314")
         .await;
     let (customer, card) = (customer.text("/id").to_owned(), card.text("/id").to_owned());
     let attached = client
         .post(
             &format!("/v1/payment_methods/{card}/attach"),
-            None,
             &format!("customer={customer}"),
         )
         .await;
@@ -31,18 +29,16 @@ async fn a_customers_card_is_charged_once_and_the_charge_carries_the_metadata() 
         "amount=1500&currency=USD&customer={customer}&payment_method={card}&confirm=true&off_session=true&metadata[invoice_id]=inv-1"
     );
     let paid = client
-        .post("/v1/payment_intents", Some("inv-1"), &body)
+        .post_keyed(PAYMENT_INTENTS, Some("inv-1"), &body)
         .await;
     assert_eq!((paid.status, paid.text("/status")), (200, "succeeded"));
-    let charge = client
-        .get(&format!("/v1/charges/{}", paid.text("/latest_charge")))
-        .await;
+    let charge = client.get_charge(paid.text("/latest_charge")).await;
     assert_eq!(charge.text("/metadata/invoice_id"), "inv-1");
     assert_eq!(charge.text("/currency"), "usd");
     assert_eq!(charge.text("/payment_intent"), paid.text("/id"));
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
 
-    let again = client.confirm(paid.text("/id"), None, VISA).await;
+    let again = client.confirm(paid.text("/id"), VISA).await;
     assert_eq!(again.refusal(), (400, "payment_intent_unexpected_state"));
     assert_eq!(again.text("/error/payment_intent/status"), "succeeded");
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
@@ -55,7 +51,6 @@ async fn a_declined_payment_intent_has_the_reason_and_can_be_confirmed_again() {
     let no = client
         .confirm(
             &intent,
-            None,
             "payment_method=pm_card_visa_chargeDeclinedInsufficientFunds",
         )
         .await;
@@ -67,13 +62,13 @@ async fn a_declined_payment_intent_has_the_reason_and_can_be_confirmed_again() {
         "requires_payment_method"
     );
     assert!(no.text("/error/charge").starts_with("ch_"));
-    let bare = client.confirm(&intent, None, "").await;
+    let bare = client.confirm(&intent, "").await;
     assert_eq!(
         bare.text("/error/code"),
         "payment_intent_unexpected_state",
         "the declined payment method must be removed"
     );
-    let yes = client.confirm(&intent, None, VISA).await;
+    let yes = client.confirm(&intent, VISA).await;
     assert_eq!(yes.text("/status"), "succeeded");
     assert_eq!(
         client.charge_statuses("inv-2").await,
@@ -88,7 +83,7 @@ async fn some_cards_are_declined_when_attached_and_some_only_when_charged() {
     let attach = async |method: &str| {
         let path = format!("/v1/payment_methods/{method}/attach");
         let owner = format!("customer={customer}");
-        client.post(&path, None, &owner).await
+        client.post(&path, &owner).await
     };
     let at_once = attach("pm_card_chargeDeclined").await;
     assert_eq!(at_once.text("/error/code"), "card_declined");
@@ -98,11 +93,11 @@ async fn some_cards_are_declined_when_attached_and_some_only_when_charged() {
         "amount=900&currency=eur&customer={customer}&payment_method={}&confirm=true",
         later.text("/id")
     );
-    let no = client.post("/v1/payment_intents", None, &body).await;
+    let no = client.post(PAYMENT_INTENTS, &body).await;
     assert_eq!(no.text("/error/decline_code"), "generic_decline");
     let other = client.customer().await;
     let stolen = body.replace(&customer, &other);
-    let refused = client.post("/v1/payment_intents", None, &stolen).await;
+    let refused = client.post(PAYMENT_INTENTS, &stolen).await;
     assert_eq!(refused.status, 400, "another customer's card");
 }
 
@@ -111,21 +106,19 @@ async fn a_cancelled_intent_stays_cancelled_and_a_succeeded_one_cannot_be_cancel
     let client = TestClient::new().await;
     let intent = client.intent("inv-3").await;
     let path = format!("/v1/payment_intents/{intent}/cancel");
-    let cancelled = client
-        .post(&path, None, "cancellation_reason=abandoned")
-        .await;
+    let cancelled = client.post(&path, "cancellation_reason=abandoned").await;
     assert_eq!(cancelled.text("/status"), "canceled");
     assert_eq!(cancelled.text("/cancellation_reason"), "abandoned");
     for refused in [
-        client.post(&path, None, "").await,
-        client.confirm(&intent, None, VISA).await,
+        client.post(&path, "").await,
+        client.confirm(&intent, VISA).await,
     ] {
         assert_eq!(refused.refusal(), (400, "payment_intent_unexpected_state"));
     }
     let paid = client.intent("inv-4").await;
-    client.confirm(&paid, None, VISA).await;
+    client.confirm(&paid, VISA).await;
     let refused = client
-        .post(&format!("/v1/payment_intents/{paid}/cancel"), None, "")
+        .post(&format!("/v1/payment_intents/{paid}/cancel"), "")
         .await;
     assert_eq!(refused.text("/error/payment_intent/status"), "succeeded");
     assert!(client.charge_statuses("inv-3").await.is_empty());
@@ -137,19 +130,19 @@ async fn a_card_that_needs_authentication_is_declined_off_session() {
     let intent = client.intent("inv-5").await;
     let card = "payment_method=pm_card_authenticationRequired";
     let absent = format!("{card}&off_session=true");
-    let off = client.confirm(&intent, None, &absent).await;
+    let off = client.confirm(&intent, &absent).await;
     assert_eq!(off.refusal(), (402, "authentication_required"));
-    let on = client.confirm(&intent, None, card).await;
+    let on = client.confirm(&intent, card).await;
     assert_eq!(on.text("/status"), "requires_action");
     assert_eq!(on.text("/next_action/type"), "use_stripe_sdk");
     let authenticate = format!("/_config/authenticate/{intent}");
-    let failed = client.post(&authenticate, None, "outcome=failure").await;
+    let failed = client.post(&authenticate, "outcome=failure").await;
     assert_eq!(
         failed.text("/last_payment_error/code"),
         "payment_intent_authentication_failure"
     );
-    client.confirm(&intent, None, card).await;
-    let passed = client.post(&authenticate, None, "outcome=success").await;
+    client.confirm(&intent, card).await;
+    let passed = client.post(&authenticate, "outcome=success").await;
     assert_eq!(passed.text("/status"), "succeeded");
     assert_eq!(
         client.charge_statuses("inv-5").await,
@@ -159,11 +152,8 @@ async fn a_card_that_needs_authentication_is_declined_off_session() {
 
 #[tokio::test]
 async fn a_bank_debit_is_processing_before_it_succeeds_or_fails() {
-    let client = TestClient::with_settings(Settings {
-        processing: Duration::from_millis(150),
-        ..Settings::default()
-    })
-    .await;
+    let client =
+        TestClient::with(|settings| settings.processing = Duration::from_millis(150)).await;
     for (invoice, method, ending) in [
         ("inv-6", "pm_usBankAccount", "succeeded"),
         ("inv-7", "pm_usBankAccount_insufficientFunds", "failed"),
@@ -171,9 +161,9 @@ async fn a_bank_debit_is_processing_before_it_succeeds_or_fails() {
     ] {
         let intent = client.intent(invoice).await;
         let body = format!("payment_method={method}");
-        let processing = client.confirm(&intent, None, &body).await;
+        let processing = client.confirm(&intent, &body).await;
         assert_eq!(processing.text("/status"), "processing");
-        let again = client.confirm(&intent, None, VISA).await;
+        let again = client.confirm(&intent, VISA).await;
         assert_eq!(again.refusal(), (400, "payment_intent_unexpected_state"));
         client.wait_for_charges(invoice, &[ending]).await;
     }
@@ -194,29 +184,18 @@ async fn lists_have_pages_and_filters_and_begin_with_the_newest() {
             "amount={}&currency=usd&{VISA}&confirm=true&metadata[invoice_id]=inv-{number}{owner}",
             1000 + number
         );
-        let paid = client.post("/v1/payment_intents", None, &body).await;
+        let paid = client.post(PAYMENT_INTENTS, &body).await;
         charges.push(paid.text("/latest_charge").to_owned());
     }
     charges.reverse();
     let (mut seen, mut after) = (Vec::new(), String::new());
     loop {
-        let page = client
-            .get(&format!("/v1/charges?limit=10{after}"))
-            .await
-            .body;
-        assert_eq!(page["total_count"], 25);
-        let ids: Vec<String> = page["data"]
-            .as_array()
-            .expect("data")
-            .iter()
-            .map(|row| row["id"].as_str().unwrap_or("").to_owned())
-            .collect();
-        after = format!(
-            "&starting_after={}",
-            ids.last().expect("never an empty page here")
-        );
-        seen.extend(ids);
-        if page["has_more"] == false {
+        let page = client.get(&format!("/v1/charges?limit=10{after}")).await;
+        assert_eq!(page.body["total_count"], 25);
+        seen.extend(page.listed("/id").into_iter().map(str::to_owned));
+        let last = page.listed("/id").pop().expect("never an empty page here");
+        after = format!("&starting_after={last}");
+        if page.body["has_more"] == false {
             break;
         }
     }
@@ -243,11 +222,8 @@ async fn lists_have_pages_and_filters_and_begin_with_the_newest() {
 
 #[tokio::test]
 async fn search_finds_metadata_after_the_lag() {
-    let client = TestClient::with_settings(Settings {
-        search_lag: Duration::from_millis(300),
-        ..Settings::default()
-    })
-    .await;
+    let client =
+        TestClient::with(|settings| settings.search_lag = Duration::from_millis(300)).await;
     let intent = client.intent("inv-9").await;
     let query = "/v1/payment_intents/search?query=metadata%5B%27invoice_id%27%5D%3A%27inv-9%27";
     let early = client.get(query).await;
@@ -289,9 +265,7 @@ async fn a_search_joins_up_to_ten_clauses_by_or_and_never_mixes_it_with_and() {
         (format!("({a} OR {b})"), None),
         (format!("{a} OR"), None),
     ] {
-        let encoded: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
-        let path = format!("/v1/payment_intents/search?query={encoded}");
-        let response = client.get(&path).await;
+        let response = client.search(PAYMENT_INTENTS, &query).await;
         let found = response.body["data"].as_array().map(Vec::len);
         let status = expected.map_or(400, |_| 200);
         assert_eq!((response.status, found), (status, expected), "{query}");
@@ -301,7 +275,6 @@ async fn a_search_joins_up_to_ten_clauses_by_or_and_never_mixes_it_with_and() {
 #[tokio::test]
 async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
     let mut client = TestClient::new().await;
-    let create = "/v1/payment_intents";
     for (body, code, param) in [
         ("currency=usd", "parameter_missing", "amount"),
         (
@@ -346,7 +319,7 @@ async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
             "capture_method",
         ),
     ] {
-        let response = client.post(create, None, body).await;
+        let response = client.post(PAYMENT_INTENTS, body).await;
         assert_eq!(response.status, 400, "{body}");
         assert_eq!(
             (response.text("/error/code"), response.text("/error/param")),
@@ -359,10 +332,8 @@ async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
         404
     );
     assert_eq!(client.get("/v1/payouts").await.status, 404);
-    assert_eq!(
-        client.post(create, None, &"a".repeat(70_000)).await.status,
-        413
-    );
+    let too_large = client.post(PAYMENT_INTENTS, &"a".repeat(70_000)).await;
+    assert_eq!(too_large.status, 413);
     assert_eq!(
         client.get("/_config/books").await.body["totals"]["payment_intents"],
         0,
@@ -370,7 +341,7 @@ async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
     );
     for auth in [None, Some("Bearer sk_live_real"), Some("Basic ???")] {
         client.auth = auth.map(str::to_owned);
-        let response = client.post(create, None, "amount=15&currency=usd").await;
+        let response = client.post(PAYMENT_INTENTS, "amount=15&currency=usd").await;
         assert_eq!(response.status, 401, "{auth:?}");
         assert!(
             !response.body.to_string().contains("sk_live_real"),
@@ -379,29 +350,20 @@ async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
     }
     // The header that `curl -u sk_test_sandbox:` sends.
     client.auth = Some("Basic c2tfdGVzdF9zYW5kYm94Og==".to_owned());
-    assert_eq!(
-        client
-            .post(create, None, "amount=15&currency=usd")
-            .await
-            .status,
-        200
-    );
+    let accepted = client.post(PAYMENT_INTENTS, "amount=15&currency=usd").await;
+    assert_eq!(accepted.status, 200);
 }
 
 #[tokio::test]
 async fn the_journal_has_one_line_per_charge() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("books.jsonl");
-    let client = TestClient::with_settings(Settings {
-        journal: Some(path.clone()),
-        ..Settings::default()
-    })
-    .await;
+    let client = TestClient::with(|settings| settings.journal = Some(path.clone())).await;
     let intent = client.intent("inv-10").await;
     client
-        .confirm(&intent, None, "payment_method=pm_card_chargeDeclined")
+        .confirm(&intent, "payment_method=pm_card_chargeDeclined")
         .await;
-    client.confirm(&intent, None, VISA).await;
+    client.confirm(&intent, VISA).await;
     let lines: Vec<serde_json::Value> = std::fs::read_to_string(&path)
         .expect("written")
         .lines()

@@ -46,6 +46,13 @@ impl HttpResponse {
         (self.status, self.text("/error/code"))
     }
 
+    /// The text at `path` of each object in a list.
+    pub fn listed(&self, path: &str) -> Vec<&str> {
+        let objects = self.body["data"].as_array().expect("a list").iter();
+        let texts = objects.map(|object| object.pointer(path).and_then(Value::as_str));
+        texts.map(Option::unwrap_or_default).collect()
+    }
+
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
@@ -65,6 +72,13 @@ impl TestClient {
             auth: Some("Bearer sk_test_sandbox".to_owned()),
             tls: None,
         }
+    }
+
+    /// `change`: how the sandbox differs from the default.
+    pub async fn with(change: impl FnOnce(&mut Settings)) -> TestClient {
+        let mut settings = Settings::default();
+        change(&mut settings);
+        TestClient::with_settings(settings).await
     }
 
     /// `faults`: as in `set_faults`.
@@ -115,7 +129,12 @@ impl TestClient {
         })
     }
 
-    pub async fn post(&self, path: &str, key: Option<&str>, body: &str) -> HttpResponse {
+    pub async fn post(&self, path: &str, body: &str) -> HttpResponse {
+        self.post_keyed(path, None, body).await
+    }
+
+    /// `key`: the idempotency key.
+    pub async fn post_keyed(&self, path: &str, key: Option<&str>, body: &str) -> HttpResponse {
         self.send("POST", path, key, body)
             .await
             .expect("a response")
@@ -125,21 +144,32 @@ impl TestClient {
         self.send("GET", path, None, "").await.expect("a response")
     }
 
+    pub async fn get_charge(&self, id: &str) -> HttpResponse {
+        self.get(&format!("/v1/charges/{id}")).await
+    }
+
+    /// Searches the objects of the list at `path`.
+    pub async fn search(&self, path: &str, query: &str) -> HttpResponse {
+        let query: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
+        self.get(&format!("{path}/search?query={query}")).await
+    }
+
     /// Posts `charge_form` to `PAYMENT_INTENTS`.
     pub async fn charge(&self, key: Option<&str>, invoice: &str) -> HttpResponse {
-        self.post(PAYMENT_INTENTS, key, &charge_form(invoice)).await
+        self.post_keyed(PAYMENT_INTENTS, key, &charge_form(invoice))
+            .await
     }
 
     /// Creates a customer. Returns its id.
     pub async fn customer(&self) -> String {
-        let customer = self.post("/v1/customers", None, "").await;
+        let customer = self.post("/v1/customers", "").await;
         customer.text("/id").to_owned()
     }
 
     /// Creates a PaymentIntent of 15 USD for an invoice. Returns its id.
     pub async fn intent(&self, invoice: &str) -> String {
         let body = format!("amount=1500&currency=usd&metadata[invoice_id]={invoice}");
-        let response = self.post(PAYMENT_INTENTS, None, &body).await;
+        let response = self.post(PAYMENT_INTENTS, &body).await;
         assert_eq!(
             response.text("/status"),
             "requires_payment_method",
@@ -148,9 +178,9 @@ impl TestClient {
         response.text("/id").to_owned()
     }
 
-    pub async fn confirm(&self, intent: &str, key: Option<&str>, body: &str) -> HttpResponse {
-        self.post(&format!("/v1/payment_intents/{intent}/confirm"), key, body)
-            .await
+    pub async fn confirm(&self, intent: &str, body: &str) -> HttpResponse {
+        let path = format!("{PAYMENT_INTENTS}/{intent}/confirm");
+        self.post(&path, body).await
     }
 
     /// The statuses of an invoice's charges in the books, the oldest first.

@@ -73,7 +73,7 @@ async fn live_keys_are_accepted_only_with_the_live_setting_and_return_live_objec
         assert_eq!(paid.body["livemode"], true);
         let list = client.get("/v1/charges").await;
         assert_eq!(list.body["data"][0]["livemode"], true);
-        let again = client.confirm(paid.text("/id"), None, VISA).await;
+        let again = client.confirm(paid.text("/id"), VISA).await;
         assert_eq!(again.body["error"]["payment_intent"]["livemode"], true);
     }
     client.auth = Some("Bearer sk_test_ours".to_owned());

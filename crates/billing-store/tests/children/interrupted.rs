@@ -11,8 +11,6 @@ use crate::common::*;
 use billing_store::{Disk, StoreError};
 use bytes::Bytes;
 
-/// The size of sled's segments.
-const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 /// The environment variable that makes this binary the interrupted process, with the folder's path.
 const CHILD: &str = "INTERRUPTED_FOLDER";
 /// The process prints this before each acknowledged change.
@@ -183,9 +181,7 @@ impl Scene {
             }
         }
         for folder in [self.folder.clone(), self.folder.join("snapshots")] {
-            for file in fs::read_dir(folder).expect("reads") {
-                let name = file.expect("reads").file_name();
-                let name = name.to_string_lossy();
+            for name in file_names(&folder) {
                 let left = name == "creating" || name.ends_with(".tmp");
                 assert!(!left, "{when}: {name} is left");
             }
@@ -251,9 +247,7 @@ async fn a_complete_snapshot_of_sled_counts_before_it_is_renamed() {
 
 /// The path of sled's snapshot in the node's folder.
 fn sleds_snapshot(node: &Path) -> String {
-    let files = fs::read_dir(node.join("log")).expect("reads");
-    let names = files.map(|file| file.expect("reads").file_name());
-    let mut names = names.map(|name| name.to_string_lossy().into_owned());
+    let mut names = file_names(&node.join("log")).into_iter();
     let name = names.find(|name| name.starts_with("snap."));
     format!("log/{}", name.expect("sled has a snapshot"))
 }

@@ -25,6 +25,11 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Notes(Arc<Mutex<fs::File>>);
 
 impl Notes {
+    fn open(path: &Path) -> Notes {
+        let file = OpenOptions::new().append(true).create(true).open(path);
+        Notes(Arc::new(Mutex::new(file.expect("the notes open"))))
+    }
+
     fn line(&self, line: &str) {
         let mut file = self.0.lock().expect("no panic holds it");
         // One write for each line, so that a kill leaves only complete lines.
@@ -41,12 +46,7 @@ async fn child() {
     let [folder, notes] =
         ["SHIM_DIR", "SHIM_NOTES"].map(|name| std::env::var_os(name).expect(name));
     let folder = Path::new(&folder);
-    let file = OpenOptions::new()
-        .append(true)
-        .create(true)
-        .open(notes)
-        .expect("the notes open");
-    let notes = Notes(Arc::new(Mutex::new(file)));
+    let notes = Notes::open(Path::new(&notes));
     let disk = match what.as_str() {
         _ if folder.exists() => billing_store::open(folder, NODE, None),
         // A small journal, so that some kills happen during a checkpoint.
@@ -238,11 +238,7 @@ impl Scene {
     }
 
     fn note(&self, line: &str) {
-        let mut notes = OpenOptions::new()
-            .append(true)
-            .open(&self.notes)
-            .expect("opens");
-        writeln!(notes, "{line}").expect("writes");
+        Notes::open(&self.notes).line(line);
     }
 
     fn wait_for_lines(&self, what: &str, count: usize) {
@@ -257,6 +253,12 @@ impl Scene {
 
 fn lines_of<'a>(what: &str, lines: &'a [String]) -> impl Iterator<Item = &'a String> {
     lines.iter().filter(move |line| line.starts_with(what))
+}
+
+/// The lines after the first one that starts with `what`.
+fn lines_after<'a>(what: &str, lines: &'a [String]) -> &'a [String] {
+    let first = lines.iter().position(|line| line.starts_with(what));
+    &lines[first.expect(what) + 1..]
 }
 
 fn number(line: &str) -> u64 {
@@ -344,41 +346,27 @@ fn reopens_with_everything_acknowledged(scene: &Scene, lines: &[String]) {
 
 #[test]
 fn after_a_failed_sync_every_call_fails() {
-    failed_sync("append", "journal");
-}
-
-#[test]
-fn after_a_failed_sync_of_sleds_file_every_call_fails() {
-    failed_sync("append large", "log/db");
-}
-
-fn failed_sync(what: &str, watched: &'static str) {
-    let (scene, lines) = break_disk(what, watched, "eio");
-    let failed_at = lines
-        .iter()
-        .position(|line| line.starts_with("failed "))
-        .expect("a sync failed");
-    let after = &lines[failed_at + 1..];
-    assert!(
-        after.iter().all(|line| line.starts_with("error ")),
-        "nothing but refusals after the failure: {after:?}"
-    );
-    assert!(
-        after[0].contains("syncing") && after[0].contains(watched),
-        "says what failed: {}",
-        after[0]
-    );
-    reopens_with_everything_acknowledged(&scene, &lines);
+    for (what, watched) in [("append", "journal"), ("append large", "log/db")] {
+        println!("a sync of {watched} fails");
+        let (scene, lines) = break_disk(what, watched, "eio");
+        let after = lines_after("failed ", &lines);
+        assert!(
+            after.iter().all(|line| line.starts_with("error ")),
+            "nothing but refusals after the failure: {after:?}"
+        );
+        assert!(
+            after[0].contains("syncing") && after[0].contains(watched),
+            "says what failed: {}",
+            after[0]
+        );
+        reopens_with_everything_acknowledged(&scene, &lines);
+    }
 }
 
 #[test]
 fn a_full_disk_is_reported_and_loses_nothing_acknowledged() {
     let (scene, lines) = break_disk("append", "journal", "full");
-    let refused_at = lines
-        .iter()
-        .position(|line| line.starts_with("refused "))
-        .expect("a write was refused");
-    let after = &lines[refused_at + 1..];
+    let after = lines_after("refused ", &lines);
     let acknowledged = lines_of("acked ", after).count();
     assert_eq!(acknowledged, 0, "nothing acknowledged after: {after:?}");
     let error = lines_of("error ", after).next().expect("told");
@@ -421,15 +409,10 @@ fn many_small_changes_do_not_write_a_segment_between_two_syncs() {
     wrote_no_segment(&told);
 }
 
-/// Checks the bytes between any two syncs since the last `began`.
+/// Checks the bytes between any two syncs since the first `began`.
 fn wrote_no_segment(lines: &[String]) {
-    const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
-    let wrote: Vec<u64> = lines
-        .iter()
-        .skip_while(|line| !line.starts_with("began "))
-        .filter(|line| line.starts_with("wrote "))
-        .map(|line| number(line))
-        .collect();
+    let wrote = lines_of("wrote ", lines_after("began ", lines));
+    let wrote: Vec<u64> = wrote.map(|line| number(line)).collect();
     let most = wrote.iter().max().copied().expect("some");
     let all: u64 = wrote.iter().sum();
     println!("{all} bytes in {} syncs, {most} at most", wrote.len());

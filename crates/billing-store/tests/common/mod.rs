@@ -4,10 +4,10 @@
 #![allow(dead_code)]
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use billing_env::RealClock;
 use billing_store::sim::SimDisk;
@@ -31,6 +31,9 @@ pub fn identity() -> Identity {
 /// So small that it is often full, and that some batches are larger.
 pub const JOURNAL_SMALL_BYTES: u64 = 32 * 1024;
 
+/// The size of sled's segments.
+pub const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
+
 /// A disk that survives its processes.
 pub enum Device {
     Sled(TempDir),
@@ -52,25 +55,14 @@ impl Device {
         Device::SledSmall(tempfile::tempdir().expect("a temporary folder"))
     }
 
-    /// A new disk of the same kind.
-    pub fn another(&self) -> Device {
-        match self {
-            Device::Sled(_) => Device::sled(),
-            Device::SledSmall(_) => Device::sled_small(),
-            Device::Sim(_) => Device::sim(),
-        }
-    }
-
     pub fn sim() -> Device {
         Device::Sim(sim_disk(Duration::from_micros(50)))
     }
 
-    pub fn name(&self) -> &'static str {
-        match self {
-            Device::Sled(_) => "sled",
-            Device::SledSmall(_) => "sled, small journal",
-            Device::Sim(_) => "sim",
-        }
+    /// The device with a new log on it.
+    pub fn created(self) -> (Device, Disk) {
+        let disk = self.create().expect("creates");
+        (self, disk)
     }
 
     pub fn create(&self) -> Result<Disk, StoreError> {
@@ -101,11 +93,40 @@ impl Device {
         }
     }
 
+    /// A copy of a real disk. With an open log, it is what a kill -9 at this moment leaves.
+    pub fn copied(&self) -> Device {
+        let copied = Device::sled();
+        copy(&self.node(), &copied.node());
+        copied
+    }
+
+    /// The disk does not open because it is damaged. The error says what to do, and contains
+    /// `words`, which may be empty.
+    #[track_caller]
+    pub fn assert_damaged(&self, words: &str) {
+        let error = self.open().map(|_| ()).expect_err("refused");
+        assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
+        let told = error.to_string();
+        for expected in [words, "billingd join", "never used"] {
+            assert!(told.contains(expected), "{told}\nexpected: {expected}");
+        }
+    }
+
     /// Closes the log and opens it again.
     pub async fn reopen(&self, disk: Disk) -> Disk {
         disk.log.close().await.expect("closes");
         drop(disk);
         self.open().expect("opens again")
+    }
+}
+
+impl fmt::Display for Device {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Device::Sled(_) => "sled",
+            Device::SledSmall(_) => "sled, small journal",
+            Device::Sim(_) => "sim",
+        })
     }
 }
 
@@ -136,6 +157,15 @@ pub fn copy(from: &Path, to: &Path) {
             fs::copy(entry.path(), to).expect("copies");
         }
     }
+}
+
+/// The names in a folder, sorted.
+pub fn file_names(folder: &Path) -> Vec<String> {
+    let files = fs::read_dir(folder).expect("reads");
+    let names = files.map(|file| file.expect("reads").file_name());
+    let mut names = Vec::from_iter(names.map(|name| name.into_string().expect("text")));
+    names.sort();
+    names
 }
 
 pub fn flip_bit(path: &Path, at: u64, mask: u8) {

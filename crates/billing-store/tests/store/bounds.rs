@@ -57,17 +57,12 @@ async fn reads_are_right_while_truncations_and_appends_are_queued() {
             cut.expect("truncates");
             waiting.push(appended.expect("appends"));
             expected.extend(new);
-            assert_eq!(
-                read_all(&disk).await,
-                expected,
-                "{} round {round}",
-                device.name()
-            );
+            assert_eq!(read_all(&disk).await, expected, "{device} round {round}");
         }
         for answer in waiting {
             answer.await.expect("answered").expect("durable");
         }
         let disk = device.reopen(disk).await;
-        assert_eq!(read_all(&disk).await, expected, "{}", device.name());
+        assert_eq!(read_all(&disk).await, expected, "{device}");
     }
 }

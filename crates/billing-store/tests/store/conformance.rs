@@ -6,24 +6,16 @@ use billing_store::{LogState, Purged, SNAPSHOT_CHUNK_BYTES, SnapshotSum, StoreEr
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 
-type Promise = fn(Device) -> std::pin::Pin<Box<dyn Future<Output = ()>>>;
-
-fn check(promise: Promise) {
-    for device in Device::all() {
-        println!("on the {} disk", device.name());
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        runtime.block_on(promise(device));
-    }
-}
-
+/// Each promise is a test that runs on a new log of every kind.
 macro_rules! promises {
-    ($($name:ident: |$device:ident| $body:block)*) => {$(
-        #[test]
-        fn $name() {
-            check(|$device| Box::pin(async move $body));
+    ($($name:ident: |$device:ident, $disk:ident| $body:block)*) => {$(
+        #[tokio::test]
+        async fn $name() {
+            for $device in Device::all() {
+                println!("on the {} disk", $device);
+                let $disk = $device.create().expect("creates");
+                $body
+            }
         }
     )*};
 }
@@ -33,8 +25,7 @@ fn bytes(text: &str) -> Bytes {
 }
 
 promises! {
-    a_new_log_is_empty: |device| {
-        let disk = device.create().expect("creates");
+    a_new_log_is_empty: |device, disk| {
         assert_eq!(disk.log.state().expect("state"), LogState::default());
         assert_eq!(disk.log.read(0..100).await.expect("reads"), vec![]);
         let disk = device.reopen(disk).await;
@@ -42,8 +33,7 @@ promises! {
         assert!(disk.snapshots.latest().is_none());
     }
 
-    figures_show_sync_times_the_first_entry_and_the_size: |device| {
-        let disk = device.create().expect("creates");
+    figures_show_sync_times_the_first_entry_and_the_size: |device, disk| {
         let new = disk.log.figures();
         assert_eq!((new.sync_p50, new.sync_p99, new.first_index), (None, None, None));
         for index in 1..=30 {
@@ -64,8 +54,7 @@ promises! {
         assert!(again.bytes > 31, "{again:?}");
     }
 
-    appended_entries_are_readable_at_once_and_after_reopening: |device| {
-        let disk = device.create().expect("creates");
+    appended_entries_are_readable_at_once_and_after_reopening: |device, disk| {
         let durable = submit(&disk, entries(1..=10)).await.expect("appends");
         assert_eq!(disk.log.read(1..11).await.expect("reads"), entries(1..=10));
         durable.await.expect("answered").expect("durable");
@@ -79,8 +68,7 @@ promises! {
         assert_eq!(disk.log.read(1..100).await.expect("reads"), entries(1..=31));
     }
 
-    a_log_may_begin_at_zero: |device| {
-        let disk = device.create().expect("creates");
+    a_log_may_begin_at_zero: |device, disk| {
         append(&disk, entries(0..=2)).await;
         let disk = device.reopen(disk).await;
         assert_eq!(disk.log.read(0..9).await.expect("reads"), entries(0..=2));
@@ -89,8 +77,7 @@ promises! {
         assert_eq!(disk.log.read(0..9).await.expect("reads"), entries(1..=2));
     }
 
-    a_gap_is_refused_and_changes_nothing: |device| {
-        let disk = device.create().expect("creates");
+    a_gap_is_refused_and_changes_nothing: |device, disk| {
         append(&disk, entries(1..=3)).await;
         for wrong in [vec![entry(5)], vec![entry(3)], vec![entry(4), entry(6)]] {
             let refused = try_append(&disk, wrong).await;
@@ -100,8 +87,7 @@ promises! {
         assert_eq!(last_index(&disk), Some(4));
     }
 
-    large_entries_are_kept_whole: |device| {
-        let disk = device.create().expect("creates");
+    large_entries_are_kept_whole: |device, disk| {
         let written = vec![sized(1, 10), sized(2, 61_000), sized(3, 200_000), sized(4, 65_536), sized(5, 3_000_000), sized(6, 0), sized(7, 9)];
         append(&disk, written.clone()).await;
         let disk = device.reopen(disk).await;
@@ -116,8 +102,7 @@ promises! {
         assert!(matches!(refused, Err(StoreError::EntryTooLarge { .. })), "{refused:?}");
     }
 
-    a_truncation_inside_a_pack_is_durable: |device| {
-        let disk = device.create().expect("creates");
+    a_truncation_inside_a_pack_is_durable: |device, disk| {
         append(&disk, entries(1..=100)).await;
         truncate_after(&disk, Some(42)).await;
         assert_eq!(disk.log.read(1..200).await.expect("reads"), entries(1..=42));
@@ -135,8 +120,7 @@ promises! {
         append(&disk, entries(1..=2)).await;
     }
 
-    changes_take_effect_in_the_order_of_their_calls: |device| {
-        let disk = device.create().expect("creates");
+    changes_take_effect_in_the_order_of_their_calls: |device, disk| {
         let first = submit(&disk, entries(1..=10)).await.expect("appends");
         let cut = disk.log.truncate_after(Some(5));
         let (cut, second) = tokio::join!(cut, submit(&disk, vec![salted(6, 20, 1)]));
@@ -149,8 +133,7 @@ promises! {
         assert_eq!(disk.log.read(0..100).await.expect("reads"), expected);
     }
 
-    a_purge_and_its_marker_are_durable: |device| {
-        let disk = device.create().expect("creates");
+    a_purge_and_its_marker_are_durable: |device, disk| {
         append(&disk, entries(1..=50)).await;
         append(&disk, entries(51..=100)).await;
         for (through, first) in [(10, 11), (50, 51), (70, 71)] {
@@ -175,8 +158,7 @@ promises! {
         assert_eq!(last_index(&disk), Some(72));
     }
 
-    after_an_installed_snapshot_the_log_continues_behind_it: |device| {
-        let disk = device.create().expect("creates");
+    after_an_installed_snapshot_the_log_continues_behind_it: |device, disk| {
         append(&disk, entries(1..=5)).await;
         disk.log.purge_through(1000, bytes("installed")).await.expect("purges");
         assert_eq!(last_index(&disk), Some(1000));
@@ -187,8 +169,7 @@ promises! {
         assert_eq!(disk.log.read(0..2000).await.expect("reads"), entries(1001..=1003));
     }
 
-    the_last_vote_counts: |device| {
-        let disk = device.create().expect("creates");
+    the_last_vote_counts: |device, disk| {
         for vote in ["one", "two", "three"] {
             save_vote(&disk, bytes(vote)).await;
             append(&disk, vec![entry(last_index(&disk).map_or(1, |last| last + 1))]).await;
@@ -201,16 +182,14 @@ promises! {
         assert!(matches!(refused, Err(StoreError::Misuse { .. })), "{refused:?}");
     }
 
-    a_bounded_read_returns_at_least_one_entry: |device| {
-        let disk = device.create().expect("creates");
+    a_bounded_read_returns_at_least_one_entry: |device, disk| {
         let written: Vec<_> = (1..=20).map(|index| sized(index, 1000)).collect();
         append(&disk, written.clone()).await;
         assert_eq!(disk.log.read_some(5..20, 2500).await.expect("reads"), written[4..7]);
         assert_eq!(disk.log.read_some(5..20, 0).await.expect("reads"), written[4..5]);
     }
 
-    old_entries_are_read_from_the_disk: |device| {
-        let disk = device.create().expect("creates");
+    old_entries_are_read_from_the_disk: |device, disk| {
         // More than the log keeps in memory.
         let written: Vec<_> = (1..=900).map(|index| sized(index, 50_000)).collect();
         for part in written.chunks(50) {
@@ -227,8 +206,7 @@ promises! {
         assert_eq!(disk.log.read(9..901).await.expect("reads"), vec![sized(9, 50_000), sized(10, 50_000), sized(11, 5)]);
     }
 
-    a_closed_log_refuses: |device| {
-        let disk = device.create().expect("creates");
+    a_closed_log_refuses: |device, disk| {
         append(&disk, entries(1..=1)).await;
         disk.log.close().await.expect("closes");
         assert!(matches!(try_append(&disk, entries(2..=2)).await, Err(StoreError::Closed)));
@@ -236,8 +214,7 @@ promises! {
         assert!(disk.log.failure().borrow().is_none(), "closing is no failure");
     }
 
-    a_snapshot_comes_back_whole: |device| {
-        let disk = device.create().expect("creates");
+    a_snapshot_comes_back_whole: |device, disk| {
         let body: Vec<u8> = (0..300_000u32).map(|n| (n % 251) as u8).collect();
         let mut writer = disk.snapshots.create(42, bytes("meta")).await.expect("begins");
         for piece in body.chunks(7_001) {
@@ -260,13 +237,10 @@ promises! {
         disk.snapshots.verify(latest.id).await.expect("verifies");
     }
 
-    the_newest_two_snapshots_stay: |device| {
-        let disk = device.create().expect("creates");
+    the_newest_two_snapshots_stay: |device, disk| {
         let mut ids = Vec::new();
         for index in [10, 20, 20, 30] {
-            let mut writer = disk.snapshots.create(index, bytes("m")).await.expect("begins");
-            writer.write(bytes("body")).await.expect("writes");
-            ids.push(writer.finish(None).await.expect("finishes").id);
+            ids.push(write_snapshot(&disk, index, "body").await.id);
         }
         let kept: Vec<_> = disk.snapshots.list().iter().map(|info| info.id).collect();
         assert_eq!(kept, [ids[3], ids[2]]);
@@ -275,8 +249,7 @@ promises! {
         assert_eq!(disk.snapshots.list().iter().map(|info| info.id).collect::<Vec<_>>(), kept);
     }
 
-    an_unfinished_snapshot_leaves_nothing: |device| {
-        let disk = device.create().expect("creates");
+    an_unfinished_snapshot_leaves_nothing: |device, disk| {
         let mut writer = disk.snapshots.create(5, bytes("m")).await.expect("begins");
         writer.write(Bytes::from(vec![1; 200_000])).await.expect("writes");
         drop(writer);
@@ -289,12 +262,16 @@ promises! {
         assert!(disk.snapshots.list().is_empty());
         assert!(disk.snapshots.damaged().is_empty());
     }
+}
 
-    random_operations_agree_with_a_naive_model: |device| {
-        let rounds = if matches!(device, Device::Sim(_)) { 40 } else { 4 };
-        for seed in 0..rounds {
-            random_operations(device.another(), seed).await;
-        }
+#[tokio::test]
+async fn random_operations_agree_with_a_naive_model() {
+    for seed in 0..4 {
+        random_operations(Device::sled(), seed).await;
+        random_operations(Device::sled_small(), seed).await;
+    }
+    for seed in 0..40 {
+        random_operations(Device::sim(), seed).await;
     }
 }
 
@@ -316,7 +293,7 @@ impl Model {
 }
 
 async fn random_operations(device: Device, seed: u64) {
-    println!("seed {seed} on the {} disk", device.name());
+    println!("seed {seed} on the {device} disk");
     let mut random = rand::rngs::SmallRng::seed_from_u64(seed);
     let mut model = Model::default();
     let mut disk = device.create().expect("creates");
@@ -368,11 +345,8 @@ async fn random_operations(device: Device, seed: u64) {
                         0
                     };
                     let index = random.random_range(first..=last) + ahead;
-                    let marker = Bytes::from(format!("marker {index}"));
-                    disk.log
-                        .purge_through(index, marker.clone())
-                        .await
-                        .expect("purges");
+                    let marker = Bytes::from(index.to_string());
+                    purge(&disk, index).await;
                     model.entries.retain(|entry| entry.index > index);
                     model.purged = Some(Purged { index, marker });
                 }

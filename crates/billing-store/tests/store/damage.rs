@@ -2,7 +2,7 @@
 //! acknowledged may be missing.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,8 +21,7 @@ fn sim(device: &Device) -> &SimDisk {
 
 /// A log after a crash, with entries, a purge point and votes.
 async fn used() -> Device {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     for first in 0..30 {
         append(&disk, entries(first * 10 + 1..=first * 10 + 10)).await;
         save_vote(&disk, format!("vote {first}")).await;
@@ -33,21 +32,6 @@ async fn used() -> Device {
     }
     sim(&device).crash(Crash::default());
     device
-}
-
-fn refused(device: &Device) -> String {
-    match device.open() {
-        Ok(_) => panic!("opened, and must not have been"),
-        Err(error @ StoreError::Damaged { .. }) => {
-            let text = error.to_string();
-            assert!(
-                text.contains("billingd join") && text.contains("never used"),
-                "says what to do: {text}"
-            );
-            text
-        }
-        Err(other) => panic!("refused for another reason: {other}"),
-    }
 }
 
 #[tokio::test]
@@ -64,7 +48,7 @@ async fn every_flipped_bit_of_a_record_is_noticed() {
         for bit in (0..600).step_by(7) {
             sim(&device).put_back(&image);
             assert!(sim(&device).flip(place, bit), "{place:?} is there");
-            refused(&device);
+            device.assert_damaged("");
         }
     }
     sim(&device).put_back(&image);
@@ -79,7 +63,7 @@ async fn one_torn_slot_of_the_high_file_is_a_crash_and_two_are_damage() {
         assert!(sim(&device).flip(FlipTarget::High(slot), 100));
         device.open().expect("the other slot counts");
         assert!(sim(&device).flip(FlipTarget::High(1 - slot), 1000));
-        assert!(refused(&device).contains("high file"));
+        device.assert_damaged("high file");
         sim(&device).put_back(&image);
     }
 }
@@ -91,7 +75,7 @@ async fn a_lost_record_is_noticed_wherever_it_was() {
     for n in 0..sim(&device).log_records() {
         sim(&device).put_back(&image);
         assert!(sim(&device).lose_record(n));
-        refused(&device);
+        device.assert_damaged("");
     }
 }
 
@@ -99,7 +83,7 @@ async fn a_lost_record_is_noticed_wherever_it_was() {
 async fn exchanged_records_are_noticed() {
     let device = used().await;
     assert!(sim(&device).exchange_records(3, 9));
-    refused(&device);
+    device.assert_damaged("");
 }
 
 #[tokio::test]
@@ -114,14 +98,13 @@ async fn the_log_of_another_folder_is_noticed() {
         append(&disk, entries(1..=500)).await;
         disk.log.close().await.expect("closes");
         sim(&device).put_back_log(&sim(&other).image());
-        assert!(refused(&device).contains("of another folder"));
+        device.assert_damaged("of another folder");
     }
 }
 
 #[tokio::test]
 async fn a_log_in_an_earlier_state_is_noticed_even_if_it_is_longer() {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     append(&disk, entries(1..=100)).await;
     save_vote(&disk, "first").await;
     let before = sim(&device).image();
@@ -130,13 +113,12 @@ async fn a_log_in_an_earlier_state_is_noticed_even_if_it_is_longer() {
     append(&disk, (51..=60).map(|index| salted(index, 20, 1)).collect()).await;
     disk.log.close().await.expect("closes");
     sim(&device).put_back_log(&before);
-    assert!(refused(&device).contains("earlier state"));
+    device.assert_damaged("earlier state");
 }
 
 #[tokio::test]
 async fn opening_updates_a_high_file_that_is_behind_the_log() {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     append(&disk, entries(1..=3)).await;
     let before = sim(&device).image();
     append(&disk, entries(4..=5)).await;
@@ -154,28 +136,26 @@ async fn opening_updates_a_high_file_that_is_behind_the_log() {
     noted.expect("it is synced without an append");
     drop(disk);
     sim(&device).put_back_log(&before);
-    assert!(refused(&device).contains("damaged"));
+    device.assert_damaged("damaged");
 }
 
 #[tokio::test]
 async fn an_older_vote_is_noticed() {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     append(&disk, entries(1..=3)).await;
     save_vote(&disk, "first").await;
     let before = sim(&device).image();
     save_vote(&disk, "second").await;
     drop(disk);
     sim(&device).put_back_log(&before);
-    assert!(refused(&device).contains("vote"));
+    device.assert_damaged("vote");
 }
 
 #[tokio::test]
 async fn an_acknowledged_append_survives_a_crash_and_others_are_complete_or_absent() {
     for kept in 0..4 {
         for tear_high in [false, true] {
-            let device = Device::sim();
-            let disk = device.create().expect("creates");
+            let (device, disk) = Device::sim().created();
             append(&disk, entries(1..=20)).await;
             truncate_after(&disk, Some(15)).await;
             // Not awaited, so the entries may be lost.
@@ -233,8 +213,7 @@ async fn a_crash_at_any_moment_loses_nothing_acknowledged() {
 #[tokio::test]
 async fn after_the_first_failure_nothing_is_acknowledged_and_the_failure_is_reported() {
     for fault in [Fault::Broken, Fault::Full] {
-        let device = Device::sim();
-        let disk = device.create().expect("creates");
+        let (device, disk) = Device::sim().created();
         append(&disk, entries(1..=5)).await;
         let mut failure = disk.log.failure();
         sim(&device).set_fault(fault);
@@ -268,8 +247,7 @@ async fn after_the_first_failure_nothing_is_acknowledged_and_the_failure_is_repo
 
 #[tokio::test]
 async fn every_flipped_bit_of_a_snapshot_is_noticed_and_the_older_snapshot_stays() {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     write_snapshot(&disk, 10, vec![10; 100]).await;
     write_snapshot(&disk, 20, vec![20; 150_000]).await;
     drop(disk);
@@ -307,8 +285,7 @@ async fn every_flipped_bit_of_a_snapshot_is_noticed_and_the_older_snapshot_stays
 
 #[tokio::test]
 async fn an_unsynced_snapshot_is_gone_after_a_crash() {
-    let device = Device::sim();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sim().created();
     write_snapshot(&disk, 10, vec![10; 1000]).await;
     let writer = disk.snapshots.create(20, Bytes::new()).await;
     let mut writer = writer.expect("begins");
@@ -346,25 +323,18 @@ async fn lived(running: &Device, appends: u64, ended: Ended) -> Device {
         // A vote syncs the `high` file at once.
         Ended::Killed => save_vote(&disk, "later vote").await,
     }
-    let left = Device::sled();
-    copy(&running.node(), &left.node());
-    left
+    running.copied()
 }
 
 /// Flips bits all over sled's file. Counts how often the log was too short, damaged in another way,
 /// or complete.
 async fn flipped_everywhere(device: &Device, appends: u64) -> (usize, usize, usize) {
-    let db = device.node().join("log").join("db");
-    let written = fs::read(&db).expect("reads");
-    let used = written
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .expect("not empty") as u64;
+    let used = used_bytes(&device.node().join("log/db")) - 1;
     let (mut shorter, mut other, mut whole) = (0, 0, 0);
     for step in 1..40 {
-        let fresh = copy_with(device, &written);
-        flip_bit(&fresh.join("log").join("db"), used * step / 40, 0x10);
-        match billing_store::open(&fresh, NODE, None) {
+        let fresh = device.copied();
+        flip_bit(&fresh.node().join("log/db"), used * step / 40, 0x10);
+        match fresh.open() {
             // The bit was in unused bytes, so nothing may be missing.
             Ok(disk) => {
                 let expected: Vec<_> = (1..=appends).map(|index| sized(index, 200)).collect();
@@ -405,29 +375,20 @@ async fn damage_in_sleds_file_is_noticed_after_a_crash_too() {
         "{shorter} found shorter, {other} damaged otherwise"
     );
     // Without the journal's records, sled's log is too short.
-    let copied = device.node().with_file_name("emptied");
-    copy(&device.node(), &copied);
-    let journal = copied.join("journal");
+    let emptied = device.copied();
+    let journal = emptied.node().join("journal");
     let mut bytes = fs::read(&journal).expect("reads");
     bytes[8192..].fill(0);
     fs::write(&journal, bytes).expect("writes");
-    let outcome = billing_store::open(&copied, NODE, None).map(|_| ());
-    let told = outcome.expect_err("refused").to_string();
-    assert!(
-        told.contains("but it was durable up to entry 200"),
-        "{told}"
-    );
+    emptied.assert_damaged("but it was durable up to entry 200");
     device.open().expect("the undamaged one opens");
 }
 
-/// Copies the folder and replaces sled's file.
-fn copy_with(device: &Device, db: &[u8]) -> PathBuf {
-    let to = device.node().with_file_name("copy");
-    fs::remove_dir_all(&to).ok();
-    copy(&device.node(), &to);
-    fs::create_dir_all(to.join("log")).expect("creates");
-    fs::write(to.join("log").join("db"), db).expect("writes");
-    to
+/// The length of a file without the unused space at its end, which sled's file has.
+fn used_bytes(path: &Path) -> u64 {
+    let bytes = fs::read(path).expect("is there");
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    last.expect("not empty") as u64 + 1
 }
 
 #[tokio::test]
@@ -443,36 +404,21 @@ async fn a_shortened_file_is_noticed() {
         ("journal", &killed),
         ("journal", &closed),
     ] {
-        let copied = device.node().with_file_name("copy");
+        let length = used_bytes(&device.node().join(file));
         for keep in [0, 1, 2] {
-            fs::remove_dir_all(&copied).ok();
-            copy(&device.node(), &copied);
-            let path = copied.join(file);
-            let bytes = fs::read(&path).expect("is there");
-            // sled's file ends with unused space.
-            let length = bytes
-                .iter()
-                .rposition(|byte| *byte != 0)
-                .map_or(0, |last| last as u64 + 1);
+            println!("{file} cut to {keep}/3");
+            let cut = device.copied();
             fs::File::options()
                 .write(true)
-                .open(&path)
+                .open(cut.node().join(file))
                 .and_then(|file| file.set_len(length * keep / 3))
                 .expect("shortens");
-            let outcome = billing_store::open(&copied, NODE, None).map(|_| ());
-            assert!(
-                matches!(outcome, Err(StoreError::Damaged { .. })),
-                "{file} cut to {keep}/3: {outcome:?}"
-            );
+            cut.assert_damaged("");
         }
-        fs::remove_dir_all(&copied).ok();
-        copy(&device.node(), &copied);
-        fs::remove_file(copied.join(file)).expect("removes");
-        let outcome = billing_store::open(&copied, NODE, None).map(|_| ());
-        assert!(
-            matches!(outcome, Err(StoreError::Damaged { .. })),
-            "{file} missing: {outcome:?}"
-        );
+        println!("{file} missing");
+        let incomplete = device.copied();
+        fs::remove_file(incomplete.node().join(file)).expect("removes");
+        incomplete.assert_damaged("");
     }
     killed.open().expect("the undamaged ones open");
     closed.open().expect("the undamaged ones open");
@@ -484,12 +430,9 @@ async fn every_flipped_bit_of_the_identity_is_noticed() {
     drop(device.create().expect("creates"));
     let path = device.node().join("identity");
     for at in 0..fs::metadata(&path).expect("is there").len() {
+        println!("byte {at}");
         flip_bit(&path, at, 0x04);
-        let outcome = device.open().map(|_| ());
-        assert!(
-            matches!(outcome, Err(StoreError::Damaged { .. })),
-            "byte {at}: {outcome:?}"
-        );
+        device.assert_damaged("");
         flip_bit(&path, at, 0x04);
     }
     device.open().expect("the undamaged one opens");
@@ -497,8 +440,7 @@ async fn every_flipped_bit_of_the_identity_is_noticed() {
 
 #[tokio::test]
 async fn sled_never_writes_a_value_into_a_file_of_its_own() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     // The worst case: all packs have the maximum size, and truncations and purges make sled split
     // and merge leaves.
     let mut index = 1;
@@ -515,10 +457,8 @@ async fn sled_never_writes_a_value_into_a_file_of_its_own() {
         if round % 5 == 4 {
             purge(&disk, index - 20).await;
         }
-        let blobs = fs::read_dir(device.node().join("log").join("blobs"))
-            .expect("reads")
-            .count();
-        assert_eq!(blobs, 0, "sled never syncs its blobs");
+        let blobs = file_names(&device.node().join("log/blobs"));
+        assert_eq!(blobs.len(), 0, "sled never syncs its blobs");
     }
     let disk = device.reopen(disk).await;
     assert_eq!(last_index(&disk), Some(index - 1));

@@ -41,53 +41,44 @@ async fn a_folder_opens_only_for_its_own_node() {
 async fn opening_an_empty_folder_creates_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     told(open(folder.path(), NODE, None), "node ids are never reused");
-    assert_eq!(
-        fs::read_dir(folder.path()).expect("reads").count(),
-        0,
-        "opening leaves nothing"
-    );
+    assert_eq!(file_names(folder.path()).len(), 0, "opening leaves nothing");
+}
+
+/// Writes another format into the identity file, and keeps at most `bytes_kept` of the file.
+fn set_format(device: &Device, format: u32, bytes_kept: usize) {
+    let path = device.node().join("identity");
+    let mut file = fs::read(&path).expect("reads");
+    file[8..12].copy_from_slice(&format.to_le_bytes());
+    let crc = crc32c::crc32c(&file[..12]);
+    file[12..16].copy_from_slice(&crc.to_le_bytes());
+    file.truncate(bytes_kept);
+    fs::write(&path, file).expect("writes");
 }
 
 #[tokio::test]
 async fn a_newer_format_is_refused_with_advice() {
-    let folder = tempfile::tempdir().expect("a folder");
-    drop(create(&folder.path().join("n"), &identity()).expect("creates"));
-    let path = folder.path().join("n").join("identity");
-    let mut file = fs::read(&path).expect("reads");
-    file[8..12].copy_from_slice(&9u32.to_le_bytes());
-    let crc = crc32c::crc32c(&file[..12]);
-    file[12..16].copy_from_slice(&crc.to_le_bytes());
+    let device = Device::sled();
+    drop(device.create().expect("creates"));
     // Everything after these bytes may differ in a later format.
-    file.truncate(16);
-    fs::write(&path, file).expect("writes");
+    set_format(&device, 9, 16);
     told(
-        open(&folder.path().join("n"), NODE, None),
+        device.open(),
         "made by a newer billingd, format 9, this one reads format 2: upgrade the binary",
     );
 }
 
-/// Changes the folder back to format 1, which has no journal.
-fn made_old(path: &std::path::Path) {
-    fs::remove_file(path.join("journal")).expect("removes");
-    let path = path.join("identity");
-    let mut file = fs::read(&path).expect("reads");
-    file[8..12].copy_from_slice(&1u32.to_le_bytes());
-    let crc = crc32c::crc32c(&file[..12]);
-    file[12..16].copy_from_slice(&crc.to_le_bytes());
-    fs::write(&path, file).expect("writes");
-}
-
 #[tokio::test]
 async fn opening_a_folder_of_format_1_upgrades_it() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     append(&disk, entries(1..=30)).await;
     let vote = Bytes::from_static(b"vote");
     save_vote(&disk, vote.clone()).await;
     disk.log.close().await.expect("closes");
     drop(disk);
     let path = device.node();
-    made_old(&path);
+    // Format 1 has no journal.
+    fs::remove_file(path.join("journal")).expect("removes");
+    set_format(&device, 1, usize::MAX);
     assert_eq!(inspect(&path).expect("inspects"), Some(identity()));
     let old = fs::read(path.join("identity")).expect("reads");
     // A crash during the upgrade leaves the old identity file, with a complete or half-written
@@ -111,8 +102,7 @@ async fn opening_a_folder_of_format_1_upgrades_it() {
         // A kill right after the upgrade must not lose the new entry.
         last += 1;
         append(&disk, entries(last..=last)).await;
-        let killed = Device::sled();
-        copy(&path, &killed.node());
+        let killed = device.copied();
         let found = killed.open().expect("opens");
         assert_eq!(last_index(&found), Some(last), "{what}");
         disk.log.close().await.expect("closes");
@@ -173,25 +163,19 @@ async fn a_cluster_id_has_bounds() {
 
 #[tokio::test]
 async fn opening_removes_unfinished_snapshots_and_renames_damaged_ones() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let disk = create(&folder.path().join("n"), &identity()).expect("creates");
+    let (device, disk) = Device::sled().created();
     let id = write_snapshot(&disk, 3, "body").await.id;
     drop(disk);
-    let snapshots = folder.path().join("n").join("snapshots");
+    let snapshots = device.node().join("snapshots");
     for (name, contents) in [
         ("00000000000000000009-0000000009.tmp", "half"),
         ("00000000000000000008-0000000008.snap", ""),
     ] {
         fs::write(snapshots.join(name), contents).expect("writes");
     }
-    let disk = open(&folder.path().join("n"), NODE, None).expect("opens");
+    let disk = device.open().expect("opens");
     assert_eq!(disk.snapshots.latest().map(|info| info.id), Some(id));
     assert_eq!(disk.snapshots.damaged().len(), 1);
-    let files = fs::read_dir(&snapshots).expect("reads");
-    let names = files.map(|file| file.expect("reads").file_name());
-    let mut names: Vec<_> = names
-        .map(|name| name.into_string().expect("text"))
-        .collect();
-    names.sort();
+    let names = file_names(&snapshots);
     assert_eq!(names, [format!("{id}.snap"), "damaged".to_owned()]);
 }

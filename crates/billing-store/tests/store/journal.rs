@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 
 use crate::common::*;
-use billing_store::StoreError;
 
 /// Where the records begin, and the places of epoch and length in a record.
 const RECORDS_OFFSET: usize = 8192;
@@ -36,34 +35,14 @@ fn journal(folder: &Path) -> Vec<u8> {
     fs::read(folder.join("journal")).expect("reads")
 }
 
-fn put(folder: &Path, file: &str, bytes: &[u8]) {
-    fs::write(folder.join(file), bytes).expect("writes");
-}
-
-/// A copy of the folder, as a kill -9 at this moment leaves it.
-fn killed(device: &Device) -> Device {
-    let killed = Device::sled();
-    copy(&device.node(), &killed.node());
-    killed
-}
-
-fn damaged(device: &Device, expected: &str) {
-    let error = device.open().map(|_| ()).expect_err("refused");
-    assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
-    let told = error.to_string();
-    assert!(told.contains(expected), "{told}\nexpected: {expected}");
-    assert!(told.contains("billingd join"), "says what to do: {told}");
-}
-
 #[tokio::test]
 async fn an_acknowledged_entry_survives_a_crash_before_sled_writes_it() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     let db = fs::read(device.node().join("log/db")).expect("reads");
     for index in 1..=60 {
         append(&disk, entries(index..=index)).await;
         if index % 6 == 0 {
-            let killed = killed(&device);
+            let killed = device.copied();
             assert_eq!(
                 fs::read(killed.node().join("log/db")).expect("reads"),
                 db,
@@ -84,8 +63,7 @@ async fn an_acknowledged_entry_survives_a_crash_before_sled_writes_it() {
 
 #[tokio::test]
 async fn a_bad_record_before_a_good_one_is_damage() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     for index in 1..=12 {
         append(&disk, vec![sized(index, 700)]).await;
     }
@@ -97,28 +75,27 @@ async fn a_bad_record_before_a_good_one_is_damage() {
             record.start + 24,
             record.end - 1,
         ] {
-            let crashed = killed(&device);
+            let crashed = device.copied();
             flip_bit(&crashed.node().join("journal"), at as u64, 0x20);
-            damaged(&crashed, "cannot be read, but record");
+            crashed.assert_damaged("cannot be read, but record");
             // The first start must not hide the damage.
-            damaged(&crashed, "cannot be read, but record");
+            crashed.assert_damaged("cannot be read, but record");
         }
     }
     // A damaged last record looks like a torn one. The `high` file knows that it was durable.
-    let crashed = killed(&device);
+    let crashed = device.copied();
     let last = records(&good).pop().expect("records");
     flip_bit(
         &crashed.node().join("journal"),
         last.start as u64 + 40,
         0x20,
     );
-    damaged(&crashed, "durable up to entry 12");
+    crashed.assert_damaged("durable up to entry 12");
 }
 
 #[tokio::test]
 async fn a_replay_gives_the_same_log_whatever_sled_already_has() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     append(&disk, entries(1..=30)).await;
     append(&disk, entries(31..=60)).await;
     // The truncation empties the journal, because it held journal packs.
@@ -139,8 +116,8 @@ async fn a_replay_gives_the_same_log_whatever_sled_already_has() {
     let knowing = fs::read(device.node().join("log/db")).expect("reads");
     assert_ne!(knowing, unknowing);
     for db in [&knowing, &unknowing] {
-        let crashed = killed(&device);
-        put(&crashed.node(), "log/db", db);
+        let crashed = device.copied();
+        fs::write(crashed.node().join("log/db"), db).expect("writes");
         let disk = crashed.open().expect("opens");
         let found = disk.log.state().expect("state");
         assert_eq!(
@@ -155,8 +132,7 @@ async fn a_replay_gives_the_same_log_whatever_sled_already_has() {
 #[tokio::test]
 async fn a_replay_does_not_bring_removed_entries_back() {
     for cut_at in [None, Some(33)] {
-        let device = Device::sled();
-        let disk = device.create().expect("creates");
+        let (device, disk) = Device::sled().created();
         for index in 1..=50 {
             append(&disk, vec![sized(index, 6_000)]).await;
         }
@@ -172,20 +148,19 @@ async fn a_replay_does_not_bring_removed_entries_back() {
         };
         let expected: Vec<_> = kept.map(|index| sized(index, 6_000)).collect();
         assert_eq!(read_all(&disk).await, expected);
-        let disk = killed(&device).open().expect("a crash is no damage");
+        let disk = device.copied().open().expect("a crash is no damage");
         assert_eq!(read_all(&disk).await, expected, "cut at {cut_at:?}");
     }
 }
 
 #[tokio::test]
 async fn a_crash_right_after_a_recovery_loses_nothing() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled().created();
     append(&disk, entries(1..=30)).await;
-    let mut crashed = killed(&device);
+    let mut crashed = device.copied();
     for life in 1..=3 {
         let disk = crashed.open().expect("a crash is no damage");
-        let next = killed(&crashed);
+        let next = crashed.copied();
         assert_eq!(read_all(&disk).await, entries(1..=30), "life {life}");
         crashed = next;
     }
@@ -193,8 +168,7 @@ async fn a_crash_right_after_a_recovery_loses_nothing() {
 
 #[tokio::test]
 async fn a_crash_loses_nothing_while_the_journal_is_often_full() {
-    let device = Device::sled_small();
-    let disk = device.create().expect("creates");
+    let (device, disk) = Device::sled_small().created();
     let mut epochs = std::collections::BTreeSet::new();
     for index in 1..=150 {
         // Some entries are larger than the journal.
@@ -206,7 +180,7 @@ async fn a_crash_loses_nothing_while_the_journal_is_often_full() {
         append(&disk, vec![sized(index, bytes)]).await;
         epochs.insert(journal(&device.node())[RECORDS_OFFSET..][EPOCH].to_vec());
         if index % 5 == 0 || index % 31 < 2 {
-            let disk = killed(&device).open().expect("a crash is no damage");
+            let disk = device.copied().open().expect("a crash is no damage");
             assert_eq!(last_index(&disk), Some(index));
         }
     }

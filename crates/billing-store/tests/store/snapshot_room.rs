@@ -35,8 +35,7 @@ async fn a_full_disk_ends_only_the_snapshot() {
 
 #[tokio::test]
 async fn a_snapshot_larger_than_the_free_space_is_refused_before_it_begins() {
-    let device = Device::sled();
-    let disk = device.create().expect("creates");
+    let (_device, disk) = Device::sled().created();
     let free = || disk.log.space().expect("a real disk").free;
     assert!(disk.snapshots.check_room(1).is_ok());
     // Other tests delete files, so the answer counts only if the free space has not changed.
@@ -61,19 +60,11 @@ async fn the_size_of_the_log_is_known_after_a_restart_and_a_purge() {
         let disk = device.reopen(disk).await;
         let half = disk.log.bytes_after(50);
         let step = 300_000;
-        assert!(
-            half.abs_diff(50 * BYTES as u64) < step,
-            "{}: {half}",
-            device.name()
-        );
+        assert!(half.abs_diff(50 * BYTES as u64) < step, "{device}: {half}");
         let index = disk.log.index_before_newest(half).expect("there is more");
-        assert!(index.abs_diff(50) < 10, "{}: {index}", device.name());
+        assert!(index.abs_diff(50) < 10, "{device}: {index}");
         purge(&disk, 90).await;
         let left = disk.log.bytes_after(0);
-        assert!(
-            left.abs_diff(10 * BYTES as u64) < step,
-            "{}: {left}",
-            device.name()
-        );
+        assert!(left.abs_diff(10 * BYTES as u64) < step, "{device}: {left}");
     }
 }
