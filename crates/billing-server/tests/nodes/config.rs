@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::Result;
 use billing_server::cli::{self, Cli};
 use billing_server::config::Config;
 use billing_server::raft::Peer;
@@ -12,30 +13,29 @@ const PEERS: &str = "1=127.0.0.1:7101/127.0.0.1:7201,2=127.0.0.1:7102/127.0.0.1:
 
 /// Loads the settings for a command line, in which `{file}` stands for a file with the content
 /// `toml`.
-fn load(toml: &str, line: &str) -> Result<Config, String> {
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+fn load(toml: &str, line: &str) -> Result<Config> {
+    let folder = tempfile::tempdir()?;
     let file: PathBuf = folder.path().join("billingd.toml");
-    std::fs::write(&file, toml).map_err(|error| error.to_string())?;
+    std::fs::write(&file, toml)?;
     let line = line.replace("{file}", &file.display().to_string());
     let words = std::iter::once("billingd").chain(line.split_whitespace());
-    let cli = Cli::try_parse_from(words).map_err(|error| error.to_string())?;
-    Config::load(cli.node).map_err(|error| error.to_string())
+    let cli = Cli::try_parse_from(words)?;
+    Ok(Config::load(cli.node)?)
 }
 
 /// Asserts that the command line is refused with an error that contains all `needles`.
 fn refused(toml: &str, line: &str, needles: &[&str]) {
-    match load(toml, line) {
-        Ok(_) => panic!("`{line}` with file `{toml}` was accepted"),
-        Err(words) => {
-            for needle in needles {
-                assert!(words.contains(needle), "`{needle}` is not in: {words}");
-            }
-        }
+    let Err(error) = load(toml, line) else {
+        panic!("`{line}` with file `{toml}` was accepted");
+    };
+    let words = error.to_string();
+    for needle in needles {
+        assert!(words.contains(needle), "`{needle}` is not in: {words}");
     }
 }
 
 #[test]
-fn a_flag_wins_over_the_file_and_the_file_over_the_default() -> Result<(), String> {
+fn a_flag_wins_over_the_file_and_the_file_over_the_default() -> Result<()> {
     let config = load(
         "node_id = 1\ndata_dir = \"from-file\"\nheartbeat = \"200ms\"\nsnapshot_every = 500\n",
         "--config {file} --data-dir from-flag",
@@ -59,7 +59,7 @@ fn a_flag_wins_over_the_file_and_the_file_over_the_default() -> Result<(), Strin
 }
 
 #[test]
-fn an_operator_who_raised_the_election_timeout_keeps_a_patient_cluster() -> Result<(), String> {
+fn an_operator_who_raised_the_election_timeout_keeps_a_patient_cluster() -> Result<()> {
     for (flags, timeout_ms) in [
         ("", Some(300)),
         ("--election-timeout-max 5s", None),
@@ -74,7 +74,7 @@ fn an_operator_who_raised_the_election_timeout_keeps_a_patient_cluster() -> Resu
 }
 
 #[test]
-fn the_output_of_check_config_is_a_file_that_gives_the_same_settings() -> Result<(), String> {
+fn the_output_of_check_config_is_a_file_that_gives_the_same_settings() -> Result<()> {
     let first = load(
         "",
         &format!("--node-id 2 --data-dir d --peers {PEERS} --heartbeat 300ms --calls-max 0500"),
@@ -91,30 +91,20 @@ fn the_output_of_check_config_is_a_file_that_gives_the_same_settings() -> Result
 
 #[test]
 fn an_error_in_the_file_is_refused_with_its_line() {
-    refused(
-        "node_id = 1\ndata_dir = \"d\"\nhartbeat = \"200ms\"\n",
-        "--config {file}",
-        &["line 3", "hartbeat", "heartbeat"],
-    );
-    refused(
-        "node_id = 1\ndata_dir = \"d\"\npeers = [\"2=here\"]\n",
-        "--config {file}",
-        &["line 3", "ID=CLIENTS/NODES"],
-    );
-    refused(
-        "node_id = 1\ndata_dir = \"d\"\nledger_id = \"a.b\"\n",
-        "--config {file}",
-        &["line 3", "ledger_id"],
-    );
+    let third_lines: &[(&str, &[&str])] = &[
+        ("hartbeat = \"200ms\"", &["hartbeat", "heartbeat"]),
+        ("peers = [\"2=here\"]", &["ID=CLIENTS/NODES"]),
+        ("ledger_id = \"a.b\"", &["ledger_id"]),
+        ("calls_max = 0", &["calls_max", "1..=1000000"]),
+    ];
+    for &(line, needles) in third_lines {
+        let toml = format!("node_id = 1\ndata_dir = \"d\"\n{line}\n");
+        refused(&toml, "--config {file}", &[&["line 3"], needles].concat());
+    }
     refused(
         "node_id = \"1\"\n",
         "--config {file}",
         &["line 1", "node_id", "a number"],
-    );
-    refused(
-        "node_id = 1\ndata_dir = \"d\"\ncalls_max = 0\n",
-        "--config {file}",
-        &["line 3", "calls_max", "1..=1000000"],
     );
     // In a file, `bootstrap` would create a new cluster at every start.
     refused(
@@ -214,7 +204,7 @@ fn an_empty_list_of_peers_does_not_make_a_cluster_of_one_node() {
 }
 
 #[test]
-fn a_single_node_needs_no_ledger_id() -> Result<(), String> {
+fn a_single_node_needs_no_ledger_id() -> Result<()> {
     let config = load("", "--node-id 1 --data-dir d --bootstrap")?;
     assert!(config.settings.ledger_id.is_none());
     assert!(
@@ -242,7 +232,7 @@ fn the_reference_has_every_setting_with_its_names_and_default() {
 }
 
 #[test]
-fn a_node_without_an_address_listens_where_the_members_know_it() -> Result<(), String> {
+fn a_node_without_an_address_listens_where_the_members_know_it() -> Result<()> {
     let known = || Peer {
         client: "127.0.0.1:7104".to_owned(),
         raft: "127.0.0.1:7204".to_owned(),
@@ -250,8 +240,7 @@ fn a_node_without_an_address_listens_where_the_members_know_it() -> Result<(), S
     let base = "--node-id 4 --data-dir d";
     let mut config = load("", base)?;
     assert!(config.lacks_address());
-    let listens = config.listen_as_member(known());
-    listens.map_err(|error| error.to_string())?;
+    config.listen_as_member(known())?;
     assert_eq!(config.settings.listen, known().client);
     assert_eq!(config.settings.raft_listen, known().raft);
     assert_eq!(config.own().raft, known().raft);
@@ -259,8 +248,7 @@ fn a_node_without_an_address_listens_where_the_members_know_it() -> Result<(), S
     // A flag wins.
     let mut config = load("", &format!("{base} --listen 127.0.0.1:9000"))?;
     assert!(config.lacks_address());
-    let listens = config.listen_as_member(known());
-    listens.map_err(|error| error.to_string())?;
+    config.listen_as_member(known())?;
     assert_eq!(config.settings.listen, "127.0.0.1:9000");
     assert_eq!(config.settings.raft_listen, known().raft);
     for given in [
@@ -277,9 +265,7 @@ fn a_node_without_an_address_listens_where_the_members_know_it() -> Result<(), S
         client: "10.0.0.4:7101".to_owned(),
         ..known()
     };
-    let refused = config
-        .listen_as_member(beyond)
-        .map_err(|error| error.to_string());
-    assert!(refused.is_err_and(|why| why.contains("--insecure")));
+    let refused = config.listen_as_member(beyond);
+    assert!(refused.is_err_and(|why| why.to_string().contains("--insecure")));
     Ok(())
 }

@@ -18,19 +18,28 @@ use billing_server::node::{FailStop, Founding, Node, NodeConfig, NodeStatus, Rol
 use billing_server::raft::{Offload, Peer};
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::{Identity, LogDisk};
-use billing_testkit::harness::{TIMEOUT, wait_for, wait_until};
+use billing_testkit::harness::{TIMEOUT, wait_for};
 use futures::future::try_join_all;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 pub use network::{Fault, Network};
-pub use time::settle;
 use time::{ProcessClock, TimelessLog};
+pub use time::{settle, until};
 
 /// The name of the cluster and of its ledger.
 const NAME: &str = "tests";
 /// The machine of the gRPC clients.
 const CLIENTS: u64 = 100;
+
+/// Asserts that a value matches a pattern, and prints the value if it does not.
+macro_rules! assert_matches {
+    ($value:expr, $($pattern:tt)+) => {
+        let value = $value;
+        assert!(matches!(&value, $($pattern)+), "{value:?}");
+    };
+}
+pub(crate) use assert_matches;
 
 /// Changes the settings of a node.
 pub type Tune = fn(&mut NodeConfig);
@@ -240,8 +249,7 @@ impl Cluster {
         async move {
             let stopped = timeout(TIMEOUT, stopping).await;
             let log = stopped.with_context(|| format!("node {id} does not stop"))??;
-            let is_free = async || Ok(log.strong_count() == 0);
-            wait_until("the data folder is free", TIMEOUT, is_free).await
+            until("the data folder is free", || log.strong_count() == 0).await
         }
     }
 
@@ -282,10 +290,8 @@ impl Cluster {
     /// Waits until the health service of every running node says SERVING.
     pub async fn until_ready(&self) -> Result<()> {
         let is_ready = |process: &Process| process.serving.readiness().borrow().is_ok();
-        wait_until("all nodes are ready", TIMEOUT, async || {
-            Ok(self.running.values().all(is_ready))
-        })
-        .await
+        let all_are_ready = || self.running.values().all(is_ready);
+        until("all nodes are ready", all_are_ready).await
     }
 
     /// Waits until a running node leads and all others follow it.
@@ -318,10 +324,10 @@ impl Cluster {
 
     /// Waits until the leader knows that every member has its whole log.
     pub async fn until_replicated(&self, leader: u64) -> Result<()> {
-        wait_until("all logs are equally long", TIMEOUT, async || {
+        until("all logs are equally long", || {
             let status = self.node(leader).status();
             let mut members = status.members.iter();
-            Ok(members.all(|member| member.matched == status.last_log))
+            members.all(|member| member.matched == status.last_log)
         })
         .await
     }
@@ -339,6 +345,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Proposes the commands together. The ledger must accept each one.
+    pub async fn apply_all(&self, at: u64, commands: impl Iterator<Item = Command>) -> Result<()> {
+        let commands = commands.map(|command| (Actor::ledger(), command));
+        for answer in self.node(at).propose_many(commands.collect()).await {
+            answer??;
+        }
+        Ok(())
+    }
+
     /// Makes the node purge its log, so that a node that lags behind needs a snapshot.
     pub async fn purge_log(&self, id: u64) -> Result<()> {
         /// A node purges no fewer entries than this.
@@ -350,10 +365,7 @@ impl Cluster {
         }
         self.same_state().await?;
         node.take_snapshot().await?;
-        wait_until("the log is purged", TIMEOUT, async || {
-            Ok(node.status().purged > before)
-        })
-        .await
+        until("the log is purged", || node.status().purged > before).await
     }
 
     /// Waits until a node wants to exit, and returns the reason.

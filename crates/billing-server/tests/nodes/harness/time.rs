@@ -4,10 +4,12 @@ use std::ops::Range;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use anyhow::Result;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime, RealClock};
 use billing_store::{
     DiskFigures, DiskSpace, DurableCallback, Entry, LogDisk, LogState, StoreError, StoreFuture,
 };
+use billing_testkit::harness::{TIMEOUT, wait_until};
 use bytes::Bytes;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::watch;
@@ -17,6 +19,11 @@ use tokio_util::sync::CancellationToken;
 /// Lets every task run until it waits, and the messages on their way arrive.
 pub async fn settle() {
     sleep(Duration::from_millis(10)).await;
+}
+
+/// Waits for a condition that needs no call. A time-out names `what`.
+pub async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
+    wait_until(what, TIMEOUT, async || Ok(holds())).await
 }
 
 /// The paused time, as one process sees it.

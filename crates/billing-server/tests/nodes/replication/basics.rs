@@ -8,13 +8,11 @@ use billing_server::node::{CallError, Consistency, NodeConfig};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::commands::*;
-use crate::harness::Cluster;
+use crate::harness::{Cluster, assert_matches};
 
 #[tokio::test]
 async fn a_restart_of_all_gives_the_same_state() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let leader = cluster.leader().await?;
-    open_session(cluster.node(leader)).await?;
+    let (mut cluster, leader) = with_session(defaults).await?;
     grant_each(cluster.node(leader), 1..50).await?;
     let newest = grant(cluster.node(leader), 50).await?;
     cluster.same_state().await?;
@@ -76,10 +74,7 @@ async fn without_a_quorum_a_proposed_command_is_unknown_and_a_later_one_is_not_a
     let read = node
         .read(Consistency::Linearizable, |ledger| ledger.now())
         .await;
-    assert!(
-        matches!(read, Err(CallError::NotApplied { .. })),
-        "{read:?}"
-    );
+    assert_matches!(read, Err(CallError::NotApplied { .. }));
     node.read(Consistency::Stale, |ledger| ledger.now()).await?;
     Ok(())
 }

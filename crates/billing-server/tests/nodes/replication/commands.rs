@@ -11,6 +11,11 @@ use billing_core::{
 use billing_server::node::{CallError, Consistency, Node, NodeConfig};
 use billing_testkit::harness::{TIMEOUT, wait_for};
 
+use crate::harness::{Cluster, Tune};
+
+/// The default settings.
+pub fn defaults(_: &mut NodeConfig) {}
+
 /// Followers wait for minutes before they hold an election by themselves.
 pub fn patient(config: &mut NodeConfig) {
     config.election_timeout_min = Duration::from_secs(120);
@@ -51,6 +56,14 @@ pub async fn open_session(node: &Node) -> Result<()> {
     });
     insist(node, open).await??;
     Ok(())
+}
+
+/// Three nodes with session 1, and their leader.
+pub async fn with_session(tune: Tune) -> Result<(Cluster, u64)> {
+    let cluster = Cluster::tuned(3, tune).await?;
+    let leader = cluster.leader().await?;
+    open_session(cluster.node(leader)).await?;
+    Ok((cluster, leader))
 }
 
 pub fn keep_alive(number: u8) -> Command {

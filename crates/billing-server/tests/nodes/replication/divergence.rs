@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_server::node::NodeConfig;
-use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::commands::*;
 use super::forge::forge;
-use crate::harness::Cluster;
+use crate::harness::{Cluster, until};
 
 /// Frequent snapshots, and nothing purged: a node that was away gets the missed entries one by one,
 /// and applies them to its own state.
@@ -28,14 +27,10 @@ async fn go_on(cluster: &Cluster, commands: usize) -> Result<()> {
 
 /// A cluster in which every node has a snapshot.
 async fn with_snapshots() -> Result<Cluster> {
-    let cluster = Cluster::tuned(3, snapshots_early).await?;
-    let leader = cluster.leader().await?;
-    open_session(cluster.node(leader)).await?;
+    let (cluster, _) = with_session(snapshots_early).await?;
     go_on(&cluster, 20).await?;
-    wait_until("every node has a snapshot", TIMEOUT, async || {
-        Ok(cluster.statuses().all(|status| status.snapshot.is_some()))
-    })
-    .await?;
+    let all_have_one = || cluster.statuses().all(|status| status.snapshot.is_some());
+    until("every node has a snapshot", all_have_one).await?;
     Ok(cluster)
 }
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use billing_server::node::bounds::{ENTRIES_IN_FLIGHT_MAX, FORWARDS_IN_FLIGHT_MAX};
 use billing_server::node::{Answer, CallError, Consistency, Node, NodeConfig, Role};
-use billing_testkit::harness::{TIMEOUT, wait_until};
 use futures::FutureExt;
 use futures::future::join_all;
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault, settle};
+use crate::harness::{Cluster, Fault, assert_matches, settle, until};
 
 /// Like [`patient`], but a successor must take over within seconds.
 fn patient_with_heirs(config: &mut NodeConfig) {
@@ -21,10 +20,7 @@ fn patient_with_heirs(config: &mut NodeConfig) {
 }
 
 async fn leads(node: &Node) -> Result<()> {
-    wait_until("the heir leads", TIMEOUT, async || {
-        Ok(node.status().role == Role::Leader)
-    })
-    .await
+    until("the heir leads", || node.status().role == Role::Leader).await
 }
 
 #[tokio::test]
@@ -61,10 +57,8 @@ async fn a_successor_that_cannot_be_reached_is_passed_over() -> Result<()> {
     cluster.network.set(leader, able, Fault::AnswersLost);
     open_session(cluster.node(leader)).await?;
     let status = cluster.node(leader).status();
-    wait_until("the able one has it all", TIMEOUT, async || {
-        Ok(cluster.node(able).status().last_log >= status.last_log)
-    })
-    .await?;
+    let has_all = || cluster.node(able).status().last_log >= status.last_log;
+    until("the able one has it all", has_all).await?;
     cluster.network.set(leader, lost, Fault::Cut);
     // `able` cannot win an election by itself.
     cluster.network.set(able, lost, Fault::Cut);
@@ -111,10 +105,8 @@ async fn all_is_answered(at_leader: bool) -> Result<()> {
         let before = leading.status().last_log;
         calls.push(queued(&node)?);
         // In the log before the next call, so that each call has an entry of its own.
-        wait_until("the entry is in flight", TIMEOUT, async || {
-            Ok(leading.status().last_log > before)
-        })
-        .await?;
+        let is_logged = || leading.status().last_log > before;
+        until("the entry is in flight", is_logged).await?;
     }
     for _ in 0..QUEUED {
         calls.push(queued(&node)?);
@@ -122,10 +114,7 @@ async fn all_is_answered(at_leader: bool) -> Result<()> {
     let gone = cluster.stop(goes);
     settle().await;
     let late = node.propose(actor(), keep_alive(1)).await;
-    ensure!(
-        matches!(late, Err(CallError::NotApplied { .. })),
-        "{late:?}"
-    );
+    assert_matches!(late, Err(CallError::NotApplied { .. }));
     cluster.network.mend();
     for answer in join_all(calls).await {
         ensure!(answer.is_ok(), "{answer:?}");

@@ -6,19 +6,16 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_server::node::{CallError, NodeConfig, Role};
 use billing_server::settings::LEADER_TIMEOUT;
-use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault};
+use crate::harness::{Cluster, Fault, until};
 
 /// Nothing may happen within this. A refused follower tries about ten times meanwhile.
 const QUIET: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn a_killed_leader_is_replaced_before_its_lease_has_passed() -> Result<()> {
-    let mut cluster = Cluster::tuned(3, patient).await?;
-    let first = cluster.leader().await?;
-    open_session(cluster.node(first)).await?;
+    let (mut cluster, first) = with_session(patient).await?;
     let before = grant(cluster.node(first), 1).await?.token;
     let term = cluster.node(first).status().term;
     cluster.kill(first).await?;
@@ -80,17 +77,13 @@ fn probing(config: &mut NodeConfig) {
 
 #[tokio::test]
 async fn a_frozen_leader_is_replaced_before_its_lease_has_passed() -> Result<()> {
-    let cluster = Cluster::tuned(3, probing).await?;
-    let frozen = cluster.leader().await?;
-    open_session(cluster.node(frozen)).await?;
+    let (cluster, frozen) = with_session(probing).await?;
     let before = grant(cluster.node(frozen), 1).await?.token;
     cluster.freeze(frozen);
     cluster.leader_among(&cluster.others(frozen)).await?;
     cluster.network.mend();
-    wait_until("the old leader follows", TIMEOUT, async || {
-        Ok(cluster.node(frozen).status().role == Role::Follower)
-    })
-    .await?;
+    let follows = || cluster.node(frozen).status().role == Role::Follower;
+    until("the old leader follows", follows).await?;
     assert!(before < grant(cluster.node(frozen), 2).await?.token);
     cluster.same_state().await
 }
@@ -133,9 +126,7 @@ async fn a_refusal_seen_by_one_follower_starts_no_election() -> Result<()> {
 
 #[tokio::test]
 async fn a_live_leader_that_refuses_all_followers_costs_one_election() -> Result<()> {
-    let cluster = Cluster::tuned(3, patient).await?;
-    let first = cluster.leader().await?;
-    open_session(cluster.node(first)).await?;
+    let (cluster, first) = with_session(patient).await?;
     let mut granted = grant(cluster.node(first), 1).await?.token;
     for id in cluster.others(first) {
         cluster.network.set(id, first, Fault::Refused);

@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use billing_core::MembershipReason::{self, EvenVoters, IdUsed, InProgress, Lags, NoMajority};
 use billing_core::{
-    AmountMinor, Command, Currency, CustomerId, InvoiceId, MembershipReason, Priority, Rejection,
-    SubmitInvoice,
+    AmountMinor, Command, Currency, CustomerId, InvoiceId, Priority, Rejection, SubmitInvoice,
 };
 use billing_server::node::{CallError, Change, Changed, Node, Role};
-use billing_testkit::harness::{TIMEOUT, wait_for, wait_until};
+use billing_testkit::harness::{TIMEOUT, wait_for};
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault, peer};
+use crate::harness::{Cluster, Fault, assert_matches, peer, until};
 
 /// Asks for a change, and asks again after `NotApplied`, as an operator would: the leader may have
 /// been replaced during the change.
@@ -31,10 +31,12 @@ async fn add(at: &Node, node: u64) -> Result<Result<Changed, Rejection>> {
     change(at, Change::AddLearner { node, peer }).await
 }
 
-/// Waits until a node knows that it was removed, and returns the advice that it got.
-async fn removed(node: &Node) -> Result<String> {
+/// Waits until a node knows that it was removed. Asserts that it was told these words.
+async fn removed(node: &Node, words: &str) -> Result<()> {
     let told = tokio::time::timeout(TIMEOUT, node.removed()).await;
-    told.context("it was never told that it was removed")
+    let told = told.context("it was never told that it was removed")?;
+    ensure!(told.contains(words), "`{words}` is not in: {told}");
+    Ok(())
 }
 
 fn promote(node: u64, replaces: Option<u64>, allow_even: bool) -> Change {
@@ -68,26 +70,22 @@ async fn change_once_possible(
 
 /// Promotes a node as soon as it has caught up.
 async fn promoted(at: &Node, what: Change) -> Result<()> {
-    change_once_possible(at, what, &[MembershipReason::Lags]).await?;
+    change_once_possible(at, what, &[Lags]).await?;
     Ok(())
 }
 
 /// Asks until the transfer succeeds: a new leader may not have heard from all voters yet.
 pub async fn transferred(at: &Node, to: Option<u64>) -> Result<u64> {
-    let temporary = [MembershipReason::Lags, MembershipReason::NoMajority];
+    let temporary = [Lags, NoMajority];
     match change_once_possible(at, Change::TransferLeader { to }, &temporary).await? {
         Changed::Leads(leads) => Ok(leads),
         other => bail!("{other:?}"),
     }
 }
 
-#[track_caller]
-fn refused(
-    answer: Result<Result<Changed, Rejection>>,
-    wanted: MembershipReason,
-    words: &[&str],
-) -> Result<()> {
-    match answer? {
+/// Checks that the node refuses the change for this reason, and with all these words.
+async fn refused(at: &Node, what: Change, wanted: MembershipReason, words: &[&str]) -> Result<()> {
+    match change(at, what).await? {
         Err(Rejection::MembershipRefused { reason, detail, .. }) => {
             assert_eq!(reason, wanted, "{detail}");
             for word in words {
@@ -97,6 +95,12 @@ fn refused(
         }
         other => bail!("not refused for {wanted:?}: {other:?}"),
     }
+}
+
+/// Checks that the node refuses a learner because its id was used, and with all these words.
+async fn id_used(at: &Node, node: u64, words: &[&str]) -> Result<()> {
+    let peer = peer(node);
+    refused(at, Change::AddLearner { node, peer }, IdUsed, words).await
 }
 
 fn voters(node: &Node) -> Vec<u64> {
@@ -118,31 +122,23 @@ async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
         cluster.launch_empty(node).await?;
         // Any node takes the request.
         let added = add(cluster.node(follower), node).await??;
-        assert!(
-            matches!(added, Changed::Added { last_log } if last_log >= 20),
-            "{added:?}"
-        );
+        assert_matches!(added, Changed::Added { last_log } if *last_log >= 20);
         // The repeated request adds no second node.
         add(cluster.node(follower), node).await??;
         grant_each(cluster.node(node), node * 100..node * 100 + 5).await?;
         promoted(cluster.node(follower), promote(node, None, node == 4)).await?;
     }
     // The leader can commit the promotion without node 5.
-    wait_until("node 5 knows all five voters", TIMEOUT, async || {
-        Ok(voters(cluster.node(5)) == [1, 2, 3, 4, 5])
-    })
-    .await?;
+    let knows_all = || voters(cluster.node(5)) == [1, 2, 3, 4, 5];
+    until("node 5 knows all five voters", knows_all).await?;
     cluster.same_state().await?;
     let leader = cluster.leader().await?;
     let goes = if leader == 4 { 5 } else { 4 };
-    refused(
-        change(cluster.node(leader), remove(goes, false)).await,
-        MembershipReason::EvenVoters,
-        &["4 voters", "allow_even"],
-    )?;
+    let words = ["4 voters", "allow_even"];
+    let to_four = remove(goes, false);
+    refused(cluster.node(leader), to_four, EvenVoters, &words).await?;
     change(cluster.node(leader), remove(goes, true)).await??;
-    let told = removed(cluster.node(goes)).await?;
-    assert!(told.contains("billingd join"), "{told}");
+    removed(cluster.node(goes), "billingd join").await?;
     cluster.stop(goes).await?;
     for seq in (1..20).chain(400..405).chain(500..505) {
         check_granted(cluster.node(follower), seq).await?;
@@ -152,10 +148,8 @@ async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
 
 #[tokio::test]
 async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let leader = cluster.leader().await?;
+    let (mut cluster, leader) = with_session(defaults).await?;
     let dead = cluster.follower().await?;
-    open_session(cluster.node(leader)).await?;
     cluster.kill(dead).await?;
     grant_each(cluster.node(leader), 1..10).await?;
     cluster.launch_empty(4).await?;
@@ -172,19 +166,15 @@ async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()
     // The dead node starts from its own folder. It could vote, but the others tell it that it was
     // removed.
     cluster.restart(dead).await?;
-    let told = removed(cluster.node(dead)).await?;
-    assert!(told.contains(&format!("node {dead} was removed")), "{told}");
+    removed(cluster.node(dead), &format!("node {dead} was removed")).await?;
     assert_eq!(
         cluster.leader_among(&left).await?,
         leader,
         "its votes disturb nobody"
     );
     cluster.kill(dead).await?;
-    refused(
-        add(cluster.node(4), dead).await,
-        MembershipReason::IdUsed,
-        &["removed", "never used twice", "such as 5"],
-    )?;
+    let words = ["removed", "never used twice", "such as 5"];
+    id_used(cluster.node(4), dead, &words).await?;
     // With one node less, the majority needs the new one.
     let other = left.iter().copied().find(|&id| id != leader && id != 4);
     cluster.kill(other.context("three voters")?).await?;
@@ -211,8 +201,7 @@ async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
             members.iter().all(|member| member.node != leader),
             "{members:?}"
         );
-        let told = removed(cluster.node(leader)).await?;
-        assert!(told.contains("delete its data folder"), "{told}");
+        removed(cluster.node(leader), "delete its data folder").await?;
         cluster.stop(leader).await?;
         let next = cluster.leader().await?;
         grant_each(cluster.node(next), leader * 100..leader * 100 + 5).await?;
@@ -236,11 +225,7 @@ async fn an_id_stays_used_through_snapshots_and_restarts() -> Result<()> {
     cluster.restart_all().await?;
     let leader = cluster.leader().await?;
     for id in [10, 30, 49] {
-        refused(
-            add(cluster.node(leader), id).await,
-            MembershipReason::IdUsed,
-            &["removed", "such as 50"],
-        )?;
+        id_used(cluster.node(leader), id, &["removed", "such as 50"]).await?;
     }
     // A node that got its state from a snapshot remembers the used ids too, and refuses them as the
     // leader.
@@ -253,15 +238,11 @@ async fn an_id_stays_used_through_snapshots_and_restarts() -> Result<()> {
         cluster.node(50).status().snapshot.is_some(),
         "it came by snapshot"
     );
-    refused(
-        add(cluster.node(50), 30).await,
-        MembershipReason::IdUsed,
-        &["such as 51"],
-    )
+    id_used(cluster.node(50), 30, &["such as 51"]).await
 }
 
 /// Submits enough invoices for a snapshot that takes long on a slow connection.
-async fn submitted(node: &Node, count: u32) -> Result<()> {
+async fn submitted(cluster: &Cluster, at: u64, count: u32) -> Result<()> {
     let invoices: Vec<Command> = (0..count)
         .map(|number| {
             Ok(Command::SubmitInvoice(SubmitInvoice {
@@ -274,11 +255,7 @@ async fn submitted(node: &Node, count: u32) -> Result<()> {
             }))
         })
         .collect::<Result<_>>()?;
-    let commands = invoices.into_iter().map(|submit| (actor(), submit));
-    for answer in node.propose_many(commands.collect()).await {
-        answer??;
-    }
-    Ok(())
+    cluster.apply_all(at, invoices.into_iter()).await
 }
 
 /// Writes one entry after the other, until it is dropped.
@@ -293,10 +270,9 @@ async fn busy(node: &Node) -> Result<()> {
 /// Keeps the node busy until more of its log is purged.
 async fn until_purged(node: &Node) -> Result<()> {
     let before = node.status().purged;
-    let is_purged = async || Ok(node.status().purged > before);
     tokio::select! {
         stopped = busy(node) => stopped,
-        purged = wait_until("the log is purged", TIMEOUT, is_purged) => purged,
+        purged = until("the log is purged", || node.status().purged > before) => purged,
     }
 }
 
@@ -305,7 +281,7 @@ async fn a_new_node_catches_up_over_a_slow_link_while_the_log_is_purged() -> Res
     let mut cluster = Cluster::tuned(1, short_log).await?;
     let leader = cluster.leader().await?;
     let node = cluster.node(leader).clone();
-    submitted(&node, 4_000).await?;
+    submitted(&cluster, leader, 4_000).await?;
     until_purged(&node).await?;
     cluster.launch_empty(4).await?;
     cluster.network.set(leader, 4, Fault::Slow);
@@ -328,20 +304,14 @@ async fn a_new_node_catches_up_over_a_slow_link_while_the_log_is_purged() -> Res
 
 #[tokio::test]
 async fn the_leadership_does_not_go_to_a_voter_that_was_just_killed() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let leader = cluster.leader().await?;
+    let (mut cluster, leader) = with_session(defaults).await?;
     let dead = cluster.follower().await?;
-    open_session(cluster.node(leader)).await?;
     cluster.same_state().await?;
     let node = cluster.node(leader).clone();
     let term = node.status().term;
     cluster.kill(dead).await?;
     let to = Change::TransferLeader { to: Some(dead) };
-    refused(
-        change(&node, to).await,
-        MembershipReason::Lags,
-        &["start it"],
-    )?;
+    refused(&node, to, Lags, &["start it"]).await?;
     grant_each(&node, 1..5).await?;
     let status = node.status();
     assert_eq!((status.role, status.term), (Role::Leader, term));
@@ -384,9 +354,7 @@ async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
 
 #[tokio::test]
 async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let first = cluster.leader().await?;
-    open_session(cluster.node(first)).await?;
+    let (mut cluster, first) = with_session(defaults).await?;
     let replaced = cluster.follower().await?;
     cluster.launch_empty(4).await?;
     add(cluster.node(first), 4).await??;
@@ -396,13 +364,13 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     let node = cluster.node(leader).clone();
     // The entry that added the learner contains the marker below too, so the leader must not have
     // to send it again.
-    wait_until("both followers have caught up", TIMEOUT, async || {
+    until("both followers have caught up", || {
         let status = node.status();
         let mut followers = status
             .members
             .iter()
             .filter(|it| [other, 4].contains(&it.node));
-        Ok(followers.all(|follower| follower.matched == status.last_log))
+        followers.all(|follower| follower.matched == status.last_log)
     })
     .await?;
     // The other nodes cannot reach the leader, so they cannot replace it while it lives.
@@ -422,33 +390,23 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     let asked = node.clone();
     let changing = replace.clone();
     let stands = tokio::spawn(async move { asked.change(changing).await });
-    wait_until(
-        "the first entry is applied and the second one stands alone",
-        TIMEOUT,
-        async || {
-            let status = node.status();
-            Ok(status.applied > Some(before) && status.last_log > status.applied)
-        },
-    )
+    let what = "the first entry is applied and the second one stands alone";
+    until(what, || {
+        let status = node.status();
+        status.applied > Some(before) && status.last_log > status.applied
+    })
     .await?;
     let status = node.status();
     assert_eq!(
         (status.applied, status.last_log),
         (Some(before + 1), Some(before + 2))
     );
-    refused(
-        change(&node, remove(4, false)).await,
-        MembershipReason::InProgress,
-        &["try again"],
-    )?;
-    wait_until(
-        "the other voter counts both sets, and knows no more",
-        TIMEOUT,
-        async || {
-            let other = cluster.node(other);
-            Ok(voters(other) == [1, 2, 3, 4] && other.status().last_log == Some(before + 1))
-        },
-    )
+    refused(&node, remove(4, false), InProgress, &["try again"]).await?;
+    let what = "the other voter counts both sets, and knows no more";
+    until(what, || {
+        let other = cluster.node(other);
+        voters(other) == [1, 2, 3, 4] && other.status().last_log == Some(before + 1)
+    })
     .await?;
     // The task holds the node, and with it the lock of the data folder.
     stands.abort();
@@ -460,17 +418,10 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     let next = cluster.leader_among(&[other, 4]).await?;
     assert_eq!(next, other, "nobody else has the change in its log");
     let left: Vec<u64> = (1..=4).filter(|&id| id != replaced).collect();
-    wait_until("the change is finished", TIMEOUT, async || {
-        Ok([other, 4]
-            .iter()
-            .all(|&id| voters(cluster.node(id)) == left))
-    })
-    .await?;
-    let told = removed(cluster.node(replaced)).await?;
-    assert!(
-        told.contains(&format!("node {replaced} was removed")),
-        "{told}"
-    );
+    let knows = |id| voters(cluster.node(id)) == left;
+    until("the change is finished", || knows(other) && knows(4)).await?;
+    let words = format!("node {replaced} was removed");
+    removed(cluster.node(replaced), &words).await?;
     cluster.kill(replaced).await?;
     grant_each(cluster.node(4), 1..5).await?;
     // The old leader finds that another leader finished its change, and follows.

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_server::node::NodeConfig;
-use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault};
+use crate::harness::{Cluster, Fault, until};
 
 /// The cut lasts into the leader's silence. That begins after an election timeout and a heartbeat,
 /// and lasts four timeouts or until the others answer.
@@ -15,9 +14,7 @@ const CUT_TIMEOUTS: u32 = 2;
 
 #[tokio::test]
 async fn a_leader_that_hears_no_majority_lets_the_others_elect_another() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let first = cluster.leader().await?;
-    open_session(cluster.node(first)).await?;
+    let (cluster, first) = with_session(defaults).await?;
     let others = cluster.others(first);
     for &other in &others {
         cluster.network.set(first, other, Fault::AnswersLost);
@@ -32,9 +29,7 @@ async fn a_leader_that_hears_no_majority_lets_the_others_elect_another() -> Resu
 
 #[tokio::test]
 async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let leader = cluster.leader().await?;
-    open_session(cluster.node(leader)).await?;
+    let (mut cluster, leader) = with_session(defaults).await?;
     let others = cluster.others(leader);
     let (dead, behind) = (others[0], others[1]);
     cluster
@@ -44,14 +39,14 @@ async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     // Only the leader has this entry.
     let (node, acquire) = (cluster.node(leader).clone(), acquire(1)?);
     let asked = tokio::spawn(async move { node.propose(actor(), acquire).await });
-    wait_until("the entry is in one log only", TIMEOUT, async || {
-        Ok(cluster.node(leader).status().last_log > cluster.node(behind).status().last_log)
-    })
-    .await?;
+    let is_ahead = |cluster: &Cluster| {
+        cluster.node(leader).status().last_log > cluster.node(behind).status().last_log
+    };
+    until("the entry is in one log only", || is_ahead(&cluster)).await?;
     cluster.kill(dead).await?;
     let timeout = cluster.config(leader).election_timeout_max;
     tokio::time::sleep(CUT_TIMEOUTS * timeout).await; // The cut itself.
-    assert!(cluster.node(leader).status().last_log > cluster.node(behind).status().last_log);
+    assert!(is_ahead(&cluster));
     cluster.network.mend();
     leased(asked.await???)?;
     check_granted(cluster.node(behind), 1).await?;

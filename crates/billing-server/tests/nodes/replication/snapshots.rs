@@ -63,9 +63,7 @@ fn all_kept(config: &mut NodeConfig) {
 
 #[tokio::test]
 async fn a_damaged_snapshot_is_replaced_while_the_log_reaches_the_one_before() -> Result<()> {
-    let mut cluster = Cluster::tuned(3, all_kept).await?;
-    let leader = cluster.leader().await?;
-    open_session(cluster.node(leader)).await?;
+    let (mut cluster, leader) = with_session(all_kept).await?;
     let hurt = cluster.follower().await?;
     for seqs in [1..21, 21..41] {
         grant_each(cluster.node(leader), seqs).await?;

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_server::node::Consistency;
-use billing_testkit::harness::{TIMEOUT, wait_until};
 use futures::future::try_join_all;
 use tokio::time::Instant;
 
 use super::commands::*;
 use super::membership::transferred;
-use crate::harness::Cluster;
+use crate::harness::{Cluster, until};
 
 #[tokio::test]
 async fn cluster_time_keeps_pace_under_load() -> Result<()> {
@@ -83,12 +82,8 @@ async fn a_leader_whose_wall_clock_is_off_stamps_the_majority_s() -> Result<()> 
     assert_eq!(transferred(cluster.node(leader), Some(ahead)).await?, ahead);
     assert_eq!(cluster.leader().await?, ahead);
     let node = cluster.node(ahead).clone();
-    wait_until(
-        "the node that is ahead knows it, and says so",
-        TIMEOUT,
-        async || Ok(node.status().wall_correction_ms != 0),
-    )
-    .await?;
+    let corrects = || node.status().wall_correction_ms != 0;
+    until("the node that is ahead knows it, and says so", corrects).await?;
     let correction = node.status().wall_correction_ms;
     ensure!(
         (correction + HOUR_MS as i64).abs() < 5_000,

@@ -1,19 +1,21 @@
 //! Invoices that were settled long ago leave the memory. Clients notice no difference.
 
-use std::{io::Cursor, time::Duration};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use billing_core::{
-    Actor, Archived, AuditRecord, CHAIN_START, CancelInvoice, Command, InvoiceId, Rejection,
-    verify_chain,
+    Actor, Archived, AuditRecord, CHAIN_START, CancelInvoice, Command, InvoiceId, verify_chain,
 };
 use billing_proto::{Failure, backup, v1};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use futures::{TryStreamExt, future::try_join_all};
 use tonic::Code;
 
-use super::calls::{acquire, add_learner, assert_matches, get_invoice, invoice, refused, submit};
-use crate::harness::Cluster;
+use super::calls::{
+    acquire, add_learner, assert_refused, batch, begin, charged, get_invoice, history, invoice,
+    pages, settle, submit,
+};
+use crate::harness::{Cluster, assert_matches};
 
 const INVOICES: [&str; 5] = ["inv-1", "inv-2", "inv-3", "inv-4", "inv-5"];
 
@@ -37,14 +39,6 @@ async fn five_paid(nodes: u64) -> Result<Cluster> {
     Ok(cluster)
 }
 
-async fn archived(cluster: &Cluster, at: u64) -> Result<u64> {
-    let stale = billing_server::node::Consistency::Stale;
-    let count = cluster
-        .node(at)
-        .read(stale, |ledger| ledger.archived_count());
-    Ok(count.await?.0)
-}
-
 #[tokio::test]
 async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
     let cluster = five_paid(3).await?;
@@ -54,14 +48,11 @@ async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
             assert_eq!(view.status(), v1::InvoiceStatus::Paid, "{id}");
             assert_eq!(view.charge_reference, format!("transfer of {id}"));
         }
-        assert_eq!(archived(&cluster, at).await?, 4, "they are not in memory");
+        assert_eq!(cluster.archived(at).await?, 4, "they are not in memory");
     }
     for id in INVOICES {
-        let again = cluster.leases(2).acquire_lease(acquire(id, "ana")).await;
-        assert_matches!(
-            refused(again, Code::AlreadyExists),
-            Rejection::AlreadyPaid { .. }
-        );
+        let again = cluster.try_lease(2, id, "ana").await;
+        assert_refused!(again, AlreadyExists, AlreadyPaid);
     }
     submit(&cluster, vec![invoice("inv-1", 500)]).await?;
     let status = cluster.status(1).await?;
@@ -84,26 +75,7 @@ async fn a_list_has_archived_invoices_in_order() -> Result<()> {
         (v1::InvoiceStatus::Pending, vec!["inv-2b"]),
         (v1::InvoiceStatus::Cancelled, vec![]),
     ] {
-        let mut found = Vec::new();
-        let mut page_token = String::new();
-        loop {
-            let request = v1::ListInvoicesRequest {
-                status: status.into(),
-                page_size: 2,
-                page_token,
-                ..Default::default()
-            };
-            let page = cluster.invoices(1).list_invoices(request).await?;
-            let page = page.into_inner();
-            ensure!(page.invoices.len() <= 2, "a page has two rows at most");
-            found.extend(page.invoices.into_iter().filter_map(|row| row.invoice));
-            page_token = page.next_page_token;
-            if page_token.is_empty() {
-                break;
-            }
-        }
-        let found: Vec<&str> = found.iter().map(|row| &*row.invoice_id).collect();
-        assert_eq!(found, wanted, "{status:?}");
+        assert_eq!(cluster.listed(status, 2).await?, wanted, "{status:?}");
     }
     cluster.stop_all().await
 }
@@ -125,7 +97,7 @@ async fn a_struck_payment_of_an_archived_invoice_can_be_charged_again() -> Resul
     cluster.leased(1, "inv-1", "ana").await?;
     let view = cluster.view(1, "inv-1").await?;
     assert_eq!(view.status(), v1::InvoiceStatus::Processing);
-    assert_eq!(archived(&cluster, 1).await?, 3);
+    assert_eq!(cluster.archived(1).await?, 3);
     cluster.stop_all().await
 }
 
@@ -146,7 +118,7 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     );
     operators.add_learner(add_learner(2)).await?;
     wait_until("node 2 has the archive", TIMEOUT, async || {
-        Ok(archived(&cluster, 2).await? == 4)
+        Ok(cluster.archived(2).await? == 4)
     })
     .await?;
     let stale = v1::GetInvoiceRequest {
@@ -156,14 +128,9 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     let view = cluster.invoices(2).get_invoice(stale).await?.into_inner();
     assert_eq!(view.status(), v1::InvoiceStatus::Paid);
 
-    let parts = operators.backup(v1::BackupRequest::default()).await?;
-    let mut parts = parts.into_inner();
-    let mut file = Vec::new();
-    while let Some(part) = parts.message().await? {
-        backup::write(&mut file, &part)?;
-    }
+    let mut file = cluster.backup(1).await?;
     let mut ids = Vec::new();
-    let verified = backup::verify_with(&mut Cursor::new(file), |_| {}, &mut |archived| {
+    let verified = backup::verify_with(&mut file, |_| {}, &mut |archived| {
         if let Archived::Invoice(invoice) = archived {
             ids.push(invoice.invoice.to_string());
         }
@@ -178,29 +145,20 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
 async fn archived_audit_records_are_read_and_verified() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
     cluster.leased(1, "first", "ana").await?;
-    for batch in 0..5 {
-        let items = (0..1_000).map(|nth| acquire(&format!("id-{batch}-{nth}"), "ana"));
-        let request = v1::AcquireLeasesRequest {
-            items: items.collect(),
-        };
-        cluster.leases(1).acquire_leases(request).await?;
+    for round in 0..5 {
+        let items = (0..1_000).map(|nth| acquire(&format!("id-{round}-{nth}"), "ana"));
+        cluster.leases(1).acquire_leases(batch(items)).await?;
     }
-    let request = v1::ReadAuditLogRequest::default();
-    let mut log = cluster.operators(1).read_audit_log(request).await?;
     let mut records = Vec::new();
-    while let Some(response) = log.get_mut().message().await? {
-        let record = response.record.context("a record")?;
+    for record in cluster.audit_log(1, 0, 0).await? {
         let hash = record.hash.as_slice().try_into()?;
         records.push(AuditRecord::from_canonical(&record.canonical, hash)?);
     }
     assert!(records.len() > 5_000, "{} records", records.len());
     assert_eq!(records.first().map(|first| first.index), Some(1));
     verify_chain(&records, CHAIN_START)?;
-    let history = v1::GetInvoiceHistoryRequest {
-        invoice_id: "first".into(),
-        ..Default::default()
-    };
-    let history = cluster.invoices(1).get_invoice_history(history).await?;
+    let mut invoices = cluster.invoices(1);
+    let history = invoices.get_invoice_history(history("first")).await?;
     let history = history.into_inner().records;
     assert_eq!(history.len(), 1, "{history:?}");
     let same = records
@@ -224,42 +182,25 @@ async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<(
     let ids = (0..2_100).map(|nth| format!("inv-{nth:04}"));
     submit(&cluster, ids.clone().map(|id| invoice(&id, 500)).collect()).await?;
     for id in wanted {
-        let token = cluster.leased(1, id, "ana").await?.token;
-        let begin = v1::BeginChargeRequest {
-            invoice_id: id.into(),
-            token,
-            terms: None,
-        };
-        let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
-        let charged = v1::settle_charge_request::Charged {
-            reference: format!("payment of {id}"),
-            ..Default::default()
-        };
-        let settle = v1::SettleChargeRequest {
-            invoice_id: id.into(),
-            token,
-            idempotency_key: begun.attempt.context("an attempt")?.idempotency_key,
-            outcome: Some(v1::settle_charge_request::Outcome::Charged(charged)),
-        };
+        let held = cluster.leased(1, id, "ana").await?;
+        let attempt = cluster.begun(begin(&held, None)).await?;
+        let settle = settle(&held, &attempt, charged(&format!("payment of {id}")));
         if id != "inv-1500" {
             cluster.charges(1).settle_charge(settle).await?;
         }
     }
     let cancel = |id: String| {
         let (invoice, reason) = (InvoiceId::new(&id)?, None);
-        let cancel = Command::CancelInvoice(CancelInvoice { invoice, reason });
-        Ok((Actor::ledger(), cancel))
+        Ok(Command::CancelInvoice(CancelInvoice { invoice, reason }))
     };
     let others = ids.filter(|id| !wanted.contains(&&**id));
-    let cancels = others.map(cancel).collect::<Result<_>>()?;
-    for answer in cluster.node(1).propose_many(cancels).await {
-        answer??;
-    }
+    let cancels = others.map(cancel).collect::<Result<Vec<_>>>()?;
+    cluster.apply_all(1, cancels.into_iter()).await?;
     // Each log entry archives a limited number of invoices.
     wait_until("the invoices are archived", TIMEOUT, async || {
         let tick = cluster.node(1).propose(Actor::ledger(), Command::Tick);
         tick.await??;
-        Ok(archived(&cluster, 1).await? == 2_098)
+        Ok(cluster.archived(1).await? == 2_098)
     })
     .await?;
     let client = &cluster.invoices(1);
@@ -273,23 +214,17 @@ async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<(
     assert_eq!((page.invoices.len(), &*page.next_page_token), (0, ""));
 
     // More searches than the node runs at a time, with pages that end by size or by time.
-    let searches = (1..=8).map(|page_size| async move {
-        let mut request = v1::FindInvoicesRequest {
-            provider: "manual".into(),
-            page_size,
-            ..Default::default()
-        };
-        let mut pages = Vec::new();
-        while pages.is_empty() || !request.page_token.is_empty() {
-            let page = client
-                .clone()
-                .find_invoices(request.clone())
-                .await?
-                .into_inner();
-            request.page_token = page.next_page_token;
-            pages.push(page.invoices);
-        }
-        anyhow::Ok(pages)
+    let searches = (1..=8).map(|page_size| {
+        pages(async move |page_token| {
+            let request = v1::FindInvoicesRequest {
+                provider: "manual".into(),
+                page_size,
+                page_token,
+                ..Default::default()
+            };
+            let page = client.clone().find_invoices(request).await?.into_inner();
+            Ok((page.invoices, page.next_page_token))
+        })
     });
     for pages in try_join_all(searches).await? {
         assert!(pages[0].is_empty(), "the first call ends before a match");

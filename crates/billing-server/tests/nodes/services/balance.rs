@@ -8,8 +8,10 @@ use billing_testkit::harness::{TIMEOUT, wait_until};
 use prost_types::Timestamp;
 use tonic::{Code, Status};
 
-use super::calls::{assert_matches, check_bounds, invoice, out_of_bounds, refused, submit};
-use crate::harness::Cluster;
+use super::calls::{
+    attach, check_bounds, declined, invoice, out_of_bounds, refused, settle, submit,
+};
+use crate::harness::{Cluster, assert_matches};
 
 impl Cluster {
     async fn record(&self, entry: RecordEntryRequest) -> Result<InvoiceStatus, Status> {
@@ -180,10 +182,8 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
             .record(entry(id, &format!("pi_{id}"), EntryKind::Payment, 8_000))
             .await?;
     }
-    let node = cluster.node(1);
-    let stale = billing_server::node::Consistency::Stale;
     wait_until("three invoices are archived", TIMEOUT, async || {
-        Ok(node.read(stale, |it| it.archived_count()).await?.0 == 3)
+        Ok(cluster.archived(1).await? == 3)
     })
     .await?;
     let shown = cluster
@@ -258,34 +258,19 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
 
 #[tokio::test]
 async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() -> Result<()> {
-    use v1::settle_charge_request::{Cancelled, Declined, Outcome};
+    use v1::settle_charge_request::{Cancelled, Outcome};
     let cluster = Cluster::start(1).await?;
     let (mut balances, mut charges) = (cluster.balances(1), cluster.charges(1));
     let all = ["inv-1", "inv-2", "inv-3"];
     submit(&cluster, all.map(|id| invoice(id, 8_000)).into()).await?;
     for id in all {
-        let token = cluster.leased(1, id, "ana").await?.token;
-        let begun = balances.begin_payment(payment(id, token, 8_000)).await?;
-        let attach = v1::AttachProviderObjectRequest {
-            invoice_id: id.into(),
-            token,
-            object: format!("pi_{id}"),
-        };
+        let held = cluster.leased(1, id, "ana").await?;
+        let payment = payment(id, held.token, 8_000);
+        let begun = balances.begin_payment(payment).await?.into_inner();
+        let attempt = begun.attempt.context("an attempt")?;
+        let attach = attach(&held, &format!("pi_{id}"));
         charges.attach_provider_object(attach).await?;
-        let declined = v1::SettleChargeRequest {
-            invoice_id: id.into(),
-            token,
-            idempotency_key: begun
-                .into_inner()
-                .attempt
-                .context("an attempt")?
-                .idempotency_key,
-            outcome: Some(Outcome::Declined(Declined {
-                code: "card_declined".into(),
-                retryable: true,
-                finality: v1::Finality::Object.into(),
-            })),
-        };
+        let declined = settle(&held, &attempt, declined(true, v1::Finality::Object));
         charges.settle_charge(declined).await?;
         cluster
             .record(entry(id, "cash", EntryKind::Transfer, 0))

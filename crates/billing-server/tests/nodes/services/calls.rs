@@ -1,18 +1,22 @@
 //! The gRPC clients, requests and assertions that the tests of the services share.
 
+use std::fmt::Debug;
+use std::io::Cursor;
+
 use anyhow::{Context, Result};
-use billing_core::{InvoiceId, Rejection};
+use billing_core::{InvoiceId, Ledger, Rejection};
 use billing_proto::v1::balance_service_client::BalanceServiceClient;
 use billing_proto::v1::charge_service_client::ChargeServiceClient;
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_proto::v1::report_service_client::ReportServiceClient;
-use billing_proto::{Failure, v1};
+use billing_proto::v1::settle_charge_request::{Charged, Declined, Outcome};
+use billing_proto::{Failure, backup, v1};
 use billing_rpc::Connector;
 use billing_server::node::Consistency;
 use billing_testkit::harness::{TIMEOUT, wait_until};
-use futures::TryFutureExt;
+use futures::{TryFutureExt, TryStreamExt};
 use hyper_util::rt::TokioIo;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
@@ -20,14 +24,14 @@ use tonic::{Code, Response, Status};
 
 use crate::harness::{Cluster, peer};
 
-/// Asserts that a value matches a pattern, and prints the value if it does not.
-macro_rules! assert_matches {
-    ($value:expr, $($pattern:tt)+) => {
-        let value = $value;
-        assert!(matches!(&value, $($pattern)+), "{value:?}");
+/// Asserts that a call was refused with this variant of `Code` and this variant of `Rejection`.
+macro_rules! assert_refused {
+    ($answer:expr, $code:ident, $rejection:ident) => {
+        let rejection = super::calls::refused($answer, tonic::Code::$code);
+        crate::harness::assert_matches!(rejection, billing_core::Rejection::$rejection { .. });
     };
 }
-pub(crate) use assert_matches;
+pub(crate) use assert_refused;
 
 impl Cluster {
     /// A new connection to node `at`. The node can send only 64 KiB of a stream that is not read.
@@ -65,8 +69,13 @@ impl Cluster {
 
     /// Acquires the lease of `invoice` for `holder`.
     pub async fn leased(&self, at: u64, invoice: &str, holder: &str) -> Result<v1::Lease> {
+        lease(self.try_lease(at, invoice, holder).await?)
+    }
+
+    /// Like [`Cluster::leased`], and returns the node's answer as it is.
+    pub async fn try_lease(&self, at: u64, invoice: &str, holder: &str) -> Acquired {
         let mut leases = self.leases(at);
-        lease(leases.acquire_lease(acquire(invoice, holder)).await?)
+        leases.acquire_lease(acquire(invoice, holder)).await
     }
 
     /// Releases the lease. Returns whether it was still held.
@@ -106,6 +115,63 @@ impl Cluster {
         Ok(status.into_inner())
     }
 
+    /// Begins a charge at node 1.
+    pub async fn begun(&self, request: v1::BeginChargeRequest) -> Result<v1::ChargeAttempt> {
+        let begun = self.charges(1).begin_charge(request).await?;
+        begun.into_inner().attempt.context("an attempt")
+    }
+
+    /// The audit records from this index on. A `limit` of 0 means all.
+    pub async fn audit_log(
+        &self,
+        at: u64,
+        from_index: u64,
+        limit: u64,
+    ) -> Result<Vec<v1::AuditRecord>> {
+        let request = v1::ReadAuditLogRequest { from_index, limit };
+        let log = self.operators(at).read_audit_log(request).await?;
+        let answers: Vec<_> = log.into_inner().try_collect().await?;
+        let records = answers.into_iter().map(|it| it.record.context("a record"));
+        records.collect()
+    }
+
+    /// A backup from this node, as the content of its file.
+    pub async fn backup(&self, at: u64) -> Result<Cursor<Vec<u8>>> {
+        let mut operators = self.operators(at);
+        let parts = operators.backup(v1::BackupRequest::default()).await?;
+        let mut file = Vec::new();
+        for part in parts.into_inner().try_collect::<Vec<_>>().await? {
+            backup::write(&mut file, &part)?;
+        }
+        Ok(Cursor::new(file))
+    }
+
+    /// The number of invoices in the node's archive.
+    pub async fn archived(&self, at: u64) -> Result<u64> {
+        let node = self.node(at);
+        let count = node.read(Consistency::Stale, Ledger::archived_count);
+        Ok(count.await?.0)
+    }
+
+    /// The ids on all pages of a list of invoices at node 1.
+    pub async fn listed(&self, status: v1::InvoiceStatus, page_size: u32) -> Result<Vec<String>> {
+        let pages = pages(async |page_token| {
+            let request = v1::ListInvoicesRequest {
+                status: status.into(),
+                page_size,
+                page_token,
+                ..Default::default()
+            };
+            let page = self.invoices(1).list_invoices(request).await?.into_inner();
+            assert!(page.applied_index > 0);
+            assert!(page.invoices.len() <= page_size as usize, "too many rows");
+            Ok((page.invoices, page.next_page_token))
+        });
+        let rows = pages.await?.into_iter().flatten();
+        let ids = rows.filter_map(|row| Some(row.invoice?.invoice_id));
+        Ok(ids.collect())
+    }
+
     /// Waits until node 1 knows of `count` acquires that wait for an invoice.
     pub async fn until_waiters(&self, invoice: &str, count: u64) -> Result<()> {
         let id = InvoiceId::new(invoice)?;
@@ -119,6 +185,24 @@ impl Cluster {
     }
 }
 
+/// Reads a list to its end. `page` gets a page token, and returns the rows and the next token.
+pub async fn pages<T>(
+    mut page: impl AsyncFnMut(String) -> Result<(Vec<T>, String)>,
+) -> Result<Vec<Vec<T>>> {
+    let (mut pages, mut token) = (Vec::new(), String::new());
+    while pages.is_empty() || !token.is_empty() {
+        let (rows, next) = page(token).await?;
+        pages.push(rows);
+        token = next;
+    }
+    Ok(pages)
+}
+
+/// Repeats a call until it succeeds.
+pub async fn until_ok<T, E>(what: &str, call: impl AsyncFn() -> Result<T, E>) -> Result<()> {
+    wait_until(what, TIMEOUT, async || Ok(call().await.is_ok())).await
+}
+
 pub fn add_learner(node_id: u64) -> v1::AddLearnerRequest {
     v1::AddLearnerRequest {
         node_id,
@@ -127,8 +211,10 @@ pub fn add_learner(node_id: u64) -> v1::AddLearnerRequest {
     }
 }
 
+/// The answer to AcquireLease.
+pub type Acquired = Result<Response<v1::AcquireLeaseResponse>, Status>;
 /// A call that may wait for its lease.
-pub type Acquiring = JoinHandle<Result<Response<v1::AcquireLeaseResponse>, Status>>;
+pub type Acquiring = JoinHandle<Acquired>;
 
 /// The lease for which a call has waited.
 pub async fn granted(waiting: Acquiring) -> Result<v1::Lease> {
@@ -152,6 +238,27 @@ pub fn acquire_waiting(invoice: &str, holder: &str) -> v1::AcquireLeaseRequest {
     }
 }
 
+/// A client can repeat a request that has an id.
+pub fn with_request_id(id: u8, request: v1::AcquireLeaseRequest) -> v1::AcquireLeaseRequest {
+    v1::AcquireLeaseRequest {
+        request_id: vec![id; 16],
+        ..request
+    }
+}
+
+pub fn batch(items: impl IntoIterator<Item = v1::AcquireLeaseRequest>) -> v1::AcquireLeasesRequest {
+    let items = Vec::from_iter(items);
+    v1::AcquireLeasesRequest { items }
+}
+
+pub fn session(id: u8, holder: &str) -> v1::OpenSessionRequest {
+    v1::OpenSessionRequest {
+        session_id: vec![id; 16],
+        holder: holder.into(),
+        ttl_ms: 30_000,
+    }
+}
+
 pub fn get_lease(invoice: &str) -> v1::GetLeaseRequest {
     v1::GetLeaseRequest {
         invoice_id: invoice.into(),
@@ -163,6 +270,13 @@ pub fn get_invoice(invoice: &str) -> v1::GetInvoiceRequest {
     v1::GetInvoiceRequest {
         invoice_id: invoice.into(),
         stale_ok: false,
+    }
+}
+
+pub fn history(invoice: &str) -> v1::GetInvoiceHistoryRequest {
+    v1::GetInvoiceHistoryRequest {
+        invoice_id: invoice.into(),
+        ..Default::default()
     }
 }
 
@@ -180,6 +294,51 @@ pub fn release(lease: &v1::Lease) -> v1::ReleaseLeaseRequest {
         token: lease.token,
         ..Default::default()
     }
+}
+
+/// Without terms, the provider is `manual`.
+pub fn begin(lease: &v1::Lease, terms: Option<v1::ChargeTerms>) -> v1::BeginChargeRequest {
+    v1::BeginChargeRequest {
+        invoice_id: lease.invoice_id.clone(),
+        token: lease.token,
+        terms,
+    }
+}
+
+pub fn attach(lease: &v1::Lease, object: &str) -> v1::AttachProviderObjectRequest {
+    v1::AttachProviderObjectRequest {
+        invoice_id: lease.invoice_id.clone(),
+        token: lease.token,
+        object: object.into(),
+    }
+}
+
+pub fn settle(
+    lease: &v1::Lease,
+    attempt: &v1::ChargeAttempt,
+    outcome: Outcome,
+) -> v1::SettleChargeRequest {
+    v1::SettleChargeRequest {
+        invoice_id: lease.invoice_id.clone(),
+        token: lease.token,
+        idempotency_key: attempt.idempotency_key.clone(),
+        outcome: Some(outcome),
+    }
+}
+
+pub fn charged(reference: &str) -> Outcome {
+    Outcome::Charged(Charged {
+        reference: reference.into(),
+        ..Default::default()
+    })
+}
+
+pub fn declined(retryable: bool, finality: v1::Finality) -> Outcome {
+    Outcome::Declined(Declined {
+        code: "card_declined".into(),
+        retryable,
+        finality: finality.into(),
+    })
 }
 
 pub fn invoice(id: &str, amount_minor: i64) -> v1::Invoice {
@@ -220,23 +379,26 @@ pub fn lease(granted: Response<v1::AcquireLeaseResponse>) -> Result<v1::Lease> {
 
 /// Asserts that the call was refused with this code, and returns the rejection.
 #[track_caller]
-pub fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code) -> Rejection {
-    match answer {
-        Ok(answer) => panic!("not refused: {answer:?}"),
-        Err(status) => {
-            assert_eq!(status.code(), code, "{status:?}");
-            match Failure::from(status) {
-                Failure::Rejected(rejection) => rejection,
-                other => panic!("no refusal: {other:?}"),
-            }
-        }
+pub fn refused<T: Debug>(answer: Result<T, Status>, code: Code) -> Rejection {
+    match Failure::from(failed(answer, code, "")) {
+        Failure::Rejected(rejection) => rejection,
+        other => panic!("no refusal: {other:?}"),
     }
+}
+
+/// Asserts that the call failed with this code, and that the message contains `words`.
+#[track_caller]
+pub fn failed<T: Debug>(answer: Result<T, Status>, code: Code, words: &str) -> Status {
+    let status = answer.expect_err("the call succeeded");
+    assert_eq!(status.code(), code, "{status:?}");
+    assert!(status.message().contains(words), "{status:?}");
+    status
 }
 
 /// Asserts that the call was refused with INVALID_ARGUMENT, and that the error names this field and
 /// a bound.
 #[track_caller]
-pub fn out_of_bounds<T: std::fmt::Debug>(answer: Result<T, Status>, wanted: &str) {
+pub fn out_of_bounds<T: Debug>(answer: Result<T, Status>, wanted: &str) {
     match refused(answer, Code::InvalidArgument) {
         Rejection::InvalidArgument { field, bound } => {
             assert_eq!(field, wanted);
@@ -251,7 +413,7 @@ pub type WrongFields<T> = [(&'static str, fn(&mut T))];
 
 /// Makes one field of a good request wrong after the other. Asserts that each call is refused
 /// because of that field.
-pub async fn check_bounds<T: Clone, R: std::fmt::Debug>(
+pub async fn check_bounds<T: Clone, R: Debug>(
     good: &T,
     changes: &WrongFields<T>,
     mut call: impl AsyncFnMut(T) -> Result<R, Status>,

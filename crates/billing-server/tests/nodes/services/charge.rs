@@ -8,7 +8,8 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::calls::{
-    acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused, submit,
+    assert_refused, attach, begin, charged, check_bounds, invoice, out_of_bounds, refused, settle,
+    submit,
 };
 use crate::harness::Cluster;
 
@@ -25,32 +26,8 @@ fn terms(provider: &str) -> v1::ChargeTerms {
     }
 }
 
-fn begin(lease: &v1::Lease) -> v1::BeginChargeRequest {
-    v1::BeginChargeRequest {
-        invoice_id: lease.invoice_id.clone(),
-        token: lease.token,
-        terms: Some(terms("stripe")),
-    }
-}
-
-fn settle(
-    lease: &v1::Lease,
-    attempt: &v1::ChargeAttempt,
-    outcome: settle::Outcome,
-) -> v1::SettleChargeRequest {
-    v1::SettleChargeRequest {
-        invoice_id: lease.invoice_id.clone(),
-        token: lease.token,
-        idempotency_key: attempt.idempotency_key.clone(),
-        outcome: Some(outcome),
-    }
-}
-
-fn charged(reference: &str) -> settle::Outcome {
-    settle::Outcome::Charged(settle::Charged {
-        reference: reference.into(),
-        ..Default::default()
-    })
+fn begin_at(provider: &str, lease: &v1::Lease) -> v1::BeginChargeRequest {
+    begin(lease, Some(terms(provider)))
 }
 
 /// A node that knows invoice inv-7, which ana has leased.
@@ -62,32 +39,20 @@ async fn with_leased_invoice() -> Result<(Cluster, ChargeServiceClient<Channel>,
     Ok((cluster, charges, held))
 }
 
-async fn begun(
-    charges: &mut ChargeServiceClient<Channel>,
-    request: v1::BeginChargeRequest,
-) -> Result<v1::ChargeAttempt> {
-    let begun = charges.begin_charge(request).await?.into_inner();
-    begun.attempt.context("attempt")
-}
-
 #[tokio::test]
 async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()> {
     let (cluster, mut charges, held) = with_leased_invoice().await?;
-    let attempt = begun(&mut charges, begin(&held)).await?;
+    let attempt = cluster.begun(begin_at("stripe", &held)).await?;
     assert_eq!(attempt.number, 1);
     assert_eq!(attempt.idempotency_key, "tests.1.inv-7");
     assert!(attempt.send_within_ms > 0 && attempt.send_within_ms <= 60_000);
     assert!(!attempt.taken_over);
     // A client that lost the reply begins again and gets the same attempt. It has only lost the
     // proof of a sole send.
-    let again = begun(&mut charges, begin(&held)).await?;
+    let again = cluster.begun(begin_at("stripe", &held)).await?;
     assert_eq!((again.number, again.taken_over), (1, true));
 
-    let other_terms = v1::BeginChargeRequest {
-        terms: Some(terms("adyen")),
-        ..begin(&held)
-    };
-    let other_terms = charges.begin_charge(other_terms).await;
+    let other_terms = charges.begin_charge(begin_at("adyen", &held)).await;
     match refused(other_terms, Code::FailedPrecondition) {
         Rejection::WrongTerms {
             field,
@@ -102,18 +67,14 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
     }
     let stale = v1::BeginChargeRequest {
         token: cluster.leased(1, "inv-8", "ben").await?.token,
-        ..begin(&held)
+        ..begin_at("stripe", &held)
     };
-    let stale = refused(charges.begin_charge(stale).await, Code::FailedPrecondition);
-    assert_matches!(stale, Rejection::StaleToken { .. });
+    let stale = charges.begin_charge(stale).await;
+    assert_refused!(stale, FailedPrecondition, StaleToken);
 
     // The first object wins.
     for object in ["pi_1", "pi_2"] {
-        let attach = v1::AttachProviderObjectRequest {
-            invoice_id: "inv-7".into(),
-            token: held.token,
-            object: object.into(),
-        };
+        let attach = attach(&held, object);
         let attached = charges.attach_provider_object(attach).await?;
         assert_eq!(attached.get_ref().object, "pi_1");
     }
@@ -123,8 +84,7 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
         let settled = charges.settle_charge(settle).await?;
         assert_eq!(settled.get_ref().status(), v1::InvoiceStatus::Paid);
     }
-    let mut leases = cluster.leases(1);
-    let late = leases.acquire_lease(acquire("inv-7", "ben")).await;
+    let late = cluster.try_lease(1, "inv-7", "ben").await;
     match refused(late, Code::AlreadyExists) {
         Rejection::AlreadyPaid { reference, .. } => assert_eq!(reference.as_str(), "pi_1"),
         other => panic!("{other:?}"),
@@ -137,7 +97,7 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
 #[tokio::test]
 async fn a_second_charge_puts_the_invoice_in_review_and_is_counted() -> Result<()> {
     let (cluster, mut charges, held) = with_leased_invoice().await?;
-    let attempt = begun(&mut charges, begin(&held)).await?;
+    let attempt = cluster.begun(begin_at("stripe", &held)).await?;
     for (reference, status) in [
         ("pi_1", v1::InvoiceStatus::Paid),
         ("pi_2", v1::InvoiceStatus::Review),
@@ -154,11 +114,7 @@ async fn a_second_charge_puts_the_invoice_in_review_and_is_counted() -> Result<(
 async fn a_charge_without_terms_uses_the_manual_profile_and_an_operator_resolves_it() -> Result<()>
 {
     let (cluster, mut charges, held) = with_leased_invoice().await?;
-    let manual = v1::BeginChargeRequest {
-        terms: None,
-        ..begin(&held)
-    };
-    let attempt = begun(&mut charges, manual).await?;
+    let attempt = cluster.begun(begin(&held, None)).await?;
     assert_eq!(attempt.terms.as_ref().context("terms")?.provider, "manual");
     let unknown = settle::Outcome::Unknown(settle::Unknown {
         detail: "timeout".into(),
@@ -175,8 +131,8 @@ async fn a_charge_without_terms_uses_the_manual_profile_and_an_operator_resolves
     };
     use v1::resolve_charge_request::{Charged, NotCharged, Word};
     let no = resolve(Some(Word::NotCharged(NotCharged {})));
-    let no = refused(charges.resolve_charge(no).await, Code::FailedPrecondition);
-    assert_matches!(no, Rejection::TooEarly { .. });
+    let no = charges.resolve_charge(no).await;
+    assert_refused!(no, FailedPrecondition, TooEarly);
     let yes = Charged {
         reference: "slip-1".into(),
         ..Default::default()
@@ -192,11 +148,8 @@ async fn every_bound_of_a_charge_is_refused_by_field() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut charges = cluster.charges(1);
     let plain = cluster.leased(1, "never-submitted", "ana").await?;
-    let not_submitted = charges.begin_charge(begin(&plain)).await;
-    assert_matches!(
-        refused(not_submitted, Code::FailedPrecondition),
-        Rejection::NotSubmitted { .. }
-    );
+    let not_submitted = charges.begin_charge(begin_at("stripe", &plain)).await;
+    assert_refused!(not_submitted, FailedPrecondition, NotSubmitted);
 
     check_bounds(
         &terms("stripe"),
@@ -211,21 +164,10 @@ async fn every_bound_of_a_charge_is_refused_by_field() -> Result<()> {
                 t.in_flight_max_ms = 604_800_001
             }),
         ],
-        async |terms| {
-            let terms = Some(terms);
-            let request = v1::BeginChargeRequest {
-                terms,
-                ..begin(&plain)
-            };
-            charges.begin_charge(request).await
-        },
+        async |terms| charges.begin_charge(begin(&plain, Some(terms))).await,
     )
     .await;
-    let object = v1::AttachProviderObjectRequest {
-        invoice_id: "a".into(),
-        token: 1,
-        object: String::new(),
-    };
+    let object = attach(&plain, "");
     out_of_bounds(charges.attach_provider_object(object).await, "object");
     let good = v1::SettleChargeRequest {
         invoice_id: "inv-7".into(),
@@ -248,9 +190,6 @@ async fn every_bound_of_a_charge_is_refused_by_field() -> Result<()> {
         ..good
     };
     let foreign = charges.settle_charge(foreign).await;
-    assert_matches!(
-        refused(foreign, Code::FailedPrecondition),
-        Rejection::ForeignKey { .. }
-    );
+    assert_refused!(foreign, FailedPrecondition, ForeignKey);
     cluster.stop_all().await
 }

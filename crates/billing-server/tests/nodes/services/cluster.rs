@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use billing_core::Rejection;
 use billing_proto::v1;
-use billing_testkit::harness::{TIMEOUT, wait_until};
+use billing_testkit::harness::TIMEOUT;
 use tonic::Code;
 use tonic::codec::CompressionEncoding;
 use tonic_health::pb::HealthCheckRequest;
@@ -14,9 +14,10 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
 use super::calls::{
-    self, acquire, assert_matches, get_invoice, invoice, out_of_bounds, refused, renew, submit,
+    self, acquire, begin, failed, get_invoice, invoice, out_of_bounds, refused, renew, submit,
+    until_ok,
 };
-use crate::harness::{Cluster, peer};
+use crate::harness::{Cluster, assert_matches, peer};
 
 #[tokio::test]
 async fn the_status_counts_invoices_leases_and_sessions() -> Result<()> {
@@ -79,12 +80,7 @@ async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
     };
     operators.pause_provider(pause(true)).await?;
     assert_eq!(cluster.status(1).await?.paused_providers, ["manual"]);
-    let begin = v1::BeginChargeRequest {
-        invoice_id: "inv-7".into(),
-        token: held.token,
-        terms: None,
-    };
-    let paused = charges.begin_charge(begin.clone()).await;
+    let paused = charges.begin_charge(begin(&held, None)).await;
     match refused(paused, Code::FailedPrecondition) {
         Rejection::ProviderPaused { reason, .. } => {
             assert_eq!(reason.as_str(), "their status page is red")
@@ -92,7 +88,7 @@ async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
         other => panic!("{other:?}"),
     }
     operators.pause_provider(pause(false)).await?;
-    charges.begin_charge(begin).await?;
+    charges.begin_charge(begin(&held, None)).await?;
     let allow = |evidence: &str| v1::AllowChargesRequest {
         evidence: evidence.into(),
     };
@@ -106,17 +102,7 @@ async fn the_audit_log_is_a_chain_that_a_reader_can_check() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let invoices = (0..600).map(|n| invoice(&format!("inv-{n}"), 100));
     submit(&cluster, invoices.collect()).await?;
-    let mut operators = cluster.operators(1);
-    let mut ask = async |from_index, limit| -> Result<Vec<v1::AuditRecord>> {
-        let request = v1::ReadAuditLogRequest { from_index, limit };
-        let mut answers = operators.read_audit_log(request).await?.into_inner();
-        let mut records = Vec::new();
-        while let Some(answer) = answers.message().await? {
-            records.push(answer.record.context("a record")?);
-        }
-        Ok(records)
-    };
-    let all = ask(0, 0).await?;
+    let all = cluster.audit_log(1, 0, 0).await?;
     assert!(all.len() > 600, "{}", all.len());
     assert_eq!((all[0].index, all[0].what.as_str()), (1, "bootstrapped"));
     let mut previous = billing_core::CHAIN_START;
@@ -126,10 +112,10 @@ async fn the_audit_log_is_a_chain_that_a_reader_can_check() -> Result<()> {
         previous = billing_core::chain_hash(&previous, &record.canonical);
         assert_eq!(record.hash, previous, "record {index}");
     }
-    let some = ask(300, 5).await?;
+    let some = cluster.audit_log(1, 300, 5).await?;
     assert_eq!(some.len(), 5);
     assert_eq!((some[0].index, &some[0].hash), (300, &all[299].hash));
-    assert!(ask(1_000_000, 0).await?.is_empty());
+    assert!(cluster.audit_log(1, 1_000_000, 0).await?.is_empty());
     cluster.stop_all().await
 }
 
@@ -202,12 +188,8 @@ async fn a_stopping_node_is_not_serving_and_ends_the_calls_that_wait() -> Result
         ServingStatus::NotServing
     );
     drop((said, health));
-    let status = waiting.await?.err().context("granted")?;
-    assert_eq!(
-        status.code(),
-        Code::Unknown,
-        "nobody may believe that nothing happened: {status:?}"
-    );
+    // No client may believe that nothing happened.
+    failed(waiting.await?, Code::Unknown, "");
     ends.await?;
     assert!(cluster.leased(1, "inv-8", "ana").await.is_err());
     Ok(())
@@ -243,10 +225,8 @@ async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Resu
     let stream = tokio_stream::wrappers::ReceiverStream::new(stream);
     let answers = leases.keep_alive(stream).await?;
     let second = leases.acquire_lease(acquire("inv-7", "ana")).await;
-    let status = second.err().context("let in")?;
-    assert_eq!(status.code(), Code::ResourceExhausted);
     let more = "more than 1 calls in flight";
-    assert!(status.message().contains(more), "{status:?}");
+    let status = failed(second, Code::ResourceExhausted, more);
     assert!(
         status.metadata().contains_key("billing-leader-id"),
         "even a refusal names the leader"
@@ -255,10 +235,8 @@ async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Resu
     let health = health.check(HealthCheckRequest::default()).await?;
     assert_eq!(health.get_ref().status(), ServingStatus::Serving);
     drop((requests, answers));
-    wait_until("a call is let in", TIMEOUT, async || {
-        Ok(cluster.leased(1, "inv-7", "ana").await.is_ok())
-    })
-    .await?;
+    let call = async || cluster.leased(1, "inv-7", "ana").await;
+    until_ok("a call is let in", call).await?;
     cluster.stop_all().await
 }
 
@@ -273,10 +251,8 @@ async fn a_call_that_outlasts_the_grace_is_cut_off_and_the_node_ends() -> Result
     });
     let invoice = Some(invoice("inv-7", 100));
     requests.send(v1::SubmitInvoicesRequest { invoice }).await?;
-    wait_until("the invoice is submitted", TIMEOUT, async || {
-        Ok(cluster.view(1, "inv-7").await.is_ok())
-    })
-    .await?;
+    let view = async || cluster.view(1, "inv-7").await;
+    until_ok("the invoice is submitted", view).await?;
     let grace = std::time::Duration::from_millis(200);
     cluster.stop_within(1, grace).await?;
     drop(requests);
@@ -290,7 +266,7 @@ async fn one_connection_too_many_is_closed_and_the_others_continue() -> Result<(
     let cluster = Cluster::with_limits(1, |limits| limits.connections_max = 1).await?;
     let mut first = cluster.leases(1);
     first.acquire_lease(acquire("a", "ana")).await?;
-    let second = cluster.leases(1).acquire_lease(acquire("b", "ana")).await;
+    let second = cluster.try_lease(1, "b", "ana").await;
     assert!(second.is_err(), "{second:?}");
     first.acquire_lease(acquire("b", "ana")).await?;
     cluster.stop_all().await
@@ -301,8 +277,7 @@ async fn a_message_that_is_too_large_is_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut leases = cluster.leases(1);
     let huge = acquire("inv-7", &"x".repeat(5 << 20));
-    let status = leases.acquire_lease(huge).await.err().context("taken")?;
-    assert_eq!(status.code(), Code::OutOfRange, "{status:?}");
+    failed(leases.acquire_lease(huge).await, Code::OutOfRange, "");
     leases.acquire_lease(acquire("inv-7", "ana")).await?;
     cluster.stop_all().await
 }
@@ -313,17 +288,11 @@ async fn every_service_for_clients_reads_compressed_requests() -> Result<()> {
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
     let gzip = CompressionEncoding::Gzip;
     let mut leases = cluster.leases(1).send_compressed(gzip);
-    let held = leases.acquire_lease(acquire("inv-7", "ana")).await?;
-    let token = held.into_inner().lease.context("a lease")?.token;
+    let held = calls::lease(leases.acquire_lease(acquire("inv-7", "ana")).await?)?;
     let mut invoices = cluster.invoices(1).send_compressed(gzip);
     invoices.get_invoice(get_invoice("inv-7")).await?;
-    let begin = v1::BeginChargeRequest {
-        invoice_id: "inv-7".into(),
-        token,
-        terms: None,
-    };
     let mut charges = cluster.charges(1).send_compressed(gzip);
-    charges.begin_charge(begin).await?;
+    charges.begin_charge(begin(&held, None)).await?;
     let mut operators = cluster.operators(1).send_compressed(gzip);
     operators.get_status(v1::GetStatusRequest {}).await?;
     let mut health = HealthClient::new(cluster.channel(1)).send_compressed(gzip);
@@ -348,8 +317,6 @@ async fn a_compressed_request_is_refused_when_it_grows_beyond_the_limit() -> Res
         .invoices(1)
         .send_compressed(CompressionEncoding::Gzip);
     let refused = invoices.get_invoice(large).await;
-    let status = refused.err().context("it was read")?;
-    assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
-    assert!(status.message().contains("524288"), "{status:?}");
+    failed(refused, Code::ResourceExhausted, "524288");
     cluster.stop_all().await
 }

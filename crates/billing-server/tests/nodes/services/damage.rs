@@ -2,25 +2,22 @@
 //! their files by themselves.
 
 use std::fs::{self, File};
-use std::io::Cursor;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use billing_core::Rejection;
 use billing_proto::{backup, v1};
 use billing_server::node::{Damage, NodeConfig};
 use billing_server::raft::Offload;
 use billing_store::{ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle};
 use billing_testkit::clock::IdleClock;
-use billing_testkit::harness::{TIMEOUT, wait_until};
-use futures::{TryStreamExt, future::try_join_all};
+use futures::future::try_join_all;
 use tonic::{Code, Status};
 
-use super::calls::{acquire, add_learner, assert_matches, invoice, refused, submit};
+use super::calls::{add_learner, assert_refused, failed, history, invoice, submit, until_ok};
 use super::report::fill_audit_log;
-use crate::harness::{Cluster, Tune};
+use crate::harness::{Cluster, Tune, until};
 
 const INVOICES: usize = 100;
 const BLOCK: usize = 4096;
@@ -99,9 +96,8 @@ async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
     (request.prefix, request.stale_ok) = ("cus".into(), true);
     let customers = reports.list_customers(request).await?.into_inner();
     let request = v1::GetInvoiceHistoryRequest {
-        invoice_id: id(7),
         stale_ok: true,
-        ..Default::default()
+        ..history(&id(7))
     };
     let history = cluster.invoices(at).get_invoice_history(request).await?;
     let (sums, history) = (report.into_inner().currencies, history.into_inner());
@@ -110,13 +106,8 @@ async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
 
 /// The number of records and audit chunks in a verified backup from this node.
 async fn back_up(cluster: &Cluster, at: u64) -> Result<usize> {
-    let mut operators = cluster.operators(at);
-    let parts = operators.backup(v1::BackupRequest::default()).await?;
-    let (mut file, mut count) = (Vec::new(), 0);
-    for part in parts.into_inner().try_collect::<Vec<_>>().await? {
-        backup::write(&mut file, &part)?;
-    }
-    backup::verify_with(&mut Cursor::new(file), |_| {}, &mut |_| {
+    let (mut file, mut count) = (cluster.backup(at).await?, 0);
+    backup::verify_with(&mut file, |_| {}, &mut |_| {
         count += 1;
         Ok(())
     })?;
@@ -151,8 +142,7 @@ async fn until_obstacle(cluster: &Cluster, at: u64, obstacle: RepairObstacle) ->
 }
 
 async fn until_damage(cluster: &Cluster, at: u64, holds: impl Fn(&Damage) -> bool) -> Result<()> {
-    let holds = async || Ok(holds(&damage(cluster, at)));
-    let seen = wait_until("the repair gets that far", TIMEOUT, holds).await;
+    let seen = until("the repair gets that far", || holds(&damage(cluster, at))).await;
     seen.with_context(|| format!("node {at}: {:?}", damage(cluster, at)))
 }
 
@@ -209,26 +199,17 @@ async fn lose_a_record_everywhere(nodes: u64) -> Result<()> {
     for at in cluster.ids() {
         until_obstacle(&cluster, at, RepairObstacle::NoCopy(1)).await?;
         let backup = v1::BackupRequest::default();
-        let lease = acquire(&id(7), "ana");
-        for refused in [
-            answers(&cluster, at).await.err(),
-            cluster.view(at, &id(7)).await.err(),
-            cluster.operators(at).backup(backup).await.err(),
-            cluster.leases(at).acquire_lease(lease).await.err(),
+        for answer in [
+            answers(&cluster, at).await.map(drop),
+            cluster.view(at, &id(7)).await.map(drop),
+            cluster.operators(at).backup(backup).await.map(drop),
+            cluster.try_lease(at, &id(7), "ana").await.map(drop),
         ] {
-            let refused = refused.context("an answer without the record")?;
-            assert_eq!(refused.code(), Code::Unavailable);
-            assert!(refused.message().contains("cluster restore"), "{refused}");
+            failed(answer, Code::Unavailable, "cluster restore");
         }
     }
-    let again = cluster
-        .leases(1)
-        .acquire_lease(acquire(&id(8), "ana"))
-        .await;
-    assert_matches!(
-        refused(again, Code::AlreadyExists),
-        Rejection::AlreadyPaid { .. }
-    );
+    let again = cluster.try_lease(1, &id(8), "ana").await;
+    assert_refused!(again, AlreadyExists, AlreadyPaid);
     cluster.leased(1, "new", "ana").await?;
     cluster.stop_all().await
 }
@@ -324,14 +305,8 @@ async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<(
     let view = cluster.view(leader, &id(7)).await?;
     assert_eq!(view.status(), v1::InvoiceStatus::Paid);
     damage_leader(&cluster).await?;
-    let again = acquire(&id(7), "ana");
-    assert_matches!(
-        refused(
-            cluster.leases(leader).acquire_lease(again).await,
-            Code::AlreadyExists
-        ),
-        Rejection::AlreadyPaid { .. }
-    );
+    let again = cluster.try_lease(leader, &id(7), "ana").await;
+    assert_refused!(again, AlreadyExists, AlreadyPaid);
     damage_leader(&cluster).await?;
     assert_eq!(back_up(&cluster, leader).await?, records);
     damage_leader(&cluster).await?;
@@ -340,14 +315,10 @@ async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<(
         .operators(leader)
         .add_learner(add_learner(3))
         .await?;
-    wait_until("node 3 has caught up", TIMEOUT, async || {
-        Ok(cluster.view(3, &id(7)).await.is_ok())
-    })
-    .await?;
-    wait_until("node 3 has the archive", TIMEOUT, async || {
-        Ok(answers(&cluster, 3).await.is_ok())
-    })
-    .await?;
+    let view = async || cluster.view(3, &id(7)).await;
+    until_ok("node 3 has caught up", view).await?;
+    let has_archive = async || answers(&cluster, 3).await;
+    until_ok("node 3 has the archive", has_archive).await?;
     assert_eq!(answers(&cluster, 3).await?, right);
     assert_eq!(damage(&cluster, leader).found, 4);
     cluster.stop_all().await

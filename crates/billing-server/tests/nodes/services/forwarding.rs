@@ -15,7 +15,10 @@ use tokio::net::TcpListener;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-use super::calls::{self, acquire, acquire_waiting, assert_matches, get_lease, lease, refused};
+use super::calls::{
+    self, acquire, acquire_waiting, assert_refused, failed, get_lease, lease, refused,
+    with_request_id,
+};
 use crate::harness::{Cluster, peer};
 
 fn leader_named(metadata: &MetadataMap) -> Option<(u64, String)> {
@@ -45,22 +48,18 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
     let expected = Some((leader, peer(leader).client));
-    let (mut first, mut second) = (cluster.leases(followers[0]), cluster.leases(followers[1]));
-    let granted = first.acquire_lease(acquire("inv-7", "ana")).await?;
+    let granted = cluster.try_lease(followers[0], "inv-7", "ana").await?;
     assert_eq!(leader_named(granted.metadata()), expected);
     let granted = lease(granted)?;
 
-    let refusal = second.acquire_lease(acquire("inv-7", "ben")).await;
+    let refusal = cluster.try_lease(followers[1], "inv-7", "ben").await;
     let status = refusal.as_ref().err().context("granted twice")?;
     assert_eq!(
         leader_named(status.metadata()),
         expected,
         "errors name it too"
     );
-    assert_matches!(
-        refused(refusal, Code::Aborted),
-        Rejection::HeldByOther { .. }
-    );
+    assert_refused!(refusal, Aborted, HeldByOther);
 
     // Reads on a follower are linearizable: they see every change that any node has acknowledged.
     for at in 1..=3 {
@@ -73,19 +72,8 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     for at in 1..=3 {
         assert_eq!(cluster.lease_of(at, "inv-7").await?, None, "node {at}");
     }
-    let history = v1::ReadAuditLogRequest {
-        from_index: 0,
-        limit: 0,
-    };
-    let mut records = cluster
-        .operators(followers[0])
-        .read_audit_log(history)
-        .await?
-        .into_inner();
-    let mut actors = Vec::new();
-    while let Some(record) = records.message().await? {
-        actors.extend(record.record.map(|record| record.actor));
-    }
+    let records = cluster.audit_log(followers[0], 0, 0).await?;
+    let actors = Vec::from_iter(records.into_iter().map(|record| record.actor));
     assert!(
         actors.contains(&"ana@127.0.0.100".to_owned()),
         "the audit log names the client, not the follower that forwarded: {actors:?}"
@@ -125,17 +113,13 @@ async fn a_client_that_waits_on_a_stopping_node_keeps_its_place_in_the_queue() -
     let (leader, followers) = cluster.leader_and_followers().await?;
     let goes = followers[0];
     let held = cluster.leased(leader, "inv-7", "ana").await?;
-    let wait = v1::AcquireLeaseRequest {
-        request_id: vec![7; 16],
-        ..acquire_waiting("inv-7", "ben")
-    };
+    let wait = with_request_id(7, acquire_waiting("inv-7", "ben"));
     let waiting = cluster.acquiring(goes, wait.clone());
     cluster.until_waiters("inv-7", 1).await?;
     // A stopping node forwards its queued commands. If it withdrew the waiter, that would be
     // applied when it has stopped.
     cluster.stop(goes).await?;
-    let status = waiting.await?.err().context("granted")?;
-    assert_eq!(status.code(), Code::Unknown, "{status:?}");
+    failed(waiting.await?, Code::Unknown, "");
     let id = InvoiceId::new("inv-7")?;
     let stays = cluster.node(leader);
     let look = |ledger: &Ledger| ledger.invoice_view(&id).map(|view| view.waiters);

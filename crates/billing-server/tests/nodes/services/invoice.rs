@@ -1,14 +1,14 @@
 //! InvoiceService over gRPC: each method, and its refusals with their details.
 
 use anyhow::{Context, Result};
-use billing_core::{Actor, CancelInvoice, Command, Evidence, InvoiceId, Rejection, RequeueInvoice};
+use billing_core::{CancelInvoice, Command, Evidence, InvoiceId, RequeueInvoice};
 use billing_proto::v1;
 use billing_server::services::REFUSALS_LISTED_MAX;
 use tonic::Code;
 
 use super::calls::{
-    WrongFields, acquire, assert_matches, check_bounds, invoice, out_of_bounds, refused, send,
-    submit,
+    WrongFields, assert_refused, check_bounds, failed, history, invoice, out_of_bounds, pages,
+    refused, send, session, submit,
 };
 use crate::harness::Cluster;
 
@@ -48,23 +48,9 @@ async fn a_stream_of_thousands_keeps_its_order_and_is_listed_in_pages() -> Resul
     let cluster = Cluster::start(1).await?;
     let ids: Vec<String> = (0..2_500).map(|n| format!("inv-{n:04}")).collect();
     submit(&cluster, ids.iter().map(|id| invoice(id, 100)).collect()).await?;
+    let any = v1::InvoiceStatus::Unspecified;
+    assert_eq!(cluster.listed(any, 1_000).await?, ids);
     let mut invoices = cluster.invoices(1);
-    let mut seen = Vec::new();
-    let mut ask = v1::ListInvoicesRequest {
-        page_size: 1_000,
-        ..Default::default()
-    };
-    loop {
-        let page = invoices.list_invoices(ask.clone()).await?.into_inner();
-        assert!(page.applied_index > 0);
-        let invoices = page.invoices.into_iter().filter_map(|row| row.invoice);
-        seen.extend(invoices.map(|invoice| invoice.invoice_id));
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        ask.page_token = page.next_page_token;
-    }
-    assert_eq!(seen, ids);
     let other = v1::ListInvoicesRequest {
         customer_id: "cus-2".into(),
         page_size: 10,
@@ -87,9 +73,7 @@ async fn a_stream_with_too_many_refused_invoices_ends() -> Result<()> {
     let bad = (0..=REFUSALS_LISTED_MAX)
         .map(|n| invoice(&format!("inv-{n}"), 0))
         .collect();
-    let status = send(&cluster, bad).await.err().context("it was taken")?;
-    assert_eq!(status.code(), Code::ResourceExhausted);
-    assert!(status.message().contains("4096"), "{}", status.message());
+    failed(send(&cluster, bad).await, Code::ResourceExhausted, "4096");
     cluster.stop_all().await
 }
 
@@ -108,15 +92,9 @@ async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same
     };
     let all = vec![with("low", -5), with("mid", 0), with("high", 5)];
     submit(&cluster, all).await?;
-    let session_id = vec![1; 16];
-    let open = v1::OpenSessionRequest {
-        session_id: session_id.clone(),
-        holder: "ana".into(),
-        ttl_ms: 30_000,
-    };
-    leases.open_session(open).await?;
+    leases.open_session(session(1, "ana")).await?;
     let claim = v1::ClaimInvoicesRequest {
-        session_id,
+        session_id: vec![1; 16],
         seq: 1,
         done_below: 0,
         max: 2,
@@ -154,7 +132,7 @@ async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same
 #[tokio::test]
 async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut leases, mut invoices) = (cluster.leases(1), cluster.invoices(1));
+    let mut invoices = cluster.invoices(1);
     submit(&cluster, vec![invoice("inv-7", 4_200)]).await?;
     let cancel = v1::CancelInvoiceRequest {
         invoice_id: "inv-7".into(),
@@ -162,9 +140,8 @@ async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Resul
     };
     let cancelled = invoices.cancel_invoice(cancel).await?.into_inner();
     assert_eq!(cancelled.status(), v1::InvoiceStatus::Cancelled);
-    let leased = leases.acquire_lease(acquire("inv-7", "ana")).await;
-    let not_leasable = refused(leased, Code::FailedPrecondition);
-    assert_matches!(not_leasable, Rejection::NotLeasable { .. });
+    let leased = cluster.try_lease(1, "inv-7", "ana").await;
+    assert_refused!(leased, FailedPrecondition, NotLeasable);
     let requeue = v1::RequeueInvoiceRequest {
         invoice_id: "inv-7".into(),
         reason: "it was not".into(),
@@ -172,8 +149,7 @@ async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Resul
     let requeued = invoices.requeue_invoice(requeue.clone()).await?;
     assert_eq!(requeued.get_ref().status(), v1::InvoiceStatus::Pending);
     let again = invoices.requeue_invoice(requeue).await;
-    let again = refused(again, Code::FailedPrecondition);
-    assert_matches!(again, Rejection::WrongStatus { .. });
+    assert_refused!(again, FailedPrecondition, WrongStatus);
 
     let read = invoices.get_invoice_history(history("inv-7")).await?;
     let records = read.into_inner().records;
@@ -182,8 +158,7 @@ async fn a_cancelled_invoice_can_be_requeued_and_its_history_has_both() -> Resul
     assert_eq!(records[1].detail, "sent twice");
     assert_eq!(records[1].actor, "operator@127.0.0.100");
 
-    let unknown = refused(cluster.view(1, "inv-8").await, Code::NotFound);
-    assert_matches!(unknown, Rejection::NotFound { .. });
+    assert_refused!(cluster.view(1, "inv-8").await, NotFound, NotFound);
     let unknown = invoices.get_invoice_history(history("inv-8")).await;
     refused(unknown, Code::NotFound);
     let long = v1::CancelInvoiceRequest {
@@ -207,12 +182,7 @@ async fn every_bound_of_an_invoice_is_refused_by_field() -> Result<()> {
         ("currency", |i| i.currency = "EURO".into()),
         ("priority", |i| i.priority = 1_001),
         ("priority", |i| i.priority = -1_001),
-        ("due_at", |i| {
-            i.due_at = Some(prost_types::Timestamp {
-                seconds: -1,
-                nanos: 0,
-            })
-        }),
+        ("due_at", |i| i.due_at.get_or_insert_default().seconds = -1),
     ];
     let wrong = changes.iter().map(|(_, change)| {
         let mut wrong = invoice("inv-1", 100);
@@ -228,13 +198,6 @@ async fn every_bound_of_an_invoice_is_refused_by_field() -> Result<()> {
     cluster.stop_all().await
 }
 
-fn history(id: &str) -> v1::GetInvoiceHistoryRequest {
-    v1::GetInvoiceHistoryRequest {
-        invoice_id: id.into(),
-        ..Default::default()
-    }
-}
-
 /// Cancels and requeues an invoice `times` times. Each time leaves two records of about 2 KB.
 async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<()> {
     let invoice = InvoiceId::new(invoice)?;
@@ -245,29 +208,7 @@ async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<
     });
     let requeue = Command::RequeueInvoice(RequeueInvoice { invoice, reason });
     let commands = std::iter::repeat_n([cancel, requeue], times).flatten();
-    let commands = commands.map(|command| (Actor::ledger(), command));
-    for answer in cluster.node(1).propose_many(commands.collect()).await {
-        answer??;
-    }
-    Ok(())
-}
-
-/// All pages, newest first.
-async fn history_pages(
-    cluster: &Cluster,
-    mut request: v1::GetInvoiceHistoryRequest,
-) -> Result<Vec<Vec<v1::AuditRecord>>> {
-    let mut invoices = cluster.invoices(1);
-    let mut pages = Vec::new();
-    loop {
-        let page = invoices.get_invoice_history(request.clone()).await?;
-        let page = page.into_inner();
-        pages.push(page.records);
-        if page.next_page_token.is_empty() {
-            return Ok(pages);
-        }
-        request.page_token = page.next_page_token;
-    }
+    cluster.apply_all(1, commands).await
 }
 
 #[tokio::test]
@@ -287,11 +228,17 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
     assert_eq!(first.last().context("a record")?.what, "requeued");
 
     for (page_size, pages_wanted) in [(0, 2), (1_000, 3), (100, 23)] {
-        let request = v1::GetInvoiceHistoryRequest {
-            page_size,
-            ..history("inv-7")
-        };
-        let pages = history_pages(&cluster, request).await?;
+        let pages = pages(async |page_token| {
+            let request = v1::GetInvoiceHistoryRequest {
+                page_size,
+                page_token,
+                ..history("inv-7")
+            };
+            let page = invoices.get_invoice_history(request).await?.into_inner();
+            Ok((page.records, page.next_page_token))
+        });
+        // The newest page comes first.
+        let pages = pages.await?;
         assert_eq!(pages.len(), pages_wanted, "pages of {page_size}");
         let records: Vec<_> = pages.into_iter().rev().flatten().collect();
         assert_eq!(records.len(), 2_201);

@@ -14,18 +14,11 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::calls::{
-    acquire, acquire_waiting, assert_matches, check_bounds, get_lease, invoice, lease,
-    out_of_bounds, refused, release, renew, submit,
+    acquire, acquire_waiting, assert_refused, batch, begin, charged, check_bounds, get_lease,
+    invoice, lease, out_of_bounds, pages, refused, release, renew, session, settle, submit,
+    with_request_id,
 };
-use crate::harness::Cluster;
-
-fn session(id: u8, holder: &str) -> v1::OpenSessionRequest {
-    v1::OpenSessionRequest {
-        session_id: vec![id; 16],
-        holder: holder.into(),
-        ttl_ms: 30_000,
-    }
-}
+use crate::harness::{Cluster, assert_matches};
 
 fn in_session(id: u8, seq: u64, invoice: &str) -> v1::AcquireLeaseRequest {
     v1::AcquireLeaseRequest {
@@ -72,19 +65,13 @@ async fn a_plain_client_needs_two_calls_and_other_clients_learn_the_holder() -> 
 async fn the_same_request_id_is_the_same_lease_and_never_a_second_one() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut leases = cluster.leases(1);
-    let request = v1::AcquireLeaseRequest {
-        request_id: vec![7; 16],
-        ..acquire("inv-7", "ana")
-    };
+    let request = with_request_id(7, acquire("inv-7", "ana"));
     let first = lease(leases.acquire_lease(request.clone()).await?)?;
     let again = lease(leases.acquire_lease(request.clone()).await?)?;
     assert_eq!(first.token, again.token);
     leases.release_lease(release(&first)).await?;
     let late = leases.acquire_lease(request).await;
-    assert_matches!(
-        refused(late, Code::FailedPrecondition),
-        Rejection::LeaseEnded { .. }
-    );
+    assert_refused!(late, FailedPrecondition, LeaseEnded);
     cluster.stop_all().await
 }
 
@@ -107,11 +94,9 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
     // A second request of the same session is refused too, so that two threads of one process
     // exclude each other.
     let other = leases.acquire_lease(in_session(1, 2, "inv-1")).await;
-    let other = refused(other, Code::Aborted);
-    assert_matches!(other, Rejection::HeldByOther { .. });
+    assert_refused!(other, Aborted, HeldByOther);
     let reused = leases.acquire_lease(in_session(1, 1, "inv-2")).await;
-    let reused = refused(reused, Code::InvalidArgument);
-    assert_matches!(reused, Rejection::SeqReused { .. });
+    assert_refused!(reused, InvalidArgument, SeqReused);
 
     let renew = renew(&granted, 5_000);
     let renewed = leases.renew_lease(renew.clone()).await?.into_inner();
@@ -124,8 +109,8 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
         token: cluster.leased(1, "inv-9", "ben").await?.token,
         ..renew
     };
-    let stale = refused(leases.renew_lease(stale).await, Code::FailedPrecondition);
-    assert_matches!(stale, Rejection::StaleToken { .. });
+    let stale = leases.renew_lease(stale).await;
+    assert_refused!(stale, FailedPrecondition, StaleToken);
 
     let close = v1::CloseSessionRequest {
         session_id: vec![1; 16],
@@ -136,8 +121,7 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
     }
     assert_eq!(cluster.lease_of(1, "inv-1").await?, None);
     let ended = leases.open_session(session(1, "ana")).await;
-    let ended = refused(ended, Code::FailedPrecondition);
-    assert_matches!(ended, Rejection::SessionEnded { .. });
+    assert_refused!(ended, FailedPrecondition, SessionEnded);
     cluster.stop_all().await
 }
 
@@ -188,8 +172,7 @@ async fn a_batch_gives_a_result_per_item_in_order() -> Result<()> {
         acquire("", "ana"),
         acquire("b", "ana"),
     ];
-    let request = v1::AcquireLeasesRequest { items };
-    let answer = leases.acquire_leases(request).await?.into_inner();
+    let answer = leases.acquire_leases(batch(items)).await?.into_inner();
     use v1::acquire_leases_response::item::Result as Acquired;
     let mut granted = Vec::new();
     let mut codes = Vec::new();
@@ -225,9 +208,7 @@ async fn a_batch_gives_a_result_per_item_in_order() -> Result<()> {
         matches!(&answer.items[2].result, Some(Released::Error(e)) if e.code == Code::InvalidArgument as i32)
     );
 
-    let many = v1::AcquireLeasesRequest {
-        items: vec![acquire("a", "ana"); 1_001],
-    };
+    let many = batch(vec![acquire("a", "ana"); 1_001]);
     out_of_bounds(leases.acquire_leases(many).await, "items");
     cluster.stop_all().await
 }
@@ -240,44 +221,27 @@ async fn leases_are_listed_in_pages_and_filtered_by_holder() -> Result<()> {
     let holders = ["ana", "ben", "ben", "ben", "ben"].into_iter().cycle();
     let items = invoices.iter().zip(holders);
     let items = items.map(|(invoice, holder)| acquire(invoice, holder));
-    let request = v1::AcquireLeasesRequest {
-        items: items.collect(),
+    leases.acquire_leases(batch(items)).await?;
+    let mut list = async |holder: &str, page_size: u32| {
+        let pages = pages(async |page_token| {
+            let request = v1::ListLeasesRequest {
+                holder: holder.into(),
+                page_size,
+                page_token,
+                ..Default::default()
+            };
+            let page = leases.list_leases(request).await?.into_inner();
+            assert!(page.leases.len() <= page_size as usize);
+            let ids = page.leases.into_iter().map(|lease| lease.invoice_id);
+            Ok((ids.collect(), page.next_page_token))
+        });
+        pages.await
     };
-    leases.acquire_leases(request).await?;
-    let mut all = Vec::new();
-    let mut ask = v1::ListLeasesRequest {
-        page_size: 10,
-        ..Default::default()
-    };
-    loop {
-        let page = leases.list_leases(ask.clone()).await?.into_inner();
-        assert!(page.leases.len() <= 10);
-        all.extend(page.leases.into_iter().map(|lease| lease.invoice_id));
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        ask.page_token = page.next_page_token;
-    }
-    assert_eq!(all, invoices);
+    let all: Vec<Vec<String>> = list("", 10).await?;
+    assert_eq!(all.concat(), invoices);
     // Pages that are smaller than the gaps between matching leases.
-    let anas = v1::ListLeasesRequest {
-        holder: "ana".into(),
-        page_size: 3,
-        ..Default::default()
-    };
-    let page = leases.list_leases(anas.clone()).await?.into_inner();
-    let ids = |leases: Vec<v1::Lease>| -> Vec<String> {
-        let leases = leases.into_iter();
-        leases.map(|lease| lease.invoice_id).collect()
-    };
-    assert_eq!(ids(page.leases), ["inv-00", "inv-05", "inv-10"]);
-    let rest = v1::ListLeasesRequest {
-        page_token: page.next_page_token,
-        ..anas
-    };
-    let rest = leases.list_leases(rest).await?.into_inner();
-    assert_eq!(ids(rest.leases), ["inv-15", "inv-20"]);
-    assert!(rest.next_page_token.is_empty());
+    let anas = [vec!["inv-00", "inv-05", "inv-10"], vec!["inv-15", "inv-20"]];
+    assert_eq!(list("ana", 3).await?, anas);
     cluster.stop_all().await
 }
 
@@ -333,9 +297,12 @@ async fn every_bound_is_refused_by_field_and_bound() -> Result<()> {
     cluster.stop_all().await
 }
 
-/// As a JavaScript number rounds it.
-fn rounded_up(token: u64) -> u64 {
-    token.next_multiple_of(1_024)
+/// The lease with a token that was never granted: rounded up, as a JavaScript number would be.
+fn rounded_up(lease: &v1::Lease) -> v1::Lease {
+    v1::Lease {
+        token: (lease.token + 1).next_multiple_of(1_024),
+        ..lease.clone()
+    }
 }
 
 #[tokio::test]
@@ -343,10 +310,7 @@ async fn a_follower_passes_on_no_token_that_was_never_granted() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
     let held = cluster.leased(leader, "inv-7", "ana").await?;
-    let wrong = v1::Lease {
-        token: rounded_up(held.token + 1),
-        ..held.clone()
-    };
+    let wrong = rounded_up(&held);
     let mut leases = cluster.leases(followers[0]);
     out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
     assert!(cluster.released(followers[1], &held).await?);
@@ -358,19 +322,11 @@ async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
     let held = cluster.leased(1, "inv-7", "ana").await?;
-    let wrong = v1::Lease {
-        token: rounded_up(held.token + 1),
-        ..held.clone()
-    };
+    let wrong = rounded_up(&held);
     let mut leases = cluster.leases(1);
     out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
     out_of_bounds(leases.renew_lease(renew(&wrong, 5_000)).await, "token");
-    let begin = v1::BeginChargeRequest {
-        invoice_id: "inv-7".into(),
-        token: wrong.token,
-        terms: None,
-    };
-    let begun = cluster.charges(1).begin_charge(begin.clone()).await;
+    let begun = cluster.charges(1).begin_charge(begin(&wrong, None)).await;
     out_of_bounds(begun, "token");
 
     let items = vec![release(&wrong), release(&held)];
@@ -385,24 +341,12 @@ async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
 
     // A payment needs no lease, so no token may keep it out of the ledger.
     let held = cluster.leased(1, "inv-7", "ana").await?;
-    let begin = v1::BeginChargeRequest {
-        token: held.token,
-        ..begin
-    };
-    let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
-    let settle = |outcome| v1::SettleChargeRequest {
-        invoice_id: "inv-7".into(),
-        token: rounded_up(held.token + 1),
-        idempotency_key: begun.attempt.clone().unwrap_or_default().idempotency_key,
-        outcome: Some(outcome),
-    };
-    use v1::settle_charge_request::{Charged, Outcome, Unknown};
+    let attempt = cluster.begun(begin(&held, None)).await?;
+    let settle = |outcome| settle(&rounded_up(&held), &attempt, outcome);
+    use v1::settle_charge_request::{Outcome, Unknown};
     let unknown = settle(Outcome::Unknown(Unknown::default()));
     out_of_bounds(cluster.charges(1).settle_charge(unknown).await, "token");
-    let charged = settle(Outcome::Charged(Charged {
-        reference: "ch_1".into(),
-        ..Default::default()
-    }));
+    let charged = settle(charged("ch_1"));
     let settled = cluster.charges(1).settle_charge(charged).await?;
     assert_eq!(settled.get_ref().status(), v1::InvoiceStatus::Paid);
     cluster.stop_all().await
@@ -487,18 +431,13 @@ async fn a_lease_ends_with_its_call_if_the_client_cannot_name_it() -> Result<()>
 async fn a_batch_whose_caller_has_left_keeps_only_leases_that_a_repeat_can_get() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     cluster.leased(1, "held", "ben").await?;
-    let named = v1::AcquireLeaseRequest {
-        request_id: vec![7; 16],
-        ..acquire("named", "ana")
-    };
     let items = vec![
-        named,
+        with_request_id(7, acquire("named", "ana")),
         acquire("unnamed", "ana"),
         acquire_waiting("held", "ana"),
     ];
     let mut leases = cluster.leases(1);
-    let request = v1::AcquireLeasesRequest { items };
-    let call = tokio::spawn(async move { leases.acquire_leases(request).await });
+    let call = tokio::spawn(async move { leases.acquire_leases(batch(items)).await });
     wait_until("two leases are granted", TIMEOUT, async || {
         Ok(lease_count(&cluster).await? == 3)
     })
@@ -519,10 +458,8 @@ async fn a_repeat_gets_its_lease_although_the_first_caller_has_left() -> Result<
     let cluster = Cluster::start(1).await?;
     let leases = cluster.leases(1);
     for turns in 0..200 {
-        let request = v1::AcquireLeaseRequest {
-            request_id: vec![u8::try_from(turns)?; 16],
-            ..acquire(&format!("inv-{turns}"), "ana")
-        };
+        let request = acquire(&format!("inv-{turns}"), "ana");
+        let request = with_request_id(u8::try_from(turns)?, request);
         acquire_and_leave(&leases, request.clone(), turns).await;
         lease(leases.clone().acquire_lease(request).await?)?;
     }

@@ -3,18 +3,18 @@
 
 use std::fmt::Debug;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use billing_core::MembershipReason::{
     self, EvenVoters, IdUsed, InProgress, Lags, NoMajority, NotAMember, WrongRole,
 };
 use billing_core::Rejection;
 use billing_proto::{Failure, v1};
 use billing_server::join::{self, JoinArgs};
-use billing_testkit::harness::{TIMEOUT, wait_for, wait_until};
-use tonic::{Code, Response, Status};
+use billing_testkit::harness::{TIMEOUT, wait_for};
+use tonic::{Code, Status};
 
 use super::calls::{add_learner, out_of_bounds, refused};
-use crate::harness::{Cluster, peer};
+use crate::harness::{Cluster, peer, until};
 
 fn promote(node_id: u64, replaces: u64, allow_even: bool) -> v1::PromoteMemberRequest {
     v1::PromoteMemberRequest {
@@ -56,13 +56,6 @@ fn refused_for<T: Debug>(
     }
 }
 
-fn reason<T>(answer: Result<T, Status>) -> Option<MembershipReason> {
-    match Failure::from(answer.err()?) {
-        Failure::Rejected(Rejection::MembershipRefused { reason, .. }) => Some(reason),
-        _ => None,
-    }
-}
-
 fn voters(members: &[v1::Member]) -> Vec<u64> {
     let voters = members.iter().filter(|member| member.voter);
     voters.map(|member| member.node_id).collect()
@@ -74,20 +67,19 @@ async fn members(cluster: &Cluster, at: u64) -> Result<Vec<v1::Member>> {
 
 /// Repeats the request until it succeeds, or is refused for a reason that is not in `temporary`.
 /// Only the response shows when another node has caught up or was heard from.
-async fn retry_until_done<T>(
+async fn final_answer<T>(
     temporary: &[MembershipReason],
-    mut ask: impl AsyncFnMut() -> Result<Response<T>, Status>,
-) -> Result<T> {
-    wait_for("the change is accepted", TIMEOUT, async || {
-        match ask().await.map_err(Failure::from) {
-            Ok(answer) => Ok(Some(answer.into_inner())),
-            Err(Failure::Rejected(Rejection::MembershipRefused { reason, .. }))
-                if temporary.contains(&reason) =>
-            {
-                Ok(None)
-            }
-            Err(other) => bail!("{other:?}"),
+    mut ask: impl AsyncFnMut() -> Result<T, Status>,
+) -> Result<Result<T, Status>> {
+    let is_temporary = |status: &Status| match Failure::from(status.clone()) {
+        Failure::Rejected(Rejection::MembershipRefused { reason, .. }) => {
+            temporary.contains(&reason)
         }
+        _ => false,
+    };
+    wait_for("the answer is final", TIMEOUT, async || match ask().await {
+        Err(status) if is_temporary(&status) => Ok(None),
+        answer => Ok(Some(answer)),
     })
     .await
 }
@@ -99,17 +91,17 @@ async fn promoted(
     what: v1::PromoteMemberRequest,
 ) -> Result<Vec<v1::Member>> {
     let mut operators = cluster.operators(at);
-    let done = retry_until_done(&[Lags], async || operators.promote_member(what).await);
-    Ok(done.await?.members)
+    let done = final_answer(&[Lags], async || operators.promote_member(what).await);
+    Ok(done.await??.into_inner().members)
 }
 
 /// Transfers the leadership. A new leader refuses this until it has heard from the other nodes.
 async fn transferred(cluster: &Cluster, at: u64, to: u64) -> Result<u64> {
     let mut operators = cluster.operators(at);
-    let done = retry_until_done(&[Lags, NoMajority], async || {
+    let done = final_answer(&[Lags, NoMajority], async || {
         operators.transfer_leader(transfer(to)).await
     });
-    Ok(done.await?.leader_id)
+    Ok(done.await??.into_inner().leader_id)
 }
 
 #[tokio::test]
@@ -233,14 +225,10 @@ async fn an_even_number_of_voters_must_be_allowed_explicitly() -> Result<()> {
     cluster.launch_empty(2).await?;
     let mut operators = cluster.operators(1);
     operators.add_learner(add_learner(2)).await?;
-    wait_until("the learner has caught up", TIMEOUT, async || {
-        let mut operators = cluster.operators(1);
-        let answer = operators.promote_member(promote(2, 0, false)).await;
-        Ok(reason(answer) != Some(Lags))
-    })
-    .await?;
-    let even = operators.promote_member(promote(2, 0, false)).await;
-    let even = refused_for(even, 2, EvenVoters);
+    let even = final_answer(&[Lags], async || {
+        operators.promote_member(promote(2, 0, false)).await
+    });
+    let even = refused_for(even.await?, 2, EvenVoters);
     assert!(even.contains("2 voters (1, 2)"), "{even}");
     let now = operators.promote_member(promote(2, 0, true)).await?;
     assert_eq!(voters(&now.get_ref().members), [1, 2]);
@@ -310,11 +298,8 @@ async fn a_second_change_is_refused_while_one_is_in_progress() -> Result<()> {
     cluster.stop(followers[0]).await?;
     let stands = tokio::spawn(async move { asked.add_learner(add_learner(3)).await });
     // The first change must have begun, or the second one would take its place.
-    let node = cluster.node(leader);
-    wait_until("the first change has begun", TIMEOUT, async || {
-        Ok(node.status().members.len() == 3)
-    })
-    .await?;
+    let has_begun = || cluster.node(leader).status().members.len() == 3;
+    until("the first change has begun", has_begun).await?;
     let added = operators.add_learner(add_learner(4)).await;
     refused_for(added, 4, InProgress);
     let removed = operators.remove_member(remove(leader, true)).await;

@@ -15,8 +15,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use super::calls::{self, acquire, acquire_waiting, assert_matches, release};
-use crate::harness::{Cluster, peer};
+use super::calls::{
+    self, acquire, acquire_waiting, attach, batch, begin, charged, failed, release, session, settle,
+};
+use crate::harness::{Cluster, assert_matches, peer};
 
 /// A stream to one node.
 struct Pipe {
@@ -130,11 +132,7 @@ async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
     calls::submit(&cluster, vec![calls::invoice("inv-8", 1_999)]).await?;
     let mut pipe = Pipe::open(&cluster, 1).await?;
     let session_id = vec![1; 16];
-    let open = v1::OpenSessionRequest {
-        session_id: session_id.clone(),
-        holder: "ana".into(),
-        ttl_ms: 30_000,
-    };
+    let open = session(1, "ana");
     assert!(ask!(pipe, 1, OpenSession(open)).session.is_some());
     let beat = v1::KeepAliveRequest {
         tag: 77,
@@ -163,31 +161,11 @@ async fn each_request_means_what_the_call_of_its_name_means() -> Result<()> {
         max: 10,
     };
     let claimed = ask!(pipe, 8, ClaimInvoices(claim)).claimed;
-    let token = claimed[0].lease.as_ref().context("lease")?.token;
-    let begin = v1::BeginChargeRequest {
-        invoice_id: "inv-8".into(),
-        token,
-        terms: None,
-    };
-    let begun = ask!(pipe, 9, BeginCharge(begin));
-    let attach = v1::AttachProviderObjectRequest {
-        invoice_id: "inv-8".into(),
-        token,
-        object: "pi_1".into(),
-    };
-    let attached = ask!(pipe, 10, AttachProviderObject(attach));
+    let held = claimed[0].lease.as_ref().context("lease")?;
+    let begun = ask!(pipe, 9, BeginCharge(begin(held, None)));
+    let attached = ask!(pipe, 10, AttachProviderObject(attach(held, "pi_1")));
     assert_eq!(attached.object, "pi_1");
-    let settle = v1::SettleChargeRequest {
-        invoice_id: "inv-8".into(),
-        token,
-        idempotency_key: begun.attempt.context("attempt")?.idempotency_key,
-        outcome: Some(v1::settle_charge_request::Outcome::Charged(
-            v1::settle_charge_request::Charged {
-                reference: "pi_1".into(),
-                ..Default::default()
-            },
-        )),
-    };
+    let settle = settle(held, &begun.attempt.context("attempt")?, charged("pi_1"));
     let settled = ask!(pipe, 11, SettleCharge(settle));
     assert_eq!(settled.status(), v1::InvoiceStatus::Paid);
     let seen = ask!(pipe, 12, GetInvoice(calls::get_invoice("inv-8")));
@@ -268,8 +246,7 @@ async fn a_broken_stream_withdraws_its_waiters_but_keeps_its_leases() -> Result<
     let held = pipe.leased(1, "inv-7", "ana").await?;
     pipe.send(2, waits("inv-7", "ben")).await?;
     let items = vec![acquire("inv-8", "ben"), acquire_waiting("inv-7", "ben")];
-    let batch = Message::AcquireLeases(v1::AcquireLeasesRequest { items });
-    pipe.send(3, batch).await?;
+    pipe.send(3, Message::AcquireLeases(batch(items))).await?;
     cluster.until_waiters("inv-7", 2).await?;
     drop(pipe);
     cluster.until_waiters("inv-7", 0).await?;
@@ -308,9 +285,7 @@ async fn a_message_that_is_too_large_ends_the_stream_after_earlier_answers() -> 
     for _ in 2..100 {
         assert_matches!(pipe.next().await?, (_, Reply::GetLease(_)));
     }
-    let status = pipe.end().await?.err().context("it ended in order")?;
-    assert_eq!(status.code(), Code::OutOfRange, "{status:?}");
-    assert!(status.message().contains("limit"), "{status:?}");
+    failed(pipe.end().await?, Code::OutOfRange, "limit");
     cluster.until_waiters("inv-9", 0).await?;
     cluster.stop_all().await
 }
@@ -364,8 +339,7 @@ async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<
         acquire("two words", "ben"),
         acquire("inv-3", "ben"),
     ];
-    let batch = Message::AcquireLeases(v1::AcquireLeasesRequest { items });
-    pipe.send(2, batch).await?;
+    pipe.send(2, Message::AcquireLeases(batch(items))).await?;
     cluster.until_waiters("inv-2", 1).await?;
     // The batch does not delay this release, which frees the lease that the batch waits for.
     pipe.send(3, Message::ReleaseLease(release(&held))).await?;

@@ -1,20 +1,21 @@
 //! ReportService, and the lists that use an index. Each answer is compared with a list of all
 //! invoices, which uses none.
 
-use std::{collections::BTreeMap, fs, io::Cursor, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use billing_core::Terms;
-use billing_proto::backup;
 use billing_proto::restore::RestoreId;
-use billing_proto::v1::settle_charge_request::{self as settle, Outcome};
+use billing_proto::v1::settle_charge_request::Outcome;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest, ReportGroup};
 use billing_server::{address, raft::Peer, restore::Source};
 use billing_store::{ArchiveRow, ArchiveTable};
-use billing_testkit::harness::{TIMEOUT, wait_until};
 use tonic::{Code, Status};
 
-use super::calls::{add_learner, invoice, out_of_bounds, submit};
+use super::calls::{
+    add_learner, batch, begin, charged, declined, failed, history, invoice, out_of_bounds, pages,
+    settle, submit, until_ok,
+};
 use crate::harness::{Cluster, peer};
 
 /// The ids and the amount of each group that is not empty.
@@ -53,16 +54,12 @@ async fn customers(
 async fn paged(
     page: impl AsyncFn(u32, String) -> Result<v1::ListBalancesResponse, Status>,
 ) -> Result<Vec<v1::InvoiceBalance>> {
-    let (mut rows, mut token) = (Vec::new(), String::new());
-    loop {
+    let pages = pages(async |token| {
         let page = page(2, token).await?;
         ensure!(page.invoices.len() <= 2, "a page is too long");
-        rows.extend(page.invoices);
-        token = page.next_page_token;
-        if token.is_empty() {
-            return Ok(rows);
-        }
-    }
+        Ok((page.invoices, page.next_page_token))
+    });
+    Ok(pages.await?.concat())
 }
 
 async fn list(
@@ -142,11 +139,8 @@ async fn check_lists(cluster: &Cluster, at: u64) -> Result<()> {
         });
         assert_eq!(ids(&list(cluster, at, "", reference).await?), ids(wanted));
     }
-    let history = v1::GetInvoiceHistoryRequest {
-        invoice_id: "a-cash".into(),
-        ..Default::default()
-    };
-    let history = cluster.invoices(at).get_invoice_history(history).await?;
+    let mut invoices = cluster.invoices(at);
+    let history = invoices.get_invoice_history(history("a-cash")).await?;
     let words = history.into_inner().records.into_iter().map(|it| it.what);
     let words = words.filter(|word| ["submitted", "marked paid"].contains(&&**word));
     assert_eq!(Vec::from_iter(words), ["submitted", "marked paid"]);
@@ -191,24 +185,14 @@ async fn charge(
     live: bool,
     outcome: Outcome,
 ) -> Result<InvoiceStatus> {
-    let token = cluster.leased(1, id, "worker").await?.token;
+    let held = cluster.leased(1, id, "worker").await?;
     let terms = v1::ChargeTerms {
         provider: "stripe".into(),
         live,
         ..(&Terms::manual()).into()
     };
-    let begin = v1::BeginChargeRequest {
-        invoice_id: id.into(),
-        token,
-        terms: Some(terms),
-    };
-    let begun = cluster.charges(1).begin_charge(begin).await?.into_inner();
-    let settle = v1::SettleChargeRequest {
-        invoice_id: id.into(),
-        token,
-        idempotency_key: begun.attempt.context("an attempt")?.idempotency_key,
-        outcome: Some(outcome),
-    };
+    let attempt = cluster.begun(begin(&held, Some(terms))).await?;
+    let settle = settle(&held, &attempt, outcome);
     let settled = cluster.charges(1).settle_charge(settle).await?;
     Ok(settled.get_ref().status())
 }
@@ -223,17 +207,14 @@ pub async fn fill_audit_log(cluster: &Cluster) -> Result<()> {
     let mut leases = cluster.leases(1);
     let session = leases.open_session(open).await?.into_inner().session;
     let session_id = session.context("a session")?.session_id;
-    for batch in 0..2 {
+    for round in 0..2 {
         let items = (1..=800).map(|nth| v1::AcquireLeaseRequest {
-            invoice_id: format!("filler-{batch}-{nth}"),
+            invoice_id: format!("filler-{round}-{nth}"),
             session_id: session_id.clone(),
-            seq: batch * 800 + nth,
+            seq: round * 800 + nth,
             ..Default::default()
         });
-        let items = items.collect();
-        leases
-            .acquire_leases(v1::AcquireLeasesRequest { items })
-            .await?;
+        leases.acquire_leases(batch(items)).await?;
     }
     leases
         .close_session(v1::CloseSessionRequest { session_id })
@@ -270,19 +251,7 @@ async fn shop() -> Result<Cluster> {
         ..Default::default()
     };
     cluster.invoices(1).cancel_invoice(cancel).await?;
-    let charged = |reference: &str| {
-        Outcome::Charged(settle::Charged {
-            reference: reference.into(),
-            ..Default::default()
-        })
-    };
-    let declined = |retryable| {
-        Outcome::Declined(settle::Declined {
-            code: "card_declined".into(),
-            retryable,
-            finality: v1::Finality::SoleSend.into(),
-        })
-    };
+    let declined = |retryable| declined(retryable, v1::Finality::SoleSend);
     let unknown = Outcome::Unknown(Default::default());
     for (id, live, outcome, status) in [
         ("b-test", false, charged("pi_test"), InvoiceStatus::Paid),
@@ -406,21 +375,12 @@ async fn sums_that_were_read_from_the_disk_follow_later_changes() -> Result<()> 
 async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<()> {
     let mut cluster = shop().await?;
     correct(&cluster).await?;
-    let parts = cluster
-        .operators(1)
-        .backup(v1::BackupRequest::default())
-        .await?;
-    let (mut parts, mut file) = (parts.into_inner(), Vec::new());
-    while let Some(part) = parts.message().await? {
-        backup::write(&mut file, &part)?;
-    }
+    let file = cluster.backup(1).await?;
     take_snapshot(&cluster).await?;
     cluster.launch_empty(2).await?;
     cluster.operators(1).add_learner(add_learner(2)).await?;
-    wait_until("node 2 has caught up", TIMEOUT, async || {
-        Ok(cluster.view(2, "a-cash").await.is_ok())
-    })
-    .await?;
+    let view = async || cluster.view(2, "a-cash").await;
+    until_ok("node 2 has caught up", view).await?;
     check_corrected(&cluster, 2).await?;
 
     cluster.stop(2).await?;
@@ -433,7 +393,7 @@ async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<
         raft,
     }];
     let (env, id) = (cluster.client_env(), RestoreId([7; RestoreId::BYTES]));
-    let source = Source::read(Cursor::new(file), id, &env).map_err(anyhow::Error::msg)?;
+    let source = Source::read(file, id, &env).map_err(anyhow::Error::msg)?;
     let disk = billing_store::create(&cluster.folder(1), &source.identity(1, &peers, &env))?;
     source.fill(&disk, 1, &peers, &env).await?;
     drop(disk);
@@ -504,11 +464,8 @@ async fn while_the_index_lags_lists_are_complete_and_sums_are_refused() -> Resul
     check_lists(&cluster, 1).await?;
     let in_test = members(&cluster, 1, "EUR", ReportGroup::CollectedInTest).await?;
     assert_eq!(in_test, ["b-test"]);
-    let report = report(&cluster, 1, 0).await.err();
-    for refused in [report, customers(&cluster, 1, "a", 0).await.err()] {
-        let refused = refused.context("an answer without the whole archive")?;
-        assert_eq!(refused.code(), Code::Unavailable);
-        assert!(refused.message().contains("1 of 9 records"), "{refused}");
-    }
+    let lag = "1 of 9 records";
+    failed(report(&cluster, 1, 0).await, Code::Unavailable, lag);
+    failed(customers(&cluster, 1, "a", 0).await, Code::Unavailable, lag);
     cluster.stop_all().await
 }

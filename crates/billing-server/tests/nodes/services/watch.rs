@@ -3,11 +3,11 @@
 use anyhow::{Context, Result, bail, ensure};
 use billing_core::Rejection;
 use billing_proto::v1;
-use billing_testkit::harness::{TIMEOUT, wait_until};
+use billing_testkit::harness::TIMEOUT;
 use tonic::{Code, Status, Streaming};
 use v1::watch_leases_response::Part;
 
-use super::calls::{self, acquire, get_lease, refused, release};
+use super::calls::{self, acquire, batch, failed, get_lease, refused, release, until_ok};
 use crate::harness::{Cluster, settle};
 
 type Parts = Streaming<v1::WatchLeasesResponse>;
@@ -77,11 +77,9 @@ async fn pair(cluster: &Cluster, invoice: &str) -> Result<u64> {
 async fn pairs(cluster: &Cluster, count: usize) -> Result<()> {
     let mut leases = cluster.leases(1);
     for first in (0..count).step_by(500) {
-        let items = (first..count.min(first + 500))
-            .map(|nth| acquire(&format!("many-{nth}"), "bob"))
-            .collect();
-        let acquire = v1::AcquireLeasesRequest { items };
-        let granted = leases.acquire_leases(acquire).await?.into_inner();
+        let numbers = first..count.min(first + 500);
+        let items = numbers.map(|nth| acquire(&format!("many-{nth}"), "bob"));
+        let granted = leases.acquire_leases(batch(items)).await?.into_inner();
         let mut items = Vec::new();
         for item in granted.items {
             match item.result {
@@ -238,14 +236,10 @@ async fn one_watcher_too_many_is_refused_until_another_ends() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watchers_max = 1).await?;
     let first = watch(&cluster, 1, "", 0).await?;
     let second = watch(&cluster, 1, "", 0).await;
-    let status = second.err().context("refused")?;
-    assert_eq!(status.code(), Code::ResourceExhausted);
-    assert!(status.message().contains("watchers"), "{status:?}");
+    failed(second, Code::ResourceExhausted, "watchers");
     drop(first);
-    wait_until("a watch is let in", TIMEOUT, async || {
-        Ok(watch(&cluster, 1, "", 0).await.is_ok())
-    })
-    .await?;
+    let again = async || watch(&cluster, 1, "", 0).await;
+    until_ok("a watch is let in", again).await?;
     cluster.stop_all().await
 }
 
