@@ -31,7 +31,7 @@ VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/bi
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
-# The sim profile is optimized and keeps every assertion. One build serves the sweeps and the canaries: every safety rule
+# The sim profile optimizes the hot crates. One build serves the sweeps and the canaries: every safety rule
 # is in force until a run switches it off.
 SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
@@ -88,7 +88,7 @@ quick: ## after an edit: unit tests, stories, gate and command line (ARGS=NAME c
 test: debug ## stories, model, disks, processes, the simulation's smoke test; ends with the list of skipped tests
 	@: > '$(SKIPPED)'
 	@export SKIPPED_TESTS='$(SKIPPED)'; status=0; $(RUN_TESTS) || status=$$?; \
-	$(if $(NEXTEST),$(CARGO) test --locked --workspace --doc || status=$$?;) \
+	$(if $(NEXTEST),$(CARGO) test --locked --doc || status=$$?;) \
 	if [ -s '$(SKIPPED)' ]; then sort -u '$(SKIPPED)'; else echo "no test was skipped"; fi; exit $$status
 
 test-stalls: debug ## the tests, while one random thread after another stops for STALL=1 seconds (ARGS='--test process kills::' chooses)
