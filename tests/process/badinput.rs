@@ -24,6 +24,8 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::common::command;
+
 /// Changes the bytes of a file.
 type Damage = fn(&mut Vec<u8>);
 
@@ -624,10 +626,8 @@ async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
         ("billingctl invoice submit large.csv", "split it"),
         ("billingctl cluster verify /dev/zero", "not a regular file"),
     ] {
-        let (program, flags) = line.split_once(' ').context("no flags")?;
-        let mut command = Command::new(binary(program)?);
+        let mut command = command(line)?;
         command
-            .args(flags.split(' '))
             .current_dir(setup.folder.path())
             .env("BILLING_SANDBOX_LISTEN", "127.0.0.1:0")
             .env("BILLINGCTL_ENDPOINTS", &setup.listen)

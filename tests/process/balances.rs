@@ -1,15 +1,13 @@
 //! Balances through `billing-client` on real nodes: lists beyond one message, and every way in
 //! which a ledger is stored.
 
-use std::process::Command;
-
 use anyhow::Result;
 use billing_client::Client;
 use billing_client::v1::{self, EntryKind, RecordEntryRequest};
-use billing_testkit::harness::{Cluster, TIMEOUT, binary, free_ports, invoice, run};
+use billing_testkit::harness::{Cluster, TIMEOUT, free_ports, invoice};
 use futures::TryStreamExt;
 
-use crate::common::one_node;
+use crate::common::{billingctl, one_node, run_in, start_cluster};
 
 /// All invoices as the client's node has them, without the index of the read.
 async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
@@ -25,8 +23,7 @@ async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
 
 #[tokio::test]
 async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path().join("first"))).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();
 
     // More rows than one request takes, by their number and by their bytes.
@@ -76,29 +73,17 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
         );
     }
 
-    let backup = folder.path().join("ledger.backup").display().to_string();
-    let written = cluster
-        .billingctl(&["cluster", "backup", "--out", &backup])
-        .await?;
-    written.expect(0, &[])?;
+    billingctl(&cluster, "cluster backup --out backup", 0, &[]).await?;
     cluster.stop().await?;
-    let mut options = one_node(folder.path());
+    let mut options = one_node(folder.path().join("restored"));
+    std::fs::create_dir(&options.folder)?;
     options.ports = free_ports(2)?;
     let peers = format!(
         "1=127.0.0.1:{}/127.0.0.1:{}",
         options.ports[0], options.ports[1]
     );
-    let mut restore = Command::new(binary("billingd")?);
-    restore.args([
-        "restore",
-        &backup,
-        "--node-id",
-        "1",
-        "--peers",
-        &peers,
-        "--data-dir",
-    ]);
-    run(restore.arg(folder.path().join("node-1")))?.expect(0, &[])?;
+    let restore = "billingd restore backup --node-id 1 --data-dir restored/node-1";
+    run_in(&folder, &format!("{restore} --peers {peers}"))?.expect(0, &[])?;
     let mut restored = Cluster::start(options).await?;
     assert!(balances(&restored.client).await? == before);
     restored.stop().await

@@ -1,17 +1,163 @@
 //! Steps that tests of several topics share.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
 
-use anyhow::Result;
-use billing_client::{Client, SessionId, v1};
-use billing_testkit::harness::ClusterOptions;
+use anyhow::{Context, Result};
+use billing_client::{AcquireOptions, Client, LeaseGuard, Session, SessionId, SessionOptions, v1};
+use billing_testkit::harness::{Cluster, ClusterOptions, Finished, Process, Provider, binary, run};
 use futures::TryStreamExt;
+use tempfile::TempDir;
+
+/// A cluster and a sandbox in one temporary folder.
+pub struct TestBed {
+    pub cluster: Cluster,
+    pub provider: Provider,
+    pub folder: TempDir,
+}
+
+impl TestBed {
+    /// Starts one node and the sandbox.
+    pub async fn start(sandbox_flags: &[&str]) -> Result<TestBed> {
+        TestBed::with_options(sandbox_flags, |_| {}).await
+    }
+
+    /// Starts a test bed whose nodes serve probes, metrics and the page.
+    pub async fn with_http(nodes: usize, sandbox_flags: &[&str]) -> Result<TestBed> {
+        let change = |options: &mut ClusterOptions| {
+            options.nodes = nodes;
+            options.http = true;
+        };
+        TestBed::with_options(sandbox_flags, change).await
+    }
+
+    /// Like [`TestBed::start`], after `change` has changed the options of the cluster.
+    pub async fn with_options(
+        sandbox_flags: &[&str],
+        change: impl FnOnce(&mut ClusterOptions),
+    ) -> Result<TestBed> {
+        let folder = tempfile::tempdir()?;
+        let mut options = one_node(folder.path());
+        change(&mut options);
+        Ok(TestBed {
+            cluster: Cluster::start(options).await?,
+            provider: Provider::start(folder.path(), sandbox_flags).await?,
+            folder,
+        })
+    }
+
+    /// Writes a file into the folder, and returns its path.
+    pub fn write(&self, name: &str, text: &str) -> Result<String> {
+        let path = self.folder.path().join(name);
+        std::fs::write(&path, text)?;
+        Ok(path.display().to_string())
+    }
+
+    /// Writes these rows to `payers.csv`, and returns its path.
+    pub fn write_payers(&self, rows: &[&str]) -> Result<String> {
+        let header = "customer_id,provider_customer,payment_method";
+        self.write("payers.csv", &format!("{header}\n{}\n", rows.join("\n")))
+    }
+
+    pub fn start_worker(&self, name: &str, flags: &[&str]) -> Result<Process> {
+        self.provider.worker(name, &self.cluster.endpoints(), flags)
+    }
+
+    /// Runs a worker until no invoice is due. It must succeed and print `words`.
+    pub async fn charge_all(&self, flags: &[&str], words: &[&str]) -> Result<()> {
+        let flags = [&["--until-empty"], flags].concat();
+        let mut worker = self.start_worker("worker", &flags)?;
+        worker.expect_exit(0, words).await
+    }
+}
+
+/// Starts a cluster without a sandbox. The folder must live as long as the cluster.
+pub async fn start_cluster(nodes: usize, flags: &[&str]) -> Result<(TempDir, Cluster)> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.nodes = nodes;
+    options.flags = flags.iter().map(ToString::to_string).collect();
+    Ok((folder, Cluster::start(options).await?))
+}
 
 /// The options of a cluster of one node, for a test whose subject is not replication.
 pub fn one_node(folder: impl Into<PathBuf>) -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
         ..ClusterOptions::new(folder)
+    }
+}
+
+/// The command for a line whose first word names one of our programs.
+pub fn command(line: &str) -> Result<Command> {
+    let mut words = line.split_whitespace();
+    let mut command = Command::new(binary(words.next().context("no program")?)?);
+    command.args(words);
+    Ok(command)
+}
+
+/// Runs such a line in `folder`.
+pub fn run_in(folder: impl AsRef<Path>, line: &str) -> Result<Finished> {
+    run(command(line)?.current_dir(folder))
+}
+
+/// Runs `billingctl LINE` in the cluster's folder, checks its exit code and words, and returns its
+/// standard output.
+pub async fn billingctl(
+    cluster: &Cluster,
+    line: &str,
+    code: i32,
+    words: &[&str],
+) -> Result<String> {
+    let endpoints = cluster.endpoints().join(",");
+    let line = format!("billingctl --endpoints {endpoints} {line}");
+    let folder = cluster.folder().to_owned();
+    let finished = tokio::task::spawn_blocking(move || run_in(folder, &line)).await??;
+    finished.expect(code, words)
+}
+
+/// The Python that `PYTHON` names, or `None` if it lacks these modules and the test is skipped.
+pub fn python_with(modules: &str) -> Option<String> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let import = format!("import {modules}");
+    billing_testkit::require_command(&python, &["-c", &import]).then_some(python)
+}
+
+/// The first block of code in this language on a page of the manual.
+pub fn code_block<'a>(page: &'a str, language: &str) -> Result<&'a str> {
+    let mut blocks = page.split("```");
+    let block = blocks.find_map(|block| block.strip_prefix(language));
+    block.with_context(|| format!("the page has no {language} block"))
+}
+
+/// The test in the place of a worker, with a session that no stall ends.
+pub struct Worker {
+    pub client: Client,
+    pub session: Session,
+}
+
+impl Worker {
+    pub async fn start(cluster: &Cluster) -> Result<Worker> {
+        let client = cluster.client.clone();
+        let options = SessionOptions::new("worker-1", Duration::from_secs(300));
+        let session = client.open_session(options).await?;
+        Ok(Worker { client, session })
+    }
+
+    /// Leases the invoice and opens an attempt through the object `pi_ID`. Returns the lease and
+    /// the attempt's key.
+    pub async fn begin(
+        &self,
+        id: &str,
+        terms: Option<v1::ChargeTerms>,
+    ) -> Result<(LeaseGuard, String)> {
+        let lease = self.session.acquire(id, AcquireOptions::default()).await?;
+        let (client, token) = (&self.client, lease.token());
+        let begun = client.begin_charge(id, token, terms).await?;
+        let object = format!("pi_{id}");
+        client.attach_provider_object(id, token, &object).await?;
+        Ok((lease, begun.attempt.idempotency_key))
     }
 }
 

@@ -1,51 +1,26 @@
 //! An operator corrects common mistakes with `billingctl` on a real cluster. The test itself acts
 //! as the worker. Build the binaries first (`make test`).
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
-use billing_client::{AcquireOptions, Client, LeaseGuard, Outcome, Session, SessionOptions};
+use billing_client::{AcquireOptions, LeaseGuard, Outcome};
 use billing_core::{
-    Charged, DeclineCode, Detail, Finality, NotCharged, ObjectId, Reference, Retry, RetryInMs,
-    RetryWaits,
+    DeclineCode, Detail, FencingToken, Finality, NotCharged, ObjectId, Retry, RetryInMs, RetryWaits,
 };
-use billing_testkit::harness::{Cluster, Finished, invoice};
+use billing_testkit::harness::{Cluster, invoice};
 
-use crate::common::one_node;
+use crate::common::{Worker, billingctl, start_cluster};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Submits a row of a CSV file with `billingctl`.
-async fn submit(cluster: &Cluster, row: &str) -> Result<Finished> {
-    let file = cluster.folder().join("invoices.csv").display().to_string();
+/// Submits a row of a CSV file with `billingctl`, and checks its exit code and words.
+async fn submit(cluster: &Cluster, row: &str, code: i32, words: &[&str]) -> Result<String> {
     let header = "invoice_id,customer_id,amount_minor,currency,due_at";
-    std::fs::write(&file, format!("{header}\n{row}\n"))?;
-    cluster.billingctl(&["invoice", "submit", &file]).await
-}
-
-struct Worker {
-    client: Client,
-    session: Session,
+    let file = cluster.folder().join("invoices.csv");
+    std::fs::write(file, format!("{header}\n{row}\n"))?;
+    billingctl(cluster, "invoice submit invoices.csv", code, words).await
 }
 
 impl Worker {
-    /// Leases the invoice and opens an attempt whose payment object is `pi-<invoice>`.
-    async fn begin(&self, invoice: &str) -> Result<(LeaseGuard, String)> {
-        let lease = self
-            .session
-            .acquire(invoice, AcquireOptions::default())
-            .await?;
-        let begun = self
-            .client
-            .begin_charge(invoice, lease.token(), None)
-            .await?;
-        let object = format!("pi-{invoice}");
-        self.client
-            .attach_provider_object(invoice, lease.token(), &object)
-            .await?;
-        Ok((lease, begun.attempt.idempotency_key))
-    }
-
     async fn settle(&self, lease: LeaseGuard, key: &str, outcome: Outcome) -> Result<()> {
         let (invoice, token) = (lease.invoice_id().to_owned(), lease.token());
         self.client
@@ -54,24 +29,20 @@ impl Worker {
         lease.settled();
         Ok(())
     }
-}
 
-fn charged(reference: &str) -> Result<Outcome> {
-    Ok(Outcome::Charged(Charged {
-        reference: Reference::new(reference)?,
-        amount: None,
-        currency: None,
-    }))
+    /// Makes an attempt that succeeds. Returns its token and key.
+    async fn charge(&self, id: &str) -> Result<(FencingToken, String)> {
+        let (lease, key) = self.begin(id, None).await?;
+        let (token, paid) = (lease.token(), Outcome::charged(&format!("pi_{id}"))?);
+        self.settle(lease, &key, paid).await?;
+        Ok((token, key))
+    }
 }
 
 #[tokio::test]
 async fn an_operator_corrects_common_mistakes_with_billingctl() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
-    let client = cluster.client.clone();
-    let session = SessionOptions::new("worker-1", Duration::from_secs(30));
-    let session = client.open_session(session).await?;
-    let worker = Worker { client, session };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let worker = Worker::start(&cluster).await?;
 
     correct_an_amount(&cluster, &worker).await?;
     record_a_bank_transfer(&cluster, &worker).await?;
@@ -85,38 +56,26 @@ async fn an_operator_corrects_common_mistakes_with_billingctl() -> Result<()> {
 
 /// Submits an invoice with a wrong amount, cancels it, and submits it again with the right amount.
 async fn correct_an_amount(cluster: &Cluster, worker: &Worker) -> Result<()> {
-    submit(cluster, "fix-1,cus-1,10000,EUR,")
-        .await?
-        .expect(0, &["submitted  1\n"])?;
-    submit(cluster, "fix-1,cus-1,2000,EUR,")
-        .await?
-        .expect(0, &["submitted  1, 1 of them corrected"])?;
-    let cancel = ["invoice", "cancel", "fix-1", "--reason", "wrong amount"];
-    cluster
-        .billingctl(&cancel)
-        .await?
-        .expect(0, &["CANCELLED"])?;
-    let requeue = "billingctl invoice requeue fix-1 --reason";
-    submit(cluster, "fix-1,cus-1,1000,EUR,")
-        .await?
-        .expect(0, &["stays CANCELLED", requeue])?;
-    cluster
-        .billingctl(&["invoice", "requeue", "fix-1", "--reason", "right amount"])
-        .await?
-        .expect(0, &["PENDING"])?;
-    let (lease, key) = worker.begin("fix-1").await?;
-    worker.settle(lease, &key, charged("pi-fix-1")?).await?;
-    cluster
-        .billingctl(&["invoice", "get", "fix-1"])
-        .await?
-        .expect(0, &["PAID", "10.00 EUR", "pi-fix-1"])?;
+    submit(cluster, "fix-1,cus-1,10000,EUR,", 0, &["submitted  1\n"]).await?;
+    let corrected = ["submitted  1, 1 of them corrected"];
+    submit(cluster, "fix-1,cus-1,2000,EUR,", 0, &corrected).await?;
+    let cancel = "invoice cancel fix-1 --reason mistyped";
+    billingctl(cluster, cancel, 0, &["CANCELLED"]).await?;
+    let stays = [
+        "stays CANCELLED",
+        "billingctl invoice requeue fix-1 --reason",
+    ];
+    submit(cluster, "fix-1,cus-1,1000,EUR,", 0, &stays).await?;
+    let requeue = "invoice requeue fix-1 --reason corrected";
+    billingctl(cluster, requeue, 0, &["PENDING"]).await?;
+    worker.charge("fix-1").await?;
+    let paid = ["PAID", "10.00 EUR", "pi_fix-1"];
+    billingctl(cluster, "invoice get fix-1", 0, &paid).await?;
     let other_number = "then submit it under another number";
-    submit(cluster, "fix-1,cus-1,3000,EUR,")
-        .await?
-        .expect(1, &["amount_minor 1000, not 3000", other_number])?;
-    submit(cluster, "fix-1,cus-1,1000,EUR,2027-01-01")
-        .await?
-        .expect(1, &["keep the recorded due date; nothing else is needed"])?;
+    let other_amount = ["amount_minor 1000, not 3000", other_number];
+    submit(cluster, "fix-1,cus-1,3000,EUR,", 1, &other_amount).await?;
+    let other_date = ["keep the recorded due date; nothing else is needed"];
+    submit(cluster, "fix-1,cus-1,1000,EUR,2027-01-01", 1, &other_date).await?;
     Ok(())
 }
 
@@ -142,45 +101,34 @@ async fn record_a_bank_transfer(cluster: &Cluster, worker: &Worker) -> Result<()
 
 async fn cancel_during_a_charge(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster.submit([invoice("open-1", "cus-1", 500)]).await?;
-    let (lease, key) = worker.begin("open-1").await?;
-    let cancel = ["invoice", "cancel", "open-1", "--reason", "wrong customer"];
-    let wait = [&cancel[..], &["--wait", "30s"]].concat();
-    cluster.billingctl(&cancel).await?.expect(
-        3,
-        &["CHARGING", "a worker cancels it at the provider first"],
-    )?;
-    let object = ObjectId::new("pi-open-1")?;
+    let (lease, key) = worker.begin("open-1", None).await?;
+    let cancel = "invoice cancel open-1 --reason mistaken";
+    let wait = format!("{cancel} --wait 30s");
+    let asked = ["CHARGING", "a worker cancels it at the provider first"];
+    billingctl(cluster, cancel, 3, &asked).await?;
+    let object = ObjectId::new("pi_open-1")?;
     let (cancelled, settled) = tokio::join!(
-        cluster.billingctl(&wait),
+        billingctl(cluster, &wait, 0, &["CANCELLED"]),
         worker.settle(lease, &key, Outcome::Cancelled { object })
     );
     settled?;
-    cancelled?.expect(0, &["CANCELLED"])?;
+    cancelled?;
     Ok(())
 }
 
 async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster.submit([invoice("twice-1", "cus-1", 500)]).await?;
-    let (lease, key) = worker.begin("twice-1").await?;
-    let token = lease.token();
-    worker.settle(lease, &key, charged("pi-twice-1")?).await?;
-    let second = charged("pi-by-hand")?;
+    let (token, key) = worker.charge("twice-1").await?;
+    let second = Outcome::charged("pi-by-hand")?;
     worker
         .client
         .settle_charge("twice-1", token, &key, &second)
         .await?;
-    let strike = "billingctl charge strike twice-1 --reference pi-by-hand --evidence TEXT";
+    let strike = "charge strike twice-1 --reference pi-by-hand --evidence TEXT";
     let refund = "billingctl invoice refunded twice-1 --payment pi-by-hand --amount 5.00";
-    cluster
-        .billingctl(&["doctor"])
-        .await?
-        .expect(1, &["FAIL  alarms", refund])?;
-    cluster
-        .billingctl(&["charge", "list", "--review"])
-        .await?
-        .expect(0, &["twice-1", refund])?;
-    let words: Vec<&str> = strike.split(' ').skip(1).collect();
-    cluster.billingctl(&words).await?.expect(0, &["PAID"])?;
+    billingctl(cluster, "doctor", 1, &["FAIL  alarms", refund]).await?;
+    billingctl(cluster, "charge list --review", 0, &["twice-1", refund]).await?;
+    billingctl(cluster, strike, 0, &["PAID"]).await?;
     let doctor = cluster.billingctl(&["doctor"]).await?;
     ensure!(
         doctor.stdout.contains("alarms   no payment waits"),
@@ -191,7 +139,7 @@ async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<(
 
 async fn retry_a_declined_invoice(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster.submit([invoice("poor-1", "cus-1", 500)]).await?;
-    let (lease, key) = worker.begin("poor-1").await?;
+    let (lease, key) = worker.begin("poor-1", None).await?;
     let outcome = Outcome::NotCharged(Box::new(NotCharged {
         code: DeclineCode::new("insufficient_funds")?,
         reason: Some(Detail::new("Your card has insufficient funds.")?),
@@ -199,32 +147,20 @@ async fn retry_a_declined_invoice(cluster: &Cluster, worker: &Worker) -> Result<
         retry: Retry::After(RetryWaits::new(vec![RetryInMs::new(DAY_MS)?])?),
     }));
     worker.settle(lease, &key, outcome).await?;
-    cluster
-        .billingctl(&["invoice", "get", "poor-1"])
-        .await?
-        .expect(0, &["next attempt  in ", "insufficient funds."])?;
-    let retry = ["invoice", "retry", "--customer", "cus-1"];
-    cluster
-        .billingctl(&retry)
-        .await?
-        .expect(1, &["1 PENDING", "nothing changed; to go on, add --yes"])?;
-    cluster
-        .billingctl(&[&retry[..], &["--yes"]].concat())
-        .await?
-        .expect(0, &["poor-1   PENDING"])?;
-    let (lease, key) = worker.begin("poor-1").await?;
-    worker.settle(lease, &key, charged("pi-poor-1")?).await?;
-    cluster
-        .billingctl(&["invoice", "get", "poor-1"])
-        .await?
-        .expect(0, &["PAID", "pi-poor-1"])?;
+    let declined = ["next attempt  in ", "insufficient funds."];
+    billingctl(cluster, "invoice get poor-1", 0, &declined).await?;
+    let retry = "invoice retry --customer cus-1";
+    let asks = ["1 PENDING", "nothing changed; to go on, add --yes"];
+    billingctl(cluster, retry, 1, &asks).await?;
+    billingctl(cluster, &format!("{retry} --yes"), 0, &["poor-1   PENDING"]).await?;
+    worker.charge("poor-1").await?;
+    billingctl(cluster, "invoice get poor-1", 0, &["PAID", "pi_poor-1"]).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let cluster = Cluster::start(one_node(folder.path())).await?;
+    let (_folder, cluster) = start_cluster(1, &[]).await?;
     let file = cluster.folder().join("export.csv").display().to_string();
     let submit = async |rows: &str, flags: &[&str]| {
         std::fs::write(
@@ -240,7 +176,7 @@ async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
             .billingctl(&[&["invoice", "submit", &file], &notation[..], flags].concat())
             .await
     };
-    let list = ["invoice", "list", "--customer", "ada", "-o", "csv"];
+    let list = "invoice list --customer ada -o csv";
     // More than a batch lies between the two items.
     let others: String = (0..1_100)
         .map(|nth| format!("other-{nth},ben,1.00,\n"))
@@ -250,22 +186,16 @@ async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
     submit(&rows, &[])
         .await?
         .expect(1, &["--items sum for 765.00 USD"])?;
-    let listed = cluster.billingctl(&list).await?.expect(0, &[])?;
+    let listed = billingctl(&cluster, list, 0, &[]).await?;
     ensure!(!listed.contains("bill-"), "{listed}");
     submit(&rows, &["--items=sum"]).await?.expect(0, &[])?;
-    cluster
-        .billingctl(&list)
-        .await?
-        .expect(0, &["bill-1,ada,76500,"])?;
+    billingctl(&cluster, list, 0, &["bill-1,ada,76500,"]).await?;
 
     let paid = "bill-0,ada,9.00,2026-02-01\nbill-1,ada,765.00,2026-02-02\n";
     submit(paid, &[])
         .await?
         .expect(1, &["bill-1 was submitted before"])?;
-    cluster
-        .billingctl(&["invoice", "paid", "bill-1", "--reference", "cash"])
-        .await?
-        .expect(0, &[])?;
+    billingctl(&cluster, "invoice paid bill-1 --reference cash", 0, &[]).await?;
     submit(paid, &[]).await?.expect(0, &[])?;
     Ok(())
 }

@@ -23,6 +23,8 @@ use billing_testkit::{
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 
+use crate::common::{billingctl, command};
+
 /// The flags of `make cluster`.
 pub const MAKE_CLUSTER: &str = "--nodes-only --nodes 3";
 
@@ -141,9 +143,8 @@ async fn ledger_and_sandbox_both_remember_a_charge_after_a_restart() -> Result<(
     let second = Dev::start(folder.path(), dev(&billingctl, "")).await?;
     second.charge("inv-1")?;
     second.charge("inv-2")?;
-    let mut reconcile = Command::new(binary("billing-worker")?);
+    let mut reconcile = command("billing-worker reconcile --since 1d")?;
     reconcile
-        .args(["reconcile", "--since", "1d"])
         .args(["--endpoints", &second.address("nodes/0/clients")?])
         .arg(format!(
             "--provider-url=http://{}",
@@ -265,15 +266,7 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
     earlier.submit(invoices(1)).await?;
     earlier.stop().await?;
     let demo = || {
-        let mut command = Command::new(binary("billing-demo")?);
-        command.args([
-            "cluster",
-            "--data",
-            "old",
-            "--log",
-            "warn",
-            "--operator-token",
-        ]);
+        let mut command = command("billing-demo cluster --data old --log warn --operator-token")?;
         command.current_dir(&folder);
         anyhow::Ok(command)
     };
@@ -284,12 +277,8 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
     // The user's own worker and sandbox may run beside it.
     let _theirs = [7300, 7301].map(|port| TcpListener::bind(("127.0.0.1", port)));
     let mut cluster = Dev::start_as_given(folder.path(), demo()?).await?;
-    let invoice = earlier.billingctl(&["invoice", "get", "inv-0"]).await?;
-    invoice.expect(0, &["cus-1"])?;
-    earlier
-        .billingctl(&["whoami"])
-        .await?
-        .expect(0, &["unix:"])?;
+    billingctl(&earlier, "invoice get inv-0", 0, &["cus-1"]).await?;
+    billingctl(&earlier, "whoami", 0, &["unix:"]).await?;
     assert!(!cluster.printed().contains("INFO"));
     let children = cluster.children();
     cluster.process.signal(Signal::TERM)?;

@@ -1,9 +1,9 @@
 //! `billingctl doctor` on real clusters that answer, but need an operator.
 
 use anyhow::Result;
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, TIMEOUT, invoices, wait_until};
+use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
 
-use crate::common::one_node;
+use crate::common::{TestBed, billingctl, one_node, start_cluster};
 
 /// Waits until `doctor` prints `line`, however wide its columns are.
 async fn check(cluster: &Cluster, line: &str) -> Result<()> {
@@ -17,8 +17,7 @@ async fn check(cluster: &Cluster, line: &str) -> Result<()> {
 
 #[tokio::test]
 async fn only_voters_that_work_count_as_votes() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     check(&cluster, "ok votes 3 voters, 1 may fail").await?;
     cluster.kill(3)?;
     check(
@@ -34,18 +33,15 @@ async fn only_voters_that_work_count_as_votes() -> Result<()> {
 
 #[tokio::test]
 async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut lost = Cluster::start(one_node(folder.path().join("lost"))).await?;
-    let backup = folder.path().join("backup").display().to_string();
-    let back_up = ["cluster", "backup", "--out", &backup];
-    lost.billingctl(&back_up).await?.expect(0, &[])?;
+    let (folder, mut lost) = start_cluster(1, &[]).await?;
+    billingctl(&lost, "cluster backup --out backup", 0, &[]).await?;
     lost.stop().await?;
 
     let peers = lost.peers();
-    let node = format!("--node=1={}/node-1", folder.path().display());
-    let restore = ["cluster", "restore", &backup, "--peers", &peers, &node];
-    lost.billingctl(&restore).await?.expect(0, &[])?;
-    let mut options = one_node(folder.path());
+    let mut options = one_node(folder.path().join("restored"));
+    std::fs::create_dir(&options.folder)?;
+    let restore = format!("cluster restore backup --peers {peers} --node=1=restored/node-1");
+    billingctl(&lost, &restore, 0, &[]).await?;
     options.ports = lost.ports();
     let mut cluster = Cluster::start(options).await?;
     check(&cluster, "WARN leases no lease is granted for another").await?;
@@ -54,21 +50,15 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
 
 #[tokio::test]
 async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
+    let mut test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
     let mut bills: Vec<_> = invoices(3).collect();
     bills[1].amount_minor = 100_000_000_000;
     cluster.submit(bills).await?;
-    let flags = [
-        "--until-empty",
-        "--payment-method",
-        "pm_card_visa_chargeDeclinedStolenCard",
-    ];
-    let mut worker = provider.worker("worker", &cluster.endpoints(), &flags)?;
-    worker.expect_exit(0, &["declined=3"]).await?;
+    let stolen = ["--payment-method", "pm_card_visa_chargeDeclinedStolenCard"];
+    test.charge_all(&stolen, &["declined=3"]).await?;
     check(
-        &cluster,
+        cluster,
         "WARN failed 1 invoice FAILED without a bank's decline: inv-1 (amount_",
     )
     .await?;
@@ -76,7 +66,7 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
         .client
         .cancel_invoice("inv-1", "wrong amount")
         .await?;
-    check(&cluster, "ok failed 2 FAILED after a decline").await?;
+    check(cluster, "ok failed 2 FAILED after a decline").await?;
 
     // The earlier decline does not hide a refund.
     let client = &cluster.client;
@@ -84,6 +74,6 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
     client
         .strike_payment("inv-2", "transfer", "refunded")
         .await?;
-    check(&cluster, "inv-2 (its payment was struck)").await?;
-    cluster.stop().await
+    check(cluster, "inv-2 (its payment was struck)").await?;
+    test.cluster.stop().await
 }

@@ -1,19 +1,17 @@
 //! An operator records part payments, credit notes and refunds with `billingctl`, on a real node.
 
-use std::time::Duration;
-
 use anyhow::Result;
-use billing_client::{AcquireOptions, Outcome, SessionOptions, Terms, v1};
+use billing_client::{Outcome, Terms, v1};
 use billing_core::FencingToken;
-use billing_testkit::harness::{Cluster, Provider, invoice};
+use billing_testkit::harness::{Cluster, invoice};
 
-use crate::common::one_node;
+use crate::common::{TestBed, Worker};
 
-async fn start(folder: &tempfile::TempDir, ids: &[&str]) -> Result<Cluster> {
-    let cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
+async fn start(ids: &[&str]) -> Result<TestBed> {
+    let test = TestBed::start(&[]).await?;
     let bills: Vec<_> = ids.iter().map(|id| invoice(*id, "ana", 8_000)).collect();
-    cluster.submit(bills).await?;
-    Ok(cluster)
+    test.cluster.submit(bills).await?;
+    Ok(test)
 }
 
 /// Runs `billingctl LINE`, and checks its exit code and words, however wide its columns are.
@@ -43,28 +41,21 @@ async fn check_doctor(cluster: &Cluster, words: &str) -> Result<()> {
 
 /// Opens an attempt at Stripe through the object `pi_ID`. Returns its token and key.
 async fn begin(cluster: &Cluster, id: &str, live: bool) -> Result<(FencingToken, String)> {
-    let client = &cluster.client;
-    let options = SessionOptions::new("worker", Duration::from_secs(300));
-    let session = client.open_session(options).await?;
-    let lease = session.acquire(id, AcquireOptions::default()).await?;
     let terms = v1::ChargeTerms {
         provider: "stripe".into(),
         live,
         can_look_up: true,
         ..(&Terms::manual()).into()
     };
-    let token = lease.token();
-    let begun = client.begin_charge(id, token, Some(terms)).await?;
-    let object = format!("pi_{id}");
-    client.attach_provider_object(id, token, &object).await?;
-    Ok((token, begun.attempt.idempotency_key))
+    let worker = Worker::start(cluster).await?;
+    let (lease, key) = worker.begin(id, Some(terms)).await?;
+    Ok((lease.token(), key))
 }
 
 #[tokio::test]
 async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut running = start(&folder, &["a", "b"]).await?;
-    let cluster = &running;
+    let mut test = start(&["a", "b"]).await?;
+    let cluster = &test.cluster;
     let part = "invoice paid a --reference t1 --amount 30,00 --date 2020-02-03";
     let credit = "invoice credit a --reference CN-1 --amount 10.00";
     for (line, open) in [(part, "50"), (part, "50"), (credit, "40"), (credit, "40")] {
@@ -90,10 +81,8 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
     let requeue = "invoice requeue b --reason x --dry-run";
     check(cluster, requeue, 0, &["1 invoice, 75.00 EUR"]).await?;
 
-    let provider = Provider::start(folder.path(), &[]).await?;
-    let mut worker = provider.worker("w", &cluster.endpoints(), &["--until-empty"])?;
-    worker.expect_exit(0, &["charged=1"]).await?;
-    let books = provider.books().await?;
+    test.charge_all(&[], &["charged=1"]).await?;
+    let books = test.provider.books().await?;
     let charged = books.invoices.values().flatten().map(|charge| charge.1);
     assert_eq!(Vec::from_iter(charged), [4_000]);
     let story = [
@@ -102,14 +91,13 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
         "Credit note CN-1 lowered the invoice by 10.00 EUR.",
     ];
     check(cluster, "invoice explain a", 0, &story).await?;
-    running.stop().await
+    test.cluster.stop().await
 }
 
 #[tokio::test]
 async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut running = start(&folder, &["a"]).await?;
-    let cluster = &running;
+    let mut test = start(&["a"]).await?;
+    let cluster = &test.cluster;
     let refund = "invoice refunded a --payment t1 --amount 20.00 --reference";
     let too_much = "invoice paid a --reference t1 --amount 100.00";
     check(
@@ -125,14 +113,13 @@ async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
     }
     let story = ["Refund r1 gave back 20.00 EUR of payment t1."];
     check(cluster, "invoice explain a", 0, &story).await?;
-    running.stop().await
+    test.cluster.stop().await
 }
 
 #[tokio::test]
 async fn a_transfer_during_a_charge_is_recorded_and_the_second_payment_is_named() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut running = start(&folder, &["a", "b"]).await?;
-    let cluster = &running;
+    let mut test = start(&["a", "b"]).await?;
+    let cluster = &test.cluster;
     for (id, line) in [
         ("a", "invoice paid a --reference t1"),
         ("b", "invoice cancel b --reason x"),
@@ -145,14 +132,13 @@ async fn a_transfer_during_a_charge_is_recorded_and_the_second_payment_is_named(
         let explain = format!("invoice explain {id}");
         check(cluster, &explain, 0, &["80.00 EUR too much", &refund]).await?;
     }
-    running.stop().await
+    test.cluster.stop().await
 }
 
 #[tokio::test]
 async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut running = start(&folder, &["a", "b"]).await?;
-    let cluster = &running;
+    let mut test = start(&["a", "b"]).await?;
+    let cluster = &test.cluster;
     let named =
         "WARN mode 1 invoice paid in test mode in a live ledger, so no money moved: a (pi_a)";
     for (id, live, said) in [("a", false, "ok mode"), ("b", true, named)] {
@@ -164,5 +150,5 @@ async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
     let strike = "charge strike a --reference pi_a --evidence test";
     check(cluster, strike, 0, &["FAILED"]).await?;
     check_doctor(cluster, "ok mode").await?;
-    running.stop().await
+    test.cluster.stop().await
 }

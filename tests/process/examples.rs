@@ -10,7 +10,7 @@ use billing_client::{
 use billing_testkit::harness::{Cluster, Output, Process, binary, invoice};
 use futures::TryStreamExt;
 
-use crate::common::one_node;
+use crate::common::{python_with, start_cluster};
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);
@@ -41,8 +41,7 @@ async fn invoices(client: &Client) -> Result<Vec<GetInvoiceResponse>> {
 
 #[tokio::test]
 async fn every_example_does_what_it_says() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();
 
     let mut watch = start_example("watch", &cluster)?;
@@ -106,12 +105,10 @@ async fn every_example_does_what_it_says() -> Result<()> {
 
 #[tokio::test]
 async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Result<()> {
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !billing_testkit::require_command(&python, &["-c", "import grpc, grpc_reflection"]) {
+    let Some(python) = python_with("grpc, grpc_reflection") else {
         return Ok(());
-    }
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
+    };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit([invoice("inv-7", "cus-1", 1_250)]).await?;
 
     let page = include_str!("../../docs/clients/grpc.md");

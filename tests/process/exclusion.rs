@@ -16,10 +16,9 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, SessionOptions};
-use billing_testkit::harness::{Cluster, ClusterOptions, binary};
 use tokio::runtime::Handle;
 
-use crate::common::one_node;
+use crate::common::{command, start_cluster};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(10);
@@ -60,8 +59,7 @@ impl CriticalSection {
 async fn only_one_thread_at_a_time_holds_an_invoice() -> Result<()> {
     const THREADS: usize = 24;
     const ROUNDS: usize = 6;
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();
     // The threads share two sessions: threads of one session must exclude each other, too.
     let sessions = [
@@ -112,24 +110,11 @@ async fn only_one_thread_at_a_time_holds_an_invoice() -> Result<()> {
 fn exclusive_process(endpoints: &str, work: &Path) -> Result<Command> {
     // mkdir fails if another process is inside, and `set -e` then ends the shell with an error.
     let script = "set -e; mkdir inside; n=$(cat count); echo $((n + 1)) > count; echo $BILLING_TOKEN >> tokens; rmdir inside";
-    let mut command = Command::new(binary("billingctl")?);
+    let line = "billingctl lease acquire inv-shared --ttl 1m --wait 2m --timeout 2m";
+    let mut command = command(line)?;
     command
         .current_dir(work)
-        .args([
-            "--endpoints",
-            endpoints,
-            "lease",
-            "acquire",
-            "inv-shared",
-            "--ttl",
-            "10s",
-            "--wait",
-            "60s",
-            "--",
-            "sh",
-            "-c",
-            script,
-        ])
+        .args(["--endpoints", endpoints, "--", "sh", "-c", script])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
@@ -139,10 +124,9 @@ fn exclusive_process(endpoints: &str, work: &Path) -> Result<Command> {
 #[tokio::test]
 async fn only_one_process_at_a_time_holds_an_invoice_while_the_leader_is_killed() -> Result<()> {
     const PROCESSES: usize = 12;
-    let folder = tempfile::tempdir()?;
     let work = tempfile::tempdir()?;
     fs::write(work.path().join("count"), "0\n")?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     let leader = cluster.wait_for_leader().await?;
     let endpoints = cluster.endpoints().join(",");
     let mut running = Vec::new();

@@ -2,7 +2,9 @@
 //! token, and tokens only grow. `make bench-failover` measures how long a failover takes.
 
 use anyhow::Result;
-use billing_testkit::harness::{AcquireLoad, Cluster, ClusterOptions};
+use billing_testkit::harness::AcquireLoad;
+
+use crate::common::start_cluster;
 
 const KILLS: usize = 3;
 const CLIENTS: usize = 4;
@@ -11,8 +13,7 @@ const LEASES_PER_KILL: usize = 30;
 
 #[tokio::test]
 async fn no_acknowledged_lease_is_lost_when_leaders_are_killed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     let load = AcquireLoad::start(&cluster.client, CLIENTS).await?;
     for _ in 0..KILLS {
         load.wait_for_grants(LEASES_PER_KILL).await?;

@@ -16,6 +16,8 @@ use billing_testkit::harness::{
 };
 use tonic::Code::ResourceExhausted;
 
+use crate::common::billingctl;
+
 const MB: u64 = 1_000_000;
 /// The exit code of `billingd` for a disk that fails or is full.
 const EXIT_DISK: i32 = 6;
@@ -91,15 +93,14 @@ async fn a_snapshot_without_room_is_postponed_and_the_node_goes_on() -> Result<(
     let small = invoice("small", "cus-1", 100);
     test.cluster.submit([small]).await?;
     test.fill(5 * MB + MB / 2).await?;
-    let refused = test.cluster.billingctl(&["cluster", "snapshot"]).await?;
-    refused.expect(2, &["no space left on the disk for a snapshot", "or more"])?;
+    let no_space = ["no space left on the disk for a snapshot", "or more"];
+    billingctl(&test.cluster, "cluster snapshot", 2, &no_space).await?;
     // The node still takes new work.
     let one_more = invoice("one-more", "cus-1", 100);
     test.cluster.submit([one_more]).await?;
     test.cluster.all_running()?;
     test.free()?;
-    let taken = test.cluster.billingctl(&["cluster", "snapshot"]).await?;
-    taken.expect(0, &[])?;
+    billingctl(&test.cluster, "cluster snapshot", 0, &[]).await?;
     test.cluster.stop().await
 }
 
@@ -158,8 +159,7 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
     })
     .await?;
     ensure!(refusal.message().contains("free space"), "{refusal:?}");
-    let doctor = test.cluster.billingctl(&["doctor"]).await?;
-    doctor.expect(1, &["no room for new work"])?;
+    billingctl(&test.cluster, "doctor", 1, &["no room for new work"]).await?;
     // What ends work still passes, and a supervisor has nothing to do.
     released.release().await?;
     let restarts = test.cluster.supervise(EXIT_DISK, Duration::from_secs(3));

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, Failure, v1};
-use billing_testkit::harness::{Cluster, Provider, TIMEOUT, invoice, wait_for};
+use billing_testkit::harness::{TIMEOUT, invoice, wait_for};
 
-use crate::common::one_node;
+use crate::common::TestBed;
 
 /// `None`: the node has accepted the call, or has not answered in time.
 fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
@@ -21,10 +21,9 @@ fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
 
 #[tokio::test]
 async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut options = one_node(folder.path().join("nodes"));
-    options.flags = ["--memory-max", "128"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(options).await?;
+    let limit = "--memory-max=128".to_owned();
+    let mut test = TestBed::with_options(&[], |options| options.flags.push(limit)).await?;
+    let cluster = &test.cluster;
     cluster.submit([invoice("first", "cus-1", 1_000)]).await?;
 
     let hurried = Client::builder().endpoints(cluster.endpoints());
@@ -50,9 +49,8 @@ async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() 
     let known = cluster.client.report_rows("shop", row("first")).await?;
     ensure!(known.corrected == 1, "{known:?}");
 
-    let provider = Provider::start(folder.path(), &[]).await?;
-    let mut worker = provider.worker("worker", &cluster.endpoints(), &["--limit", "3"])?;
+    let mut worker = test.start_worker("worker", &["--limit", "3"])?;
     worker.expect_exit(0, &["charged=3"]).await?;
-    cluster.all_running()?;
-    cluster.stop().await
+    test.cluster.all_running()?;
+    test.cluster.stop().await
 }

@@ -1,12 +1,12 @@
 //! `billingctl lease acquire ... -- COMMAND` as a process of its own, which is killed.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
-use billing_testkit::harness::{Cluster, Output, Process, TIMEOUT, binary, wait_until};
+use billing_testkit::harness::{Output, Process, TIMEOUT, wait_until};
 
-use crate::common::one_node;
+use crate::common::{command, start_cluster};
 
 /// False for a zombie: the process that adopted it may not have reaped it yet.
 fn runs(process: &str) -> bool {
@@ -24,17 +24,15 @@ fn two_ids(file: &Path) -> Option<[String; 2]> {
 
 #[tokio::test]
 async fn a_command_and_its_children_end_with_billingctl_before_the_lease_does() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     let file = folder.path().join("ids");
     // Both processes ignore SIGTERM.
     let script = "trap '' TERM; sleep 1000 & echo $$ $! > \"$1\"; wait";
     // The watchdog sends SIGKILL 4 s after billingctl dies. The lease lasts at least 2 s longer.
-    let mut command = Command::new(binary("billingctl")?);
+    let mut command = command("billingctl lease acquire report-job --ttl 9s")?;
     command
         .args(["--endpoints", &cluster.endpoint(1)])
-        .args(["lease", "acquire", "report-job", "--ttl", "9s", "--"])
-        .args(["sh", "-c", script, "sh"])
+        .args(["--", "sh", "-c", script, "sh"])
         .arg(&file);
     let mut billingctl = Process::start("billingctl", command, &Output::Discard)?;
     wait_until("the command runs", TIMEOUT, async || {

@@ -2,17 +2,16 @@
 //! cluster that lasts longer than the provider keeps idempotency keys. The ledger must agree with
 //! the provider's books.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, SessionOptions, v1};
 use billing_env::Env;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Direction, HoldingProxy, Provider, Signal, TIMEOUT, invoices,
-    wait_until,
+    Direction, HoldingProxy, Provider, Signal, TIMEOUT, invoices, wait_until,
 };
 
-use crate::common::{end_sessions, one_node};
+use crate::common::{TestBed, end_sessions, start_cluster};
 
 const NODES: usize = 3;
 /// No lease with this TTL expires during a test.
@@ -29,11 +28,8 @@ fn random_below(bound: u64) -> u64 {
 async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Result<()> {
     const INVOICES: usize = 240;
     const ROUNDS: usize = 8;
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path().join("nodes"));
     // So often that some nodes are killed between a snapshot and the purge of the log.
-    options.flags = ["--snapshot-every", "150"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(options).await?;
+    let (folder, mut cluster) = start_cluster(NODES, &["--snapshot-every", "150"]).await?;
     let faults = ["--delay-ms", "20..120", "--lose-reply-every", "11"];
     let provider = Provider::start(folder.path(), &faults).await?;
     cluster.submit(invoices(INVOICES)).await?;
@@ -118,14 +114,10 @@ async fn outage_longer_than_key_retention(
     words: &str,
     sent: bool,
 ) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let profiles = folder.path().join("profiles.toml");
-    fs::write(&profiles, PROFILES)?;
-    let profiles = profiles.to_str().context("a path in UTF-8")?;
-    let flags = ["--profiles", profiles];
-    let mut cluster = Cluster::start(one_node(folder.path().join("nodes"))).await?;
+    let mut test = TestBed::start(&["--key-retention", "7s"]).await?;
+    let flags = ["--profiles", &test.write("profiles.toml", PROFILES)?];
+    let (cluster, provider) = (&mut test.cluster, &test.provider);
     let client = cluster.client.clone();
-    let provider = Provider::start(folder.path(), &["--key-retention", "7s"]).await?;
     let endpoints = cluster.endpoints();
     let proxy = HoldingProxy::in_front_of(&[provider.address().to_owned()]).await?;
     cluster.submit(invoices(2)).await?;

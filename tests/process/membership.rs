@@ -13,9 +13,11 @@ use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, Client, SessionOptions};
 use billing_proto::v1;
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
-use billing_testkit::harness::{Cluster, ClusterOptions, NodeView, TIMEOUT, wait_until};
+use billing_testkit::harness::{Cluster, NodeView, TIMEOUT, wait_until};
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::common::start_cluster;
 
 const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_NOT_JOINED: i32 = 9;
@@ -149,11 +151,8 @@ async fn wait_for_voters(cluster: &Cluster, wanted: &[u64]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
     // The nodes take snapshots between the changes.
-    options.flags = ["--snapshot-every", "100"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(options).await?;
+    let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
     let load = Load::start(cluster.endpoints()).await?;
     load.wait_for_progress().await?;
 
@@ -167,16 +166,7 @@ async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> 
 
     // Ask the leader to remove itself. It answers, and then ends.
     let leader = cluster.wait_for_leader().await?;
-    let mut leader_client = operator(&cluster.endpoint(leader))?;
-    let remove = v1::RemoveMemberRequest {
-        node_id: leader as u64,
-        allow_even: true,
-    };
-    let remaining = leader_client
-        .remove_member(remove)
-        .await?
-        .into_inner()
-        .members;
+    let remaining = cluster.client.remove_member(leader as u64, true).await?;
     ensure!(
         remaining
             .iter()
@@ -227,8 +217,7 @@ async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> 
 
 #[tokio::test]
 async fn a_refused_join_says_why_and_creates_no_data_folder() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
 
     // Without --allow-even, the fourth node stays a learner. The same command with the flag makes
     // it a voter.
@@ -270,11 +259,8 @@ async fn a_refused_join_says_why_and_creates_no_data_folder() -> Result<()> {
 
 #[tokio::test]
 async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
     // The membership is then in a snapshot.
-    options.flags = ["--snapshot-every", "100"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(options).await?;
+    let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
     let fourth = cluster.join(None, &[])?;
     cluster.wait_until_caught_up(fourth).await?;
     for founded_or_joined in [2, fourth] {

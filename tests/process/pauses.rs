@@ -8,12 +8,12 @@ use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, SessionOptions, v1};
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Direction, HoldingProxy, Process, Provider, Signal, TIMEOUT,
-    check_lease, free_ports, invoice, wait_until,
+    Cluster, Direction, HoldingProxy, Process, Provider, Signal, TIMEOUT, check_lease, free_ports,
+    invoice, wait_until,
 };
 use tonic::transport::{Channel, Endpoint};
 
-use crate::common::{end_sessions, one_node};
+use crate::common::{end_sessions, one_node, start_cluster};
 
 /// No lease expires while the leader is suspended.
 const LONG_TTL: Duration = Duration::from_secs(300);
@@ -43,8 +43,7 @@ async fn connect(address: &str) -> Result<LeaseServiceClient<Channel>> {
 #[tokio::test]
 async fn a_leader_suspended_past_its_leader_lease_answers_no_stale_read_and_grants_nothing()
 -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     let client = cluster.client.clone();
     let ana = client
         .open_session(SessionOptions::new("ana", LONG_TTL))

@@ -9,9 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Cluster, invoice, run};
+use billing_testkit::harness::{invoice, run};
 
-use crate::common::one_node;
+use crate::common::{billingctl, start_cluster};
 
 const ALONE: &str = "PRIVATE_TEST_ALONE";
 
@@ -60,12 +60,10 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
             .map(drop);
     }
     rustix::process::umask(rustix::fs::Mode::empty());
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path().join("nodes"))).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     // A node that has applied nothing takes no snapshot.
     cluster.submit([invoice("inv-1", "ana", 100)]).await?;
-    let snapshot = cluster.billingctl(&["cluster", "snapshot"]).await?;
-    snapshot.expect(0, &[])?;
+    billingctl(&cluster, "cluster snapshot", 0, &[]).await?;
     let count = expect_private(&cluster.data(1)).context("founded")?;
     ensure!(count > ENTRIES_MIN, "{count} files and folders");
 
@@ -80,23 +78,19 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
     expect_private(&cluster.data(1)).context("started again")?;
 
     let backup = folder.path().join("ledger.backup");
-    let name = backup.to_str().context("a path in UTF-8")?;
-    let backup_command = ["cluster", "backup", "--out", name];
-    cluster.billingctl(&backup_command).await?.expect(0, &[])?;
+    let back_up = "cluster backup --out ledger.backup";
+    billingctl(&cluster, back_up, 0, &[]).await?;
     expect_private(&backup)?;
     open_to_all(&backup)?;
-    let replace = [&backup_command[..], &["--force"]].concat();
-    cluster.billingctl(&replace).await?.expect(0, &[])?;
+    billingctl(&cluster, &format!("{back_up} --force"), 0, &[]).await?;
     expect_private(&backup).context("replaced")?;
 
     // Restores into a folder that exists already, such as a mounted volume.
     let volume = folder.path().join("volume");
     fs::create_dir(&volume)?;
-    let (node, peers) = (format!("1={}", volume.display()), cluster.peers());
-    let restore = [
-        "cluster", "restore", name, "--peers", &peers, "--node", &node,
-    ];
-    cluster.billingctl(&restore).await?.expect(0, &[])?;
+    let peers = cluster.peers();
+    let restore = format!("cluster restore ledger.backup --peers {peers} --node 1=volume");
+    billingctl(&cluster, &restore, 0, &[]).await?;
     expect_private(&volume).context("restored")?;
     cluster.stop().await
 }

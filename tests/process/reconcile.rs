@@ -6,48 +6,22 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Outcome, Terms, v1};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Output, Process, Provider, Signal, TEST_KEY, TIMEOUT,
-    binary, invoice, invoices, run, wait_until,
+    Finished, Output, Process, Signal, TEST_KEY, TIMEOUT, invoice, invoices, run, wait_until,
 };
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-pub struct TestBed {
-    pub cluster: Cluster,
-    pub provider: Provider,
-    pub folder: tempfile::TempDir,
-}
+use crate::common::{TestBed, code_block, command};
 
 impl TestBed {
-    pub async fn start(sandbox_flags: &[&str]) -> Result<TestBed> {
-        TestBed::with_founding_flags(sandbox_flags, &[]).await
-    }
-
-    pub async fn with_founding_flags(sandbox_flags: &[&str], founding: &[&str]) -> Result<TestBed> {
-        let folder = tempfile::tempdir()?;
-        let mut options = ClusterOptions::new(folder.path().join("cluster"));
-        options.nodes = 1;
-        options.founding_flags = founding.iter().map(ToString::to_string).collect();
-        Ok(TestBed {
-            cluster: Cluster::start(options).await?,
-            provider: Provider::start(folder.path(), sandbox_flags).await?,
-            folder,
-        })
-    }
-
     fn command(&self, line: &str) -> Result<Command> {
-        let mut command = Command::new(binary("billing-worker")?);
+        let endpoints = self.cluster.endpoints().join(",");
+        let provider = format!("http://{}", self.provider.address());
+        let mut command = command(&format!("billing-worker {line}"))?;
         command
-            .args(line.split_whitespace())
             .current_dir(self.folder.path())
-            .env(
-                "BILLING_WORKER_ENDPOINTS",
-                self.cluster.endpoints().join(","),
-            )
-            .env(
-                "BILLING_WORKER_PROVIDER_URL",
-                format!("http://{}", self.provider.address()),
-            )
+            .env("BILLING_WORKER_ENDPOINTS", endpoints)
+            .env("BILLING_WORKER_PROVIDER_URL", provider)
             .env("BILLING_PROVIDER_KEY", TEST_KEY);
         Ok(command)
     }
@@ -457,9 +431,7 @@ async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> 
     let test = TestBed::start(&["--reply-delay-ms", "50..150", "--lose-reply-every", "9"]).await?;
     // More than one page of the provider's lists.
     test.cluster.submit(invoices(110)).await?;
-    let mut worker = test
-        .provider
-        .worker("w", &test.cluster.endpoints(), &["--until-empty"])?;
+    let mut worker = test.start_worker("w", &["--until-empty"])?;
     wait_until("the worker ends", TIMEOUT, async || {
         test.reconcile("--since yesterday --wait 2m", &[])?;
         Ok(worker.exited()?.is_some())
@@ -499,13 +471,7 @@ async fn an_incomplete_comparison_leaves_no_result_and_no_statement() -> Result<
     assert_eq!(files()?, 0);
 
     let manual = include_str!("../../docs/internals/providers.md");
-    let example = manual
-        .split("```")
-        .find_map(|block| block.strip_prefix("toml\n"));
-    std::fs::write(
-        test.folder.path().join("acme.toml"),
-        example.context("no example profile")?,
-    )?;
+    test.write("acme.toml", code_block(manual, "toml")?)?;
     test.worker(&format!("{line} --profiles acme.toml --provider acme"))?
         .expect(2, &["cannot list its charges"])?;
     Ok(())

@@ -1,29 +1,26 @@
 //! An operator restores yesterday's backup and brings the ledger up to date. The gate's own
 //! search for payments is off, so only the ledger protects the customers.
 
-use std::process::Command;
-
 use anyhow::{Context, Result};
 use billing_client::{Terms, v1};
-use billing_testkit::harness::{Cluster, TIMEOUT, binary, invoice, run, wait_until};
+use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_until};
 use futures::TryStreamExt;
 use serde_json::Value;
 
-use crate::common::one_node;
-use crate::reconcile::{POOR, TestBed};
+use crate::common::{TestBed, billingctl, one_node};
+use crate::reconcile::POOR;
 
 const CHARGE: &str = "--until-empty --patience 30s --session-ttl 5s --skip-earlier-payments";
 const DEBIT: &str = "--payment-method pm_usBankAccount_processing";
 
 impl TestBed {
     async fn restorable() -> Result<TestBed> {
-        TestBed::with_founding_flags(&[], &["--ttl-max", "5s"]).await
+        let flags = vec!["--ttl-max=5s".to_owned()];
+        TestBed::with_options(&[], |options| options.founding_flags = flags).await
     }
 
     async fn back_up(&self) -> Result<()> {
-        let file = self.folder.path().join("backup").display().to_string();
-        let backup = ["cluster", "backup", "--out", &file];
-        self.cluster.billingctl(&backup).await?.expect(0, &[])?;
+        billingctl(&self.cluster, "cluster backup --out backup", 0, &[]).await?;
         Ok(())
     }
 
@@ -34,15 +31,9 @@ impl TestBed {
         let mut options = one_node(self.folder.path().join("restored"));
         options.ports = self.cluster.ports();
         std::fs::create_dir(&options.folder)?;
-        let line = format!(
-            "cluster restore backup --node 1=restored/node-1 --peers {}",
-            self.cluster.peers()
-        );
-        let mut command = Command::new(binary("billingctl")?);
-        run(command
-            .args(line.split(' '))
-            .current_dir(self.folder.path()))?
-        .expect(0, &[])?;
+        let peers = self.cluster.peers();
+        let line = format!("cluster restore backup --node 1=restored/node-1 --peers {peers}");
+        billingctl(&self.cluster, &line, 0, &[]).await?;
         self.cluster = Cluster::start(options).await?;
         let client = &self.cluster.client;
         wait_until("the restore is complete", TIMEOUT, async || {
@@ -226,9 +217,7 @@ async fn the_gate_waits_for_a_lost_debit_of_an_invoice_that_is_submitted_later()
     let mut test = TestBed::restorable().await?;
     let customer = test.post("/v1/customers", "").await?;
     let charge = |test: &TestBed, method: &str| {
-        let table =
-            format!("customer_id,provider_customer,payment_method\nana,{customer},{method}\n");
-        std::fs::write(test.folder.path().join("payers.csv"), table)?;
+        test.write_payers(&[&format!("ana,{customer},{method}")])?;
         test.worker("--until-empty --patience 30s --session-ttl 5s --payers payers.csv")
     };
     test.back_up().await?;

@@ -69,7 +69,7 @@ fn restore_node(
 }
 
 /// Kills all nodes and deletes their data.
-fn destroy(mut cluster: Cluster) -> Result<()> {
+fn destroy(cluster: &mut Cluster) -> Result<()> {
     for node in 1..=3 {
         cluster.kill(node)?;
         fs::remove_dir_all(cluster.data(node))?;
@@ -77,43 +77,28 @@ fn destroy(mut cluster: Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The addresses of a lost cluster, which the restored one reuses.
-struct Addresses {
-    ports: Vec<u16>,
-    peers: String,
+/// The options of a cluster at the addresses of a lost one, with a new folder.
+fn in_place_of(lost: &Cluster, folder: &Path) -> Result<ClusterOptions> {
+    fs::create_dir_all(folder)?;
+    let mut options = ClusterOptions::new(folder);
+    options.ports = lost.ports();
+    Ok(options)
 }
 
-impl Addresses {
-    fn from_cluster(cluster: &Cluster) -> Addresses {
-        Addresses {
-            ports: cluster.ports(),
-            peers: cluster.peers(),
-        }
+/// Restores `backup` to new data folders, starts the nodes, and waits for a leader.
+async fn restore_all(lost: &Cluster, backup: &str, folder: &Path) -> Result<Cluster> {
+    let options = in_place_of(lost, folder)?;
+    let mut command = Command::new(binary("billingctl")?);
+    command.args(["cluster", "restore", backup, "--peers", &lost.peers()]);
+    for node in 1..=3 {
+        // The path ends in `/`, as a shell completes it.
+        let data = folder.join(format!("node-{node}/"));
+        command.args(["--node", &format!("{node}={}", data.display())]);
     }
-
-    /// The options of a cluster at these addresses, with a new folder.
-    fn options(&self, folder: &Path) -> Result<ClusterOptions> {
-        fs::create_dir_all(folder)?;
-        let mut options = ClusterOptions::new(folder);
-        options.ports = self.ports.clone();
-        Ok(options)
-    }
-
-    /// Restores `backup` to new data folders, starts the nodes, and waits for a leader.
-    async fn restore(&self, backup: &str, folder: &Path) -> Result<Cluster> {
-        let options = self.options(folder)?;
-        let mut command = Command::new(binary("billingctl")?);
-        command.args(["cluster", "restore", backup, "--peers", &self.peers]);
-        for node in 1..=3 {
-            // The path ends in `/`, as a shell completes it.
-            let data = folder.join(format!("node-{node}/"));
-            command.args(["--node", &format!("{node}={}", data.display())]);
-        }
-        // A new file system has this folder, and the restore must accept it.
-        fs::create_dir_all(folder.join("node-1/lost+found"))?;
-        run(&mut command)?.expect(0, &[])?;
-        Cluster::start(options).await
-    }
+    // A new file system has this folder, and the restore must accept it.
+    fs::create_dir_all(folder.join("node-1/lost+found"))?;
+    run(&mut command)?.expect(0, &[])?;
+    Cluster::start(options).await
 }
 
 async fn acquire_and_release(client: &Client) -> Result<u64, Failure> {
@@ -193,7 +178,7 @@ async fn allow_charges(cluster: &Cluster, provider: &Provider) -> Result<()> {
 async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let provider = Provider::start(folder.path(), &["--delay-ms", "20..80"]).await?;
-    let cluster = start_cluster(folder.path(), INVOICES).await?;
+    let mut cluster = start_cluster(folder.path(), INVOICES).await?;
     let endpoints = cluster.endpoints();
     // However slow the test is, most invoices are unpaid in the backup, and the two workers of the
     // first cluster leave 20 for the restored ones. They are slow, so that the backup and the loss
@@ -216,15 +201,13 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
     // The workers are lost with the site.
     worker.kill()?;
     let mut highest_token = next_token(&cluster.client).await?;
-    let addresses = Addresses::from_cluster(&cluster);
-    destroy(cluster)?;
+    destroy(&mut cluster)?;
+    let lost = cluster;
 
     // Restores twice from the same backup. Each restored ledger knows nothing of the leases and
     // charges since the backup.
     for name in ["second", "third"] {
-        let mut cluster = addresses
-            .restore(&backup, &folder.path().join(name))
-            .await?;
+        let mut cluster = restore_all(&lost, &backup, &folder.path().join(name)).await?;
         let token = next_token(&cluster.client).await?;
         ensure!(
             token > highest_token,
@@ -238,7 +221,7 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
             provider.wait_for_charges(charged + 5).await?;
             worker.kill()?;
             highest_token = next_token(&cluster.client).await?;
-            destroy(cluster)?;
+            destroy(&mut cluster)?;
             continue;
         }
         worker.expect_exit(0, &[]).await?;
@@ -311,17 +294,16 @@ async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result
     let right = back_up(&cluster, &folder.path().join("right")).await?;
     submit_to_all_nodes(&mut cluster, 2).await?;
     let other = back_up(&cluster, &folder.path().join("other")).await?;
-    let addresses = Addresses::from_cluster(&cluster);
-    destroy(cluster)?;
+    destroy(&mut cluster)?;
     // Nodes 1 and 2 come from one backup, node 3 from the other, all with the same restore id. Node
     // 3 reports the mismatch, and the other two wait for their third node.
-    let options = addresses.options(&folder.path().join("mixed"))?;
-    let nodes = options.folder.clone();
+    let options = in_place_of(&cluster, &folder.path().join("mixed"))?;
+    let (nodes, peers) = (options.folder.clone(), cluster.peers());
     let restore = |node: usize, backup: &str| {
         let node = format!("{node}={}", nodes.join(format!("node-{node}")).display());
         let mut command = Command::new(binary("billingctl")?);
         command
-            .args(["cluster", "restore", backup, "--peers", &addresses.peers])
+            .args(["cluster", "restore", backup, "--peers", &peers])
             .args(["--restore-id", RESTORE_ID, "--node", &node]);
         run(&mut command)?.expect(0, &[RESTORE_ID])
     };
@@ -351,14 +333,13 @@ async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result
 #[tokio::test]
 async fn restoring_the_first_node_prints_the_restore_id_for_the_others() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let cluster = start_cluster(folder.path(), 3).await?;
+    let mut cluster = start_cluster(folder.path(), 3).await?;
     let backup = back_up(&cluster, &folder.path().join("ledger.backup")).await?;
-    let addresses = Addresses::from_cluster(&cluster);
-    destroy(cluster)?;
-    let options = addresses.options(&folder.path().join("second"))?;
+    destroy(&mut cluster)?;
+    let options = in_place_of(&cluster, &folder.path().join("second"))?;
     let restore = |node: usize, flags: &[&str]| {
         let data = options.folder.join(format!("node-{node}"));
-        restore_node(node, &backup, &addresses.peers, &data, flags)
+        restore_node(node, &backup, &cluster.peers(), &data, flags)
     };
 
     let wrong = restore(1, &["--restore-id", "the first one"])?;

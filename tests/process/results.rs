@@ -2,19 +2,13 @@
 //! cluster with the sandbox. Build the binaries first (`make test`).
 
 use anyhow::Result;
-use billing_testkit::harness::{Cluster, Provider, invoice, invoices};
+use billing_testkit::harness::{Cluster, invoice, invoices};
 
-use crate::common::one_node;
+use crate::common::{TestBed, billingctl, start_cluster};
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
 async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Result<String> {
-    let file = cluster.folder().join("list.csv").display().to_string();
-    let mut arguments = vec!["invoice"];
-    arguments.extend(
-        line.split(' ')
-            .map(|word| if word == "FILE" { &file } else { word }),
-    );
-    cluster.billingctl(&arguments).await?.expect(code, words)
+    billingctl(cluster, &format!("invoice {line}"), code, words).await
 }
 
 async fn ids(cluster: &Cluster, filter: &str) -> Result<String> {
@@ -24,23 +18,18 @@ async fn ids(cluster: &Cluster, filter: &str) -> Result<String> {
 
 #[tokio::test]
 async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut running = Cluster::start(one_node(folder.path().join("cluster"))).await?;
-    let cluster = &running;
-    let provider = Provider::start(folder.path(), &[]).await?;
+    let mut test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
     let bills = [("=1+1", "cem"), ("a", "ana"), ("b", "ben"), ("c", "cem")];
     cluster
         .submit(bills.map(|(id, customer)| invoice(id, customer, 1_250)))
         .await?;
-    let payers = folder.path().join("payers.csv").display().to_string();
-    let table = "customer_id,provider_customer,payment_method\n\
-                 ana,,pm_card_visa\n\
-                 ben,,pm_card_visa_chargeDeclinedInsufficientFunds\n\
-                 cem,,pm_card_chargeDeclinedExpiredCard\n";
-    std::fs::write(&payers, table)?;
-    let flags = ["--payers", &payers, "--until-empty"];
-    let mut worker = provider.worker("w", &cluster.endpoints(), &flags)?;
-    worker.expect_exit(0, &[]).await?;
+    let payers = test.write_payers(&[
+        "ana,,pm_card_visa",
+        "ben,,pm_card_visa_chargeDeclinedInsufficientFunds",
+        "cem,,pm_card_chargeDeclinedExpiredCard",
+    ])?;
+    test.charge_all(&["--payers", &payers], &[]).await?;
 
     assert_eq!(ids(cluster, "--unpaid --since 1h").await?, "=1+1 b c");
     assert_eq!(ids(cluster, "--declined insufficient_funds").await?, "b");
@@ -51,15 +40,10 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
     check(cluster, "explain b", 0, &declined).await?;
 
     let csv = check(cluster, "list -o csv", 0, &["\n'=1+1,cem,1250,EUR,"]).await?;
-    std::fs::write(cluster.folder().join("list.csv"), csv)?;
+    test.write("list.csv", &csv)?;
     let (three, two) = (["3 invoices, 37.50 EUR"], ["2 invoices, 25.00 EUR"]);
-    check(
-        cluster,
-        "cancel --file FILE --reason x --dry-run",
-        1,
-        &three,
-    )
-    .await?;
+    let listed = "cancel --file list.csv --reason x";
+    check(cluster, &format!("{listed} --dry-run"), 1, &three).await?;
     check(cluster, "cancel --unpaid --reason x --yes", 1, &three).await?;
     check(cluster, "cancel --unpaid --reason x --expect 2", 1, &three).await?;
     check(cluster, "cancel b --reason x --dry-run", 0, &[]).await?;
@@ -68,7 +52,7 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
     assert_eq!(ids(cluster, "--status pending").await?, "b");
     assert_eq!(ids(cluster, "--status failed").await?, "=1+1 c");
 
-    check(cluster, "cancel --file FILE --reason x --yes", 1, &three).await?;
+    check(cluster, &format!("{listed} --yes"), 1, &three).await?;
     check(cluster, "requeue --customer cem --reason x -y", 0, &[]).await?;
     assert_eq!(ids(cluster, "--status cancelled").await?, "=1+1 b c");
     let requeue = "requeue --customer cem --status cancelled --reason x -y";
@@ -77,22 +61,18 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
     assert_eq!(ids(cluster, "--status paid").await?, "=1+1 a c");
 
     cluster.client.strike_payment("c", "t1", "returned").await?;
-    std::fs::write(
-        cluster.folder().join("list.csv"),
-        "invoice_id,reference\nc,t1",
-    )?;
-    for selection in ["--file FILE", "--customer cem --reference t1"] {
+    test.write("list.csv", "invoice_id,reference\nc,t1")?;
+    for selection in ["--file list.csv", "--customer cem --reference t1"] {
         let again = format!("paid {selection} --other-reference -y");
         check(cluster, &again, 1, &["t1 was struck"]).await?;
     }
     assert_eq!(ids(cluster, "--status failed").await?, "c");
-    running.stop().await
+    test.cluster.stop().await
 }
 
 #[tokio::test]
 async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit(invoices(1_100)).await?;
     check(
         &cluster,

@@ -21,6 +21,8 @@ use tonic::{Code, Request, Status};
 use v1::balance_service_client::BalanceServiceClient;
 use v1::lease_service_client::LeaseServiceClient;
 
+use crate::common::{self, billingctl, code_block, command, run_in, start_cluster};
+
 const ROLES: [&str; 5] = ["reader", "worker", "gate", "operator", "node"];
 
 /// A cluster with a token for each role, named like the role. `ben` is worker and gate.
@@ -29,18 +31,13 @@ struct TestBed {
     folder: tempfile::TempDir,
 }
 
-fn billingctl(line: &str) -> Result<Command> {
-    let mut command = Command::new(binary("billingctl")?);
-    command.args(line.split(' '));
-    Ok(command)
-}
-
 impl TestBed {
     async fn start(nodes: usize) -> Result<TestBed> {
         let folder = tempfile::tempdir()?;
         for (name, roles) in ROLES.into_iter().zip(ROLES).chain([("ben", "worker,gate")]) {
-            let line = format!("token create --hashes hashes --name {name} --roles {roles}");
-            let token = run(billingctl(&line)?.current_dir(&folder))?.expect(0, &[])?;
+            let line =
+                format!("billingctl token create --hashes hashes --name {name} --roles {roles}");
+            let token = run_in(&folder, &line)?.expect(0, &[])?;
             fs::write(folder.path().join(name), token)?;
         }
         let mut options = ClusterOptions::new(folder.path().join("cluster"));
@@ -68,7 +65,7 @@ impl TestBed {
 
     fn billingctl(&self, line: &str) -> Result<Finished> {
         let endpoints = self.cluster.endpoints().join(",");
-        run(billingctl(line)?
+        run(command(&format!("billingctl {line}"))?
             .current_dir(&self.folder)
             .env("BILLINGCTL_ENDPOINTS", endpoints))
     }
@@ -391,19 +388,16 @@ async fn revoking_a_token_ends_its_streams_and_a_broken_file_opens_nothing() -> 
 #[test]
 fn roles_without_tls_are_refused_beyond_one_machine() -> Result<()> {
     for flag in ["--operator-token", "--token-hashes=hashes"] {
-        let line = "check-config --node-id 1 --data-dir data --insecure --raft-listen 0.0.0.0:7201";
-        run(Command::new(binary("billingd")?)
-            .args(line.split(' '))
-            .arg(flag))?
-        .expect(2, &["only on one machine"])?;
+        let line = "billingd check-config --node-id 1 --data-dir data --insecure --raft-listen 0.0.0.0:7201";
+        run(command(line)?.arg(flag))?.expect(2, &["only on one machine"])?;
     }
     Ok(())
 }
 
 #[test]
 fn check_config_reads_the_token_file() -> Result<()> {
-    let line = "check-config --node-id 1 --data-dir data --token-hashes Cargo.toml";
-    run(Command::new(binary("billingd")?).args(line.split(' ')))?.expect(2, &["begins with"])?;
+    let line = "billingd check-config --node-id 1 --data-dir data --token-hashes Cargo.toml";
+    run(&mut command(line)?)?.expect(2, &["begins with"])?;
     Ok(())
 }
 
@@ -411,18 +405,14 @@ const PAUSE: &str = "cluster pause-charges --reason test";
 
 #[tokio::test]
 async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
-    options.flags = vec!["--operator-token".to_owned()];
-    let mut cluster = Cluster::start(options).await?;
+    let (_folder, mut cluster) = start_cluster(3, &["--operator-token"]).await?;
     let leader = cluster.wait_for_agreement().await?.0;
     let file = cluster.data(leader).join("operator-token");
     let token = fs::read_to_string(&file)?;
-    let pause: Vec<&str> = PAUSE.split(' ').collect();
-    cluster.billingctl(&pause).await?.expect(0, &[])?;
+    billingctl(&cluster, PAUSE, 0, &[]).await?;
     cluster.kill(leader)?;
     cluster.wait_for_leader().await?;
-    cluster.billingctl(&pause).await?.expect(0, &[])?;
+    billingctl(&cluster, PAUSE, 0, &[]).await?;
 
     cluster.start_node(leader)?;
     cluster.view(leader).await?;
@@ -466,25 +456,13 @@ async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
 
 #[tokio::test]
 async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path().join("cluster"));
-    options.nodes = 1;
-    options.flags = vec!["--operator-token".to_owned()];
-    let cluster = Cluster::start(options).await?;
-    let write = |name: &str, text: &str| {
-        let path = folder.path().join(name);
-        fs::write(&path, text).map(|()| path.display().to_string())
-    };
-    let file = write(
-        "invoices.csv",
-        "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n",
-    )?;
-    cluster
-        .billingctl(&["invoice", "submit", &file])
-        .await?
-        .expect(0, &[])?;
+    let flag = "--operator-token".to_owned();
+    let test = common::TestBed::with_options(&[], |options| options.flags.push(flag)).await?;
+    let table = "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n";
+    test.write("invoices.csv", table)?;
+    billingctl(&test.cluster, "invoice submit invoices.csv", 0, &[]).await?;
 
-    let client = &cluster.client;
+    let client = &test.cluster.client;
     let charged = Some(v1::resolve_charge_request::Charged::default());
     for failure in [
         client.submit_invoices(invoices(2), |_| {}).await.err(),
@@ -529,13 +507,9 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
             .is_err_and(|it| is_denied(&it))
     );
 
-    let provider = Provider::start(folder.path(), &[]).await?;
-    let secret = write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
+    let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
     let manual = include_str!("../../docs/operate/database.md");
-    let mapping = manual
-        .split("```")
-        .find_map(|block| block.strip_prefix("toml"));
-    let source = write("source.toml", mapping.context("no mapping in the manual")?)?;
+    let source = test.write("source.toml", code_block(manual, "toml")?)?;
     for flags in [
         &[
             "--webhook-listen=127.0.0.1:0",
@@ -545,19 +519,18 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
         &["--source", &source],
         &["reconcile", "--since=today", "--fix"],
     ] {
-        let mut worker = provider.worker("refused", &cluster.endpoints(), flags)?;
+        let mut worker = test.start_worker("refused", flags)?;
         worker
             .expect_exit(2, &["needs a token", "--token-file"])
             .await?;
     }
 
-    let head = "customer_id,provider_customer,payment_method";
-    let payers = write("payers.csv", &format!("{head}\nben,,pm_card_visa\n"))?;
-    let _worker = provider.worker("plain", &cluster.endpoints(), &["--payers", &payers])?;
+    let payers = test.write_payers(&["ben,,pm_card_visa"])?;
+    let _worker = test.start_worker("plain", &["--payers", &payers])?;
     let is_postponed = async || Ok(!actors_of(client, "postponed").await?.is_empty());
     wait_until("the invoice waits for its payer", TIMEOUT, is_postponed).await?;
-    write("payers.csv", &format!("{head}\nana,,pm_card_visa\n"))?;
-    let is_charged = async || Ok(provider.charged().await? == 1);
+    test.write_payers(&["ana,,pm_card_visa"])?;
+    let is_charged = async || Ok(test.provider.charged().await? == 1);
     wait_until("the invoice is charged", TIMEOUT, is_charged).await?;
     Ok(())
 }

@@ -20,7 +20,10 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Code, Status};
 
+use crate::common::{code_block, python_with, run_in};
+
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
+const MANUAL: &str = include_str!("../../docs/operate/tls.md");
 const RELOADED: &str = "certificates reloaded";
 
 /// The working folder of all commands, with certificates in `tls` and each node's settings.
@@ -40,9 +43,7 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Result<Finished> {
-        let mut words = line.split_whitespace();
-        let mut command = Command::new(binary(words.next().context("no program")?)?);
-        run(command.args(words).current_dir(&self.0))
+        run_in(&self.0, line)
     }
 
     /// Each line is `arguments => exit code => words`, and follows `program`.
@@ -528,13 +529,6 @@ fn the_authority_is_never_overwritten_and_settings_are_checked_offline() -> Resu
     )
 }
 
-/// The manual's block of code in this language.
-fn manual(language: &str) -> Result<&'static str> {
-    let mut blocks = include_str!("../../docs/operate/tls.md").split("```");
-    let block = blocks.find_map(|block| block.strip_prefix(language));
-    block.context("the page has no such block")
-}
-
 #[tokio::test]
 async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()> {
     if !billing_testkit::require_command("openssl", &["list", "-providers"]) {
@@ -542,7 +536,7 @@ async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()>
     }
     let site = Site::new()?;
     let mut script = Command::new("bash");
-    script.args(["-ec", manual("bash")?]);
+    script.args(["-ec", code_block(MANUAL, "bash")?]);
     run(script.current_dir(site.path("tls")))?.expect(0, &[])?;
     let cluster = site.start(site.options("data", 1)).await?;
     site.check(
@@ -553,16 +547,15 @@ async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()>
 
 #[tokio::test]
 async fn python_connects_with_a_certificate() -> Result<()> {
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !billing_testkit::require_command(&python, &["-c", "import grpc"]) {
+    let Some(python) = python_with("grpc") else {
         return Ok(());
-    }
+    };
     let site = Site::new()?;
     let cluster = site.start(site.options("data", 1)).await?;
     let call = "print(channel.unary_unary('/billing.v1.ClusterService/GetIdentity')(b'', 60))";
     let program = format!(
         "import os, sys; os.chdir(sys.argv[2]){}{call}",
-        manual("python")?
+        code_block(MANUAL, "python")?
     );
     let mut command = Command::new(python);
     command.args(["-c", &program, &cluster.endpoint(1)]);

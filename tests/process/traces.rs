@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, TEST_KEY, invoices};
+use billing_testkit::harness::{TEST_KEY, invoices};
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTraceServiceRequest, ExportTraceServiceResponse,
     trace_service_server::{TraceService, TraceServiceServer},
@@ -13,6 +13,8 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
+
+use crate::common::TestBed;
 
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<Span>>>);
@@ -45,24 +47,14 @@ fn has(span: &Span, key: &str, value: &Value) -> bool {
 
 /// Charges five invoices, with traces from the worker and the nodes, and ends all programs.
 async fn charge_run(collector: &str) -> Result<()> {
-    let folder = tempfile::tempdir()?;
     let flag = format!("--otlp-endpoint=http://{collector}");
-    let mut options = ClusterOptions::new(folder.path());
-    options.nodes = 1;
-    options.flags.push(flag.clone());
-    let mut cluster = Cluster::start(options).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
-    cluster.submit(invoices(5)).await?;
-    let mut wrong = provider.worker(
-        "wrong",
-        &cluster.endpoints(),
-        &["--otlp-endpoint", collector],
-    )?;
+    let mut test = TestBed::with_options(&[], |options| options.flags.push(flag.clone())).await?;
+    test.cluster.submit(invoices(5)).await?;
+    let mut wrong = test.start_worker("wrong", &["--otlp-endpoint", collector])?;
     wrong.expect_exit(2, &["must look like http://"]).await?;
-    let mut worker = provider.worker("worker", &cluster.endpoints(), &["--until-empty", &flag])?;
-    worker.expect_exit(0, &["charged=5"]).await?;
-    provider.expect_paid(&cluster.client, 5).await?;
-    cluster.stop().await
+    test.charge_all(&[&flag], &["charged=5"]).await?;
+    test.provider.expect_paid(&test.cluster.client, 5).await?;
+    test.cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

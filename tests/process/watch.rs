@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, Client, SessionOptions, WatchOptions, Watched, v1};
-use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT};
+use billing_testkit::harness::TIMEOUT;
 use futures::{Stream, TryStreamExt};
+
+use crate::common::start_cluster;
 
 const INVOICES: usize = 60;
 
@@ -20,8 +22,7 @@ where
 
 #[tokio::test]
 async fn a_watch_loses_and_repeats_no_event_when_leaders_are_killed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(ClusterOptions::new(folder.path())).await?;
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     let client = cluster.client.clone();
     let watcher = Client::builder().endpoints(cluster.endpoints());
     let watcher = watcher.deadline(TIMEOUT).build()?;

@@ -9,14 +9,15 @@ use billing_client::AcquireOptions;
 use billing_client::v1::{GetInvoiceResponse, InvoiceStatus as Status};
 use billing_core::{Outcome, WallTime};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run,
-    wait_for, wait_until,
+    Cluster, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run, wait_for, wait_until,
 };
 use billing_testkit::http::Request;
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::common::{self, python_with};
 
 const SECRET: &str = "whsec_new";
 const INVOICE: &str = "inv-1";
@@ -39,16 +40,8 @@ struct TestBed {
 impl TestBed {
     /// Charges one invoice to `method`, and waits until it has `status`.
     async fn start(profile: &str, method: &str, status: Status) -> Result<TestBed> {
-        let folder = tempfile::tempdir()?;
-        let options = ClusterOptions::new(folder.path().join("cluster"));
-        let cluster = Cluster::start(ClusterOptions {
-            nodes: 1,
-            ..options
-        })
-        .await?;
-        let provider = Provider::start(folder.path(), &["--processing-ms", "50"]).await?;
-        let secrets = folder.path().join("secrets").display().to_string();
-        std::fs::write(&secrets, format!("whsec_old\n{SECRET}\n"))?;
+        let bed = common::TestBed::start(&["--processing-ms", "50"]).await?;
+        let secrets = bed.write("secrets", &format!("whsec_old\n{SECRET}\n"))?;
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let flags = [
             ["--webhook-listen", &address],
@@ -56,14 +49,14 @@ impl TestBed {
             ["--provider", profile],
             ["--payers", "stripe"],
         ];
-        let worker = provider.worker("w", &cluster.endpoints(), flags.as_flattened())?;
+        let worker = bed.start_worker("w", flags.as_flattened())?;
         let test = TestBed {
-            cluster,
-            provider,
+            cluster: bed.cluster,
+            provider: bed.provider,
             worker,
             address,
             events: Vec::new(),
-            _folder: folder,
+            _folder: bed.folder,
         };
         test.stripe("/_config/customers", "id=cus_1").await?;
         test.pay_with(method).await?;
@@ -522,11 +515,11 @@ async fn a_stopping_worker_answers_the_event_that_it_is_recording() -> Result<()
 
 #[tokio::test]
 async fn a_signature_of_stripes_python_library_is_accepted() -> Result<()> {
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let import = "import sys, stripe; sign = stripe.WebhookSignature.generate_signature_header";
-    if !billing_testkit::require_command(&python, &["-c", import]) {
+    let usable = |python: &String| billing_testkit::require_command(python, &["-c", import]);
+    let Some(python) = python_with("stripe").filter(usable) else {
         return Ok(());
-    }
+    };
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
     let program = format!("{import}; print(sign(sys.argv[1], 'whsec_old'))");

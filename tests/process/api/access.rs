@@ -1,10 +1,9 @@
 //! Who may call, and the limits.
 
-use std::process::Command;
-
 use tokio::task::JoinSet;
 
 use super::*;
+use crate::common::command;
 use crate::tls::connect_tls;
 
 #[tokio::test]
@@ -49,14 +48,11 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
             .worker("refused", &test.cluster.endpoints(), flags)?;
         refused.expect_exit(2, &[words]).await?;
     }
-    let mut live = Command::new(binary("billing-worker")?);
+    let provider = format!("https://{}", test.provider.address());
+    let mut live = command("billing-worker --live --api-listen 127.0.0.1:0")?;
     live.env("BILLING_PROVIDER_KEY", "sk_live_1")
-        .args(["--live", "--api-listen", "127.0.0.1:0"]);
-    live.args([
-        "--provider-url",
-        &format!("https://{}", test.provider.address()),
-    ]);
-    live.args(["--endpoints", &test.cluster.endpoint(1)]);
+        .args(["--provider-url", &provider])
+        .args(["--endpoints", &test.cluster.endpoint(1)]);
     run(&mut live)?
         .expect(2, &["--live needs tokens"])
         .map(drop)

@@ -4,6 +4,7 @@ use billing_testkit::harness::{Direction, invoices};
 use futures::future::try_join_all;
 
 use super::*;
+use crate::common::billingctl;
 
 #[tokio::test]
 async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is_killed()
@@ -61,11 +62,9 @@ async fn the_id_stands_for_one_debt_and_its_details_leave_the_ledger() -> Result
     let paid = paid.is(200, json!({"status": "paid", "replayed": false}));
     assert!(has(&test.intent(&paid["payment"]).await?, &details));
     assert!(order().await?.is_some_and(|order| order.details.is_empty()));
-    let audit = test
-        .cluster
-        .billingctl(&["invoice", "explain", "inv-1"])
-        .await?;
-    assert!(!audit.expect(0, &["An application asked"])?.contains("zoe"));
+    let asked = ["An application asked"];
+    let audit = billingctl(&test.cluster, "invoice explain inv-1", 0, &asked).await?;
+    assert!(!audit.contains("zoe"));
     assert!(!test.workers[0].printed().contains("zoe"));
 
     test.charge("inv-1", json!({}))

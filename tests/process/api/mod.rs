@@ -8,11 +8,12 @@ mod stripe;
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, HoldingProxy, Process, Provider, TIMEOUT, binary, free_ports, run,
-    wait_for, wait_until,
+    Cluster, HoldingProxy, Process, Provider, TIMEOUT, free_ports, run, wait_for, wait_until,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
+
+use crate::common::{self, run_in};
 
 const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 const SECURE: &str = "pm_card_authenticationRequired";
@@ -77,15 +78,14 @@ impl TestBed {
     }
 
     async fn without_workers(nodes: usize, sandbox_flags: &[&str]) -> Result<TestBed> {
-        let folder = tempfile::tempdir()?;
-        let options = ClusterOptions::new(folder.path().join("cluster"));
         let flags = [&["--create-payers", "all"], sandbox_flags].concat();
+        let bed = common::TestBed::with_options(&flags, |options| options.nodes = nodes).await?;
         Ok(TestBed {
-            cluster: Cluster::start(ClusterOptions { nodes, ..options }).await?,
-            provider: Provider::start(folder.path(), &flags).await?,
+            cluster: bed.cluster,
+            provider: bed.provider,
             workers: Vec::new(),
             addresses: Vec::new(),
-            folder,
+            folder: bed.folder,
         })
     }
 
@@ -117,11 +117,7 @@ impl TestBed {
 
     /// Runs `billingctl` in the test's folder.
     fn at_desk(&self, words: &str) -> Result<String> {
-        let mut command = std::process::Command::new(binary("billingctl")?);
-        run(command
-            .current_dir(self.folder.path())
-            .args(words.split(' ')))?
-        .expect(0, &[])
+        run_in(&self.folder, &format!("billingctl {words}"))?.expect(0, &[])
     }
 
     /// Adds a token to the file `tokens`.

@@ -3,6 +3,7 @@
 use billing_testkit::harness::invoice;
 
 use super::*;
+use crate::common::billingctl;
 
 const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 
@@ -30,10 +31,7 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
     let object =
         &declined.is(402, json!({"invoice": {"status": "failed"}}))["invoice"]["payment_intent"];
     let id = object.as_str().context("no object")?;
-    test.cluster
-        .billingctl(&["invoice", "get", "inv-1"])
-        .await?
-        .expect(0, &[id])?;
+    billingctl(&test.cluster, "invoice get inv-1", 0, &[id]).await?;
 
     let offered = json!({"status": "awaiting_customer", "payment_intent": object});
     let form = test.call(PAY_NOW, "").await?.is(200, offered.clone());

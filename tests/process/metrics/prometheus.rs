@@ -9,8 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Outcome, Terms};
 use billing_testkit::harness::{
-    Cluster, Output, Process, Provider, TIMEOUT, binary, free_ports, invoice, invoices, run,
-    wait_until,
+    Output, Process, TIMEOUT, free_ports, invoice, invoices, run, wait_until,
 };
 use billing_testkit::http::Request;
 use serde_json::Value;
@@ -19,7 +18,7 @@ use tokio::net::TcpListener;
 
 use super::http::{ask, get, value, wait_for_answer};
 use super::port::NodeSetup;
-use super::values::cluster;
+use crate::common::{TestBed, run_in};
 use crate::tls::connect_tls;
 
 const MONITORING: &str = concat!(
@@ -109,19 +108,12 @@ fn panel(title: &str, ledger: &str) -> Result<String> {
     Ok(format!("({query})"))
 }
 
-fn billingctl(folder: &Path, line: &str) -> Result<String> {
-    let mut command = Command::new(binary("billingctl")?);
-    run(command.current_dir(folder).args(line.split(' ')))?.expect(0, &[])
-}
-
 /// Starts a node with TLS and roles. Its folder has the files that `prometheus.yml` names.
 async fn secure_node(setup: &NodeSetup) -> Result<Process> {
-    billingctl(
-        setup.folder(),
-        "cluster init-tls --dir . --node 1=127.0.0.1",
-    )?;
-    let create = "token create --hashes hashes --name prometheus --roles reader";
-    let token = billingctl(setup.folder(), create)?;
+    let init = "billingctl cluster init-tls --dir . --node 1=127.0.0.1";
+    run_in(setup.folder(), init)?.expect(0, &[])?;
+    let create = "billingctl token create --hashes hashes --name prometheus --roles reader";
+    let token = run_in(setup.folder(), create)?.expect(0, &[])?;
     fs::write(setup.folder().join("prometheus.token"), token)?;
     let tls = "--cacert ca.crt --cert node-1.crt --key node-1.key";
     setup
@@ -143,22 +135,17 @@ fn secure_job(address: &str) -> Result<String> {
 }
 
 /// A worker with a database, on a cluster of its own. Returns them, and the job that scrapes it.
-async fn source_worker(
-    folder: &tempfile::TempDir,
-    provider: &Provider,
-    address: &str,
-) -> Result<(Cluster, Process, String)> {
-    let file = folder.path().join("billing.toml");
-    fs::write(folder.path().join("shop.db"), "")?;
+async fn source_worker(address: &str) -> Result<(TestBed, Process, String)> {
+    let shop = TestBed::with_http(1, &[]).await?;
+    shop.write("shop.db", "")?;
     let config = "version = 2\namounts = 'minor'\ndatabase.sqlite = 'shop.db'\n\
         owed = \"SELECT 1 AS id, 'ana' AS customer, 0 AS amount, 'EUR' AS currency\"";
-    fs::write(&file, config)?;
-    let (cluster, file) = (cluster(folder, 1).await?, file.display().to_string());
+    let file = shop.write("billing.toml", config)?;
     let flags = ["--http-listen", address, "--source", &file, "--yes"];
-    let worker = provider.worker("source", &cluster.endpoints(), &flags)?;
+    let worker = shop.start_worker("source", &flags)?;
     let job =
         format!("\n  - job_name: source\n    static_configs: [{{ targets: ['{address}'] }}]\n");
-    Ok((cluster, worker, job))
+    Ok((shop, worker, job))
 }
 
 /// Stands in for the node exporter. Serves what the package's script writes after a backup that
@@ -205,10 +192,8 @@ fn each_alert_passes_its_unit_test() -> Result<()> {
 async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
     let setup = NodeSetup::new()?;
     let _node = secure_node(&setup).await?;
-    billingctl(
-        setup.folder(),
-        "cluster issue-cert --dir . --name ana --roles reader",
-    )?;
+    let issue = "billingctl cluster issue-cert --dir . --name ana --roles reader";
+    run_in(setup.folder(), issue)?.expect(0, &[])?;
     // More unfinished handshakes than the port takes connections.
     let silent = (0..300).map(|_| std::net::TcpStream::connect(&setup.http));
     let _silent = silent.collect::<Result<Vec<_>, _>>()?;
@@ -233,11 +218,10 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     if is_missing("prometheus") || is_missing("promtool") {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let mut cluster = cluster(&folder, 3).await?;
+    let mut test = TestBed::with_http(3, &["--delay-ms", "25"]).await?;
+    let (cluster, folder) = (&test.cluster, &test.folder);
     let secure = NodeSetup::new()?;
     let _secure_node = secure_node(&secure).await?;
-    let provider = Provider::start(folder.path(), &["--delay-ms", "25"]).await?;
     let ports = free_ports(3)?;
     let [worker, webhooks, source] = [0, 1, 2].map(|nth| format!("127.0.0.1:{}", ports[nth]));
     let mut config = shipped("prometheus.yml")?.replace("127.0.0.1:8401", &worker);
@@ -246,8 +230,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     }
     config = config.replace("127.0.0.1:9100", &serve_task_metrics(folder.path()).await?);
     config += &secure_job(&secure.http)?;
-    let shop = tempfile::tempdir()?;
-    let (_shop_cluster, _source_worker, job) = source_worker(&shop, &provider, &source).await?;
+    let (_shop, _source_worker, job) = source_worker(&source).await?;
     config += &job;
     let mut prometheus = Prometheus::start(secure.folder(), &config).await?;
 
@@ -257,13 +240,9 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let attempt = lease.begin_charge(Terms::default()).await?;
     attempt.settle(Outcome::charged("first")?).await?;
 
-    let [payers, secret] =
-        ["payers.csv", "secret"].map(|name| folder.path().join(name).display().to_string());
-    let table = "customer_id,provider_customer,payment_method\n\
-                 cus-1,,pm_card_visa\n\
-                 ben,,pm_card_chargeDeclinedExpiredCard\n";
-    fs::write(&payers, table)?;
-    fs::write(&secret, "whsec_test")?;
+    let declined = "ben,,pm_card_chargeDeclinedExpiredCard";
+    let payers = test.write_payers(&["cus-1,,pm_card_visa", declined])?;
+    let secret = test.write("secret", "whsec_test")?;
     let flags = [
         ["--http-listen", &worker],
         ["--payers", &payers],
@@ -271,7 +250,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         ["--webhook-listen", &webhooks],
         ["--webhook-secret-file", &secret],
     ];
-    let _worker = provider.worker("w", &cluster.endpoints(), flags.as_flattened())?;
+    let _worker = test.start_worker("w", flags.as_flattened())?;
     prometheus
         .expect("sum(billingd_ready offset 2s) == 4")
         .await?;
@@ -316,6 +295,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         Ok(last.is_ok())
     });
     agreed.await.with_context(|| format!("{last:?}"))?;
+    let cluster = &mut test.cluster;
     let leader = cluster.wait_for_leader().await?;
     for address in [&cluster.http_address(leader), &worker] {
         check_names(folder.path(), address).await?;

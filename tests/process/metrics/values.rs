@@ -5,22 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, Outcome, SessionOptions, Terms};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, Provider, TIMEOUT, free_ports, invoice, invoices,
-};
+use billing_testkit::harness::{TIMEOUT, free_ports, invoice, invoices};
 
 use super::http::{get, value, wait_for_answer, wait_for_value};
+use crate::common::TestBed;
 
 const HOUR: Duration = Duration::from_secs(3_600);
-
-pub async fn cluster(folder: &tempfile::TempDir, nodes: usize) -> Result<Cluster> {
-    let options = ClusterOptions {
-        nodes,
-        http: true,
-        ..ClusterOptions::new(folder.path().join("cluster"))
-    };
-    Cluster::start(options).await
-}
 
 fn age(status: &str) -> String {
     format!("invoice_oldest_age_seconds{{status=\"{status}\"}}")
@@ -46,8 +36,8 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Range<SystemTime>) {
 
 #[tokio::test]
 async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let cluster = cluster(&folder, 1).await?;
+    let test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
     let (node, client) = (&cluster.http_address(1), &cluster.client);
     let due = |id, time: SystemTime| {
         let mut bill = invoice(id, "ana", 100);
@@ -92,8 +82,8 @@ async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> 
 
 #[tokio::test]
 async fn pauses_and_snapshots_are_reported() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let cluster = cluster(&folder, 1).await?;
+    let test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
     let (node, client) = (&cluster.http_address(1), &cluster.client);
     let all = r#"provider_paused{provider="*"}"#;
     client.pause_provider("acme", true, "test").await?;
@@ -118,16 +108,14 @@ async fn pauses_and_snapshots_are_reported() -> Result<()> {
 
 #[tokio::test]
 async fn a_worker_reports_its_troubles_with_provider_and_cluster() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = cluster(&folder, 1).await?;
     let faults = ["--rate", "4", "--lose-reply-every", "2"];
-    let mut provider = Provider::start(folder.path(), &faults).await?;
-    cluster.submit(invoices(100)).await?;
+    let mut test = TestBed::with_http(1, &faults).await?;
+    test.cluster.submit(invoices(100)).await?;
     let http = format!("127.0.0.1:{}", free_ports(1)?[0]);
     let flags = ["--http-listen", &http, "--session-ttl", "3s"];
-    let _worker = provider.worker("w", &cluster.endpoints(), &flags)?;
+    let _worker = test.start_worker("w", &flags)?;
     wait_for_answer(&http, "/readyz", "200 ok").await?;
-    let mut second = provider.worker("second", &cluster.endpoints(), &flags)?;
+    let mut second = test.start_worker("second", &flags)?;
     second.expect_exit(2, &["give a free HOST:PORT"]).await?;
 
     let answers = |kind| format!("gate_requests_total{{answer=\"{kind}\"}}");
@@ -135,12 +123,12 @@ async fn a_worker_reports_its_troubles_with_provider_and_cluster() -> Result<()>
     wait_for_value(&http, &answers("no_response"), 1.0).await?;
     // A shorter `Retry-After` may only lower the gate's rate.
     let refusing = "refuse_all=429&retry_after_s=2";
-    provider.call("POST /_config/faults", refusing).await?;
+    test.provider.call("POST /_config/faults", refusing).await?;
     wait_for_value(&http, "gate_pause_seconds", 0.1).await?;
-    provider.process().kill()?;
+    test.provider.process().kill()?;
     wait_for_value(&http, &answers("not_connected"), 1.0).await?;
     wait_for_value(&http, "gate_wait_seconds_total", 0.1).await?;
-    cluster.kill(1)?;
+    test.cluster.kill(1)?;
     wait_for_answer(&http, "/readyz", "503 not ready: the worker has no session").await?;
     wait_for_value(&http, "worker_sessions_lost_total", 1.0).await
 }

@@ -2,12 +2,13 @@
 //! checks. Needs `chromium` on the PATH, and the packages of package.json in NODE_PATH.
 
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::{AcquireOptions, Client, Outcome, Session, SessionOptions, Terms, v1};
+use billing_client::{Outcome, Terms, v1};
 use billing_core::{DeclineCode, Finality};
-use billing_testkit::harness::{Cluster, ClusterOptions, Provider, binary, invoice, invoices, run};
+use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
+
+use crate::common::{TestBed, Worker, run_in};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/page");
 
@@ -33,28 +34,14 @@ fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> R
 }
 
 /// Makes one attempt through the object `pi_ID`, and reports these outcomes for it.
-async fn attempt(
-    client: &Client,
-    session: &Session,
-    id: &str,
-    valid_for_ms: u64,
-    outcomes: &[Outcome],
-) -> Result<()> {
-    let lease = session.acquire(id, AcquireOptions::default()).await?;
-    let token = lease.token();
+async fn attempt(worker: &Worker, id: &str, valid_for_ms: u64, outcomes: &[Outcome]) -> Result<()> {
     let terms = v1::ChargeTerms {
         valid_for_ms,
         in_flight_max_ms: 0,
         ..(&Terms::manual()).into()
     };
-    let key = client
-        .begin_charge(id, token, Some(terms))
-        .await?
-        .attempt
-        .idempotency_key;
-    client
-        .attach_provider_object(id, token, &format!("pi_{id}"))
-        .await?;
+    let (lease, key) = worker.begin(id, Some(terms)).await?;
+    let (client, token) = (&worker.client, lease.token());
     for outcome in outcomes {
         client.settle_charge(id, token, &key, outcome).await?;
     }
@@ -67,18 +54,10 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let options = ClusterOptions {
-        nodes: 2,
-        http: true,
-        ..ClusterOptions::new(folder.path())
-    };
-    let mut cluster = Cluster::start(options).await?;
+    let mut test = TestBed::with_http(2, &[]).await?;
+    let cluster = &mut test.cluster;
     cluster.submit(invoices(60)).await?;
-    let client = cluster.client.clone();
-    let session = client
-        .open_session(SessionOptions::new("worker-1", Duration::from_secs(300)))
-        .await?;
+    let worker = Worker::start(cluster).await?;
     let unknown = || vec![Outcome::Unknown { detail: None }];
     let declined = Outcome::Declined {
         code: DeclineCode::new("expired_card")?,
@@ -96,10 +75,10 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
         cluster
             .submit([invoice(id, "cus-2", 125_050)].into_iter())
             .await?;
-        attempt(&client, &session, id, valid_for_ms, &outcomes).await?;
+        attempt(&worker, id, valid_for_ms, &outcomes).await?;
     }
     let pids = [cluster.node(1)?.pid(), cluster.node(2)?.pid()];
-    browse(&cluster, 1, "run.js", &pids.map(|pid| pid.to_string()))?;
+    browse(cluster, 1, "run.js", &pids.map(|pid| pid.to_string()))?;
     cluster.stop().await
 }
 
@@ -108,13 +87,7 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let options = ClusterOptions {
-        http: true,
-        ..ClusterOptions::new(folder.path())
-    };
-    let mut cluster = Cluster::start(options).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
+    let mut test = TestBed::with_http(3, &[]).await?;
     for (numbers, card, totals) in [
         (
             0..4,
@@ -123,17 +96,17 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
         ),
         (4..10, "pm_card_visa", "charged=6"),
     ] {
-        cluster
+        test.cluster
             .submit(invoices(numbers.end).skip(numbers.start))
             .await?;
-        let flags = ["--until-empty", "--payment-method", card];
-        let mut worker = provider.worker(card, &cluster.endpoints(), &flags)?;
-        worker.expect_exit(0, &[totals]).await?;
+        test.charge_all(&["--payment-method", card], &[totals])
+            .await?;
     }
+    let cluster = &mut test.cluster;
     let viewer = cluster.wait_for_leader().await? % 3 + 1;
     let other = viewer % 3 + 1;
     let arguments = [other.to_string(), cluster.node(other)?.pid().to_string()];
-    browse(&cluster, viewer, "faults.js", &arguments)?;
+    browse(cluster, viewer, "faults.js", &arguments)?;
     cluster.stop().await
 }
 
@@ -142,14 +115,8 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let options = ClusterOptions {
-        nodes: 1,
-        http: true,
-        ..ClusterOptions::new(folder.path())
-    };
-    let mut cluster = Cluster::start(options).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
+    let mut test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
     let declined = [("small", 5_000), ("large", 90_000)];
     for (bills, card) in [
         (&[("paid", 33_333)][..], "pm_card_visa"),
@@ -167,12 +134,10 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
                 .await?
                 .expect(0, &[])?;
         }
-        let flags = ["--until-empty", "--payment-method", card];
-        let mut worker = provider.worker(card, &cluster.endpoints(), &flags)?;
-        worker.expect_exit(0, &[]).await?;
+        test.charge_all(&["--payment-method", card], &[]).await?;
     }
-    browse(&cluster, 1, "money.js", &[])?;
-    cluster.stop().await
+    browse(cluster, 1, "money.js", &[])?;
+    test.cluster.stop().await
 }
 
 #[tokio::test]
@@ -181,11 +146,8 @@ async fn tokens_and_certificates_decide_what_a_viewer_may_do() -> Result<()> {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
-    let init = "cluster init-tls --dir tls --node 1=127.0.0.1".split(' ');
-    run(Command::new(binary("billingctl")?)
-        .args(init)
-        .current_dir(&folder))?
-    .expect(0, &[])?;
+    let init = "billingctl cluster init-tls --dir tls --node 1=127.0.0.1";
+    run_in(&folder, init)?.expect(0, &[])?;
     std::fs::write(folder.path().join("tokens"), "")?;
     let files = [
         ("cacert", "tls/ca.crt"),

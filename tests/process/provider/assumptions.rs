@@ -4,10 +4,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use billing_testkit::harness::{
-    Output, Process, Provider, Signal, TEST_KEY, TIMEOUT, binary, free_ports, run, wait_until,
+    Output, Process, Provider, Signal, TEST_KEY, TIMEOUT, free_ports, run, wait_until,
 };
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::common::command;
 
 /// The sandbox's JSON API.
 const ACME: &str = r#"
@@ -82,12 +84,9 @@ impl Sandbox {
 }
 
 fn check_at(address: &str, flags: &str) -> Result<Command> {
-    let mut command = Command::new(binary("billing-worker")?);
-    command
-        .args(["check-provider", "--provider-url"])
-        .arg(format!("http://{address}"))
-        .args(flags.split_whitespace())
-        .env("BILLING_PROVIDER_KEY", TEST_KEY);
+    let line = format!("billing-worker check-provider --provider-url http://{address} {flags}");
+    let mut command = command(&line)?;
+    command.env("BILLING_PROVIDER_KEY", TEST_KEY);
     Ok(command)
 }
 

@@ -3,14 +3,14 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use billing_testkit::harness::{Cluster, Output, Process, Provider, binary, invoice};
+use billing_testkit::harness::{Output, Process, Provider, binary, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
 use super::front::TlsProxy;
-use crate::common::one_node;
+use crate::common::start_cluster;
 
 /// Only the test's proxy knows this name.
 const PROVIDER_HOST: &str = "provider.invalid";
@@ -49,8 +49,7 @@ async fn start_proxy(front: &TlsProxy) -> Result<String> {
 
 #[tokio::test]
 async fn a_worker_charges_through_the_proxy_and_never_shows_its_password() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let provider = Provider::start(folder.path(), &[]).await?;
     let right = TlsProxy::start(provider.address(), folder.path(), PROVIDER_HOST, false).await?;

@@ -21,7 +21,7 @@ use billing_testkit::http::Request;
 use tokio::net::TcpStream;
 
 use super::front::TlsProxy;
-use crate::common::one_node;
+use crate::common::{command, one_node, python_with};
 
 const INVOICES: usize = 30;
 /// Invoices of a customer whose card is declined.
@@ -40,10 +40,9 @@ struct OtherProvider {
 impl OtherProvider {
     /// Returns `None` if localstripe cannot run.
     async fn start(folder: &Path, flags: &[&str]) -> Result<Option<OtherProvider>> {
-        let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-        if !billing_testkit::require_command(&python, &["-c", "import localstripe"]) {
+        let Some(python) = python_with("localstripe") else {
             return Ok(None);
-        }
+        };
         let port = free_ports(1)?[0];
         let mut command = Command::new(&python);
         command
@@ -200,9 +199,8 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
         charged(&books) == invoices + 1,
         "other invoices were charged, too"
     );
-    let mut reconcile = Command::new(binary("billing-worker")?);
+    let mut reconcile = command("billing-worker reconcile --since yesterday")?;
     reconcile
-        .args(["reconcile", "--since", "yesterday"])
         .args(["--endpoints", &cluster.endpoints().join(",")])
         .args(["--provider-url", &format!("http://{}", provider.address)])
         .env("BILLING_PROVIDER_KEY", KEY);

@@ -5,14 +5,14 @@ use std::{path::Path, process::Command};
 
 use anyhow::{Result, bail, ensure};
 use billing_client::v1;
-use billing_testkit::harness::{Cluster, Output, Process, Provider, binary, invoice};
+use billing_testkit::harness::{Output, Process, binary, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket},
 };
 
 use super::front::TlsProxy;
-use crate::common::one_node;
+use crate::common::{TestBed, start_cluster};
 
 /// Starts a server that gives the same response to every request. Returns its URL.
 async fn start_server(head: &str, body: &str) -> Result<String> {
@@ -66,15 +66,9 @@ async fn check(folder: &Path, endpoints: &str, case: &str) -> Result<()> {
 #[tokio::test]
 async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_pending()
 -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let file = |name: &str, text: &str| -> Result<String> {
-        let path = folder.path().join(name);
-        std::fs::write(&path, text)?;
-        Ok(path.display().to_string())
-    };
-    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
+    let mut test = TestBed::start(&[]).await?;
+    let (cluster, provider, folder) = (&test.cluster, &test.provider, &test.folder);
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
-    let provider = Provider::start(folder.path(), &[]).await?;
     let plain = format!("http://{}", provider.address());
 
     let login_page = "<html>Please log in here</html>";
@@ -104,9 +98,9 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
     let no_tls = plain.replace("http", "https");
     let needs_tls = secure.replace("https", "http");
     let with_key = "https://sk_test_hidden@localhost";
-    let empty = file("empty.key", "\n")?;
-    let two_keys = file("two.key", "sk_test_hidden\nsk_test_hidden2\n")?;
-    let no_pem = file("ca.txt", "not a certificate")?;
+    let empty = test.write("empty.key", "\n")?;
+    let two_keys = test.write("two.key", "sk_test_hidden\nsk_test_hidden2\n")?;
+    let no_pem = test.write("ca.txt", "not a certificate")?;
     let absent = folder.path().join("absent").display().to_string();
 
     // Exit code 1: the worker asked the provider and cannot use it. 2: it refused its settings and
@@ -157,13 +151,12 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
     let good = format!("good | {secure} | test | --provider-ca {ca} | 0 |");
     check(folder.path(), &endpoints, &good).await?;
     assert_eq!(provider.charged().await?, 1);
-    cluster.stop().await
+    test.cluster.stop().await
 }
 
 #[tokio::test]
 async fn an_account_that_cannot_charge_ends_the_run_and_fails_no_invoice() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path().join("cluster"))).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let error = r#"{"error":{"type":"invalid_request_error","code":"testmode_charges_only"}}"#;
     let url = start_server("400 Bad Request\r\nConnection: close", error).await?;

@@ -8,18 +8,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{Cluster, Provider, binary, invoices, run};
+use billing_testkit::harness::{Provider, binary, invoices, run};
 use billing_testkit::require_command;
 use serde_json::Value;
 
-use crate::common::one_node;
+use crate::common::{command, python_with, start_cluster};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
-
-fn python_with(modules: &str) -> Option<String> {
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    require_command(&python, &["-c", &format!("import {modules}")]).then_some(python)
-}
 
 fn has_node_library() -> bool {
     require_command("node", &["-e", "require.resolve('stripe')"])
@@ -27,9 +22,8 @@ fn has_node_library() -> bool {
 
 /// The command line up to `--`.
 fn verdict(folder: &Path, flags: &str) -> Result<Command> {
-    let mut command = Command::new(binary("billing-sandbox")?);
-    command.current_dir(folder).args(["verdict", "--slow=0s"]);
-    command.args(flags.split_whitespace()).arg("--");
+    let mut command = command(&format!("billing-sandbox verdict --slow=0s {flags} --"))?;
+    command.current_dir(folder);
     Ok(command)
 }
 
@@ -111,8 +105,7 @@ fn billingd_cures_a_node_job_that_charges_with_one_request() -> Result<()> {
 
 #[tokio::test]
 async fn billing_worker_charges_once_even_after_its_keys_expire() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(one_node(folder.path())).await?;
+    let (folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit(invoices(20)).await?;
     let mut command = verdict(folder.path(), "-o json --expire-keys --overlap 1s")?;
     command
