@@ -18,18 +18,34 @@ use prost_types::{
 const REWRITE: &str = "make debug && UPDATE_GOLDEN=1 cargo test --locked --test reference";
 
 #[test]
-fn the_pages_of_the_api_are_current() -> Result<()> {
+fn the_api_page_is_current() -> Result<()> {
     let set = FileDescriptorSet::decode(DESCRIPTORS)?;
-    let files = proto_files(&set);
-    check("api.md", &api(&files))?;
-    check("errors.md", &errors(&files)?)
+    check("api.md", &api(&proto_files(&set)))
 }
 
 #[test]
-fn the_pages_of_the_programs_are_current() -> Result<()> {
-    check("configuration.md", &configuration()?)?;
-    check("billingctl.md", &billingctl()?)?;
-    check("worker.md", &worker()?)?;
+fn the_errors_page_is_current() -> Result<()> {
+    let set = FileDescriptorSet::decode(DESCRIPTORS)?;
+    check("errors.md", &errors(&proto_files(&set))?)
+}
+
+#[test]
+fn the_configuration_page_is_current() -> Result<()> {
+    check("configuration.md", &configuration()?)
+}
+
+#[test]
+fn the_billingctl_page_is_current() -> Result<()> {
+    check("billingctl.md", &billingctl()?)
+}
+
+#[test]
+fn the_worker_page_is_current() -> Result<()> {
+    check("worker.md", &worker()?)
+}
+
+#[test]
+fn the_sandbox_page_is_current() -> Result<()> {
     check("sandbox.md", &sandbox()?)
 }
 

@@ -50,8 +50,8 @@ async fn wait_for_counts(
     counted.with_context(|| format!("leases, waiters, sessions: {last:?}"))
 }
 
-/// Opens sessions with leases on a runtime of their own. Their keep-alives end with that runtime, as
-/// if their process had died.
+/// Opens sessions with leases on a runtime of their own. Their keep-alives end with that runtime,
+/// as if their process had died.
 fn open_dead_sessions(endpoint: &str) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async {
@@ -139,7 +139,7 @@ async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Res
         wait_for_counts(&mut cluster, what, |_, waiters, _| waiters >= queued).await?;
     }
 
-    // Their leases must expire while the queue is served.
+    // Their leases must expire while the node is busy with the queue and the load.
     let endpoint = cluster.endpoint(1);
     tokio::task::spawn_blocking(move || open_dead_sessions(&endpoint)).await??;
     check_lease(&client, &held).await?;

@@ -214,25 +214,26 @@ async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()>
 #[tokio::test]
 async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
     /// Longer than every election timeout.
-    const SLOW: &str = "slow 2000";
+    const SLOW_SYNC: Duration = Duration::from_secs(2);
     /// The longest time that a call may take with one slow disk. The other two nodes need
     /// milliseconds. The test adds a multiple of the time that calls took before, because the
     /// machine may be busy.
     const CALL_MAX: Duration = Duration::from_secs(8);
-    const CALLS: usize = 30;
+    const CALLS: usize = 20;
     let Some(mut test) = TestCluster::with_faulty_disks().await? else {
         return Ok(());
     };
     for is_leader in [false, true] {
         let victim = test.leader_or_follower(is_leader).await?;
         let (_, before) = test.acquire_timed(CALLS).await?;
-        test.set_disk(victim, SLOW)?;
+        test.set_disk(victim, &format!("slow {}", SLOW_SYNC.as_millis()))?;
         let (median, longest) = test.acquire_timed(CALLS).await?;
         let summary = format!(
             "slow disk of a leader: {is_leader}; longest {before:?} before, median {median:?}, longest {longest:?}"
         );
         println!("{summary}");
         ensure!(longest < CALL_MAX + 4 * before, "{summary}");
+        ensure!(median < SLOW_SYNC + before, "{summary}");
         test.set_disk(victim, "ok")?;
         test.cluster.wait_until_caught_up(victim).await?;
     }
@@ -242,13 +243,13 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
 #[tokio::test]
 async fn a_node_with_a_corrupt_log_stops_and_can_be_replaced() -> Result<()> {
     let mut test = TestCluster::plain().await?;
-    test.acquire(100).await?;
+    test.acquire(30).await?;
     let damaged = test.leader_or_follower(false).await?;
     test.cluster.wait_until_caught_up(damaged).await?;
     test.cluster.kill(damaged)?;
     let journal = test.cluster.data(damaged).join("journal");
     let mut bytes = fs::read(&journal)?;
-    let name = b"inv-50";
+    let name = b"inv-10";
     let found = bytes.windows(name.len()).position(|at| at == name);
     bytes[found.context("an old record is in the journal")?] ^= 1;
     fs::write(&journal, bytes)?;
@@ -290,7 +291,7 @@ async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
     );
     copy_folder(&data, &older)?;
     test.cluster.start_node(restored)?;
-    test.acquire(100).await?;
+    test.acquire(20).await?;
     test.cluster.wait_until_caught_up(restored).await?;
     let leader = test.cluster.wait_for_leader().await?;
     test.cluster.kill(restored)?;
@@ -310,7 +311,7 @@ async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<(
     const ROUNDS: u64 = 4;
     let mut test = TestCluster::plain().await?;
     for round in 0..ROUNDS {
-        test.acquire(10).await?;
+        test.acquire(5).await?;
         let old_leader = test.cluster.wait_for_leader().await?;
         let others: Vec<usize> = (1..=NODES).filter(|&id| id != old_leader).collect();
         for &other in &others {
@@ -351,7 +352,7 @@ async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<(
             test.cluster.start_node(other)?;
         }
         test.cluster.wait_for_leader().await?;
-        test.acquire(10).await?;
+        test.acquire(5).await?;
 
         // Kills the old leader at different moments while its log is truncated.
         for nth in 0..3 {

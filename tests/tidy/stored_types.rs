@@ -58,18 +58,21 @@ fn released_types_are_stored_as_before() -> anyhow::Result<()> {
 
 #[test]
 fn only_a_last_variant_or_a_skipped_field_may_be_added() {
-    for (released, now, allowed) in [
-        ("enum E { A }", "pub enum E {\n A,\n B,", true),
-        ("enum E { A }", "pub enum E {\n B,\n A,", false),
-        ("enum E { A }", "pub enum E {\n A(u8),", false),
-        (
-            "struct S { a: u8 }",
-            "struct S {\n pub a: u8,\n #[serde(skip)]\n b: u8,",
-            true,
-        ),
-        ("struct S { a: u8 }", "struct S {\n a: u8,\n b: u8,", false),
-    ] {
-        let types = stored_types(&format!("#[derive(Serialize)]\n{now}\n}}"));
-        assert_eq!(keeps(released, &types[0]), allowed, "{now}");
-    }
+    let allowed = |released, now: &str| {
+        keeps(
+            released,
+            &stored_types(&format!("#[derive(Serialize)]\n{now}\n}}"))[0],
+        )
+    };
+    assert!(allowed("enum E { A }", "pub enum E {\n A,\n B,"));
+    assert!(!allowed("enum E { A }", "pub enum E {\n B,\n A,"));
+    assert!(!allowed("enum E { A }", "pub enum E {\n A(u8),"));
+    assert!(allowed(
+        "struct S { a: u8 }",
+        "struct S {\n pub a: u8,\n #[serde(skip)]\n b: u8,"
+    ));
+    assert!(!allowed(
+        "struct S { a: u8 }",
+        "struct S {\n a: u8,\n b: u8,"
+    ));
 }

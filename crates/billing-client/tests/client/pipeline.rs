@@ -107,7 +107,6 @@ async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow
 async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
     let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;
-
     let session = session_with_ttl(&client, 5 * SECOND).await?;
     // Far more than may be unanswered at once, and the node answers none of them.
     fake.fail_always("GetLease", Some(Fault::Hang));
