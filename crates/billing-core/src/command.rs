@@ -1,10 +1,11 @@
-//! The commands of the ledger, and what a node must know about each before it proposes it. Each
-//! field checks its bounds when it is created. The Raft log stores commands, so a released one never
-//! changes: a new field needs a new command.
+//! The commands of the ledger. Each field checks its bounds when it is created. The Raft log stores
+//! commands, so a released one never changes: a new field needs a new command.
 
+mod debts;
 mod facts;
 mod older_form;
 mod orders;
+mod table;
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -15,9 +16,8 @@ use crate::ids::*;
 #[cfg(doc)]
 use crate::limits::ALL_PROVIDERS;
 use crate::limits::RETRY_WAITS_MAX;
-use Work::{New, Ongoing};
-use facts::command_table;
 
+pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
@@ -81,193 +81,12 @@ pub enum Command {
     BeginPayment(BeginPayment),
     RequestCharge(Box<RequestCharge>),
     OpenCustomerAttempt(OpenCustomerAttempt),
-}
-
-const NONE: FencingToken = FencingToken::NONE;
-
-// One row for each command. `facts.rs` explains the columns.
-command_table! {
-    Bootstrap(_) {
-        release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    Restore(_) {
-        release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    OpenSession(it) {
-        release: 1, work: New, calls: ["OpenSession" => Worker],
-        token: NONE, reads: (), sessions: it.session,
-    }
-    KeepAlive(it) {
-        release: 1, work: Ongoing, calls: ["KeepAlive" => Worker],
-        token: NONE, reads: (), sessions: it.session,
-    }
-    CloseSession(it) {
-        release: 1, work: Ongoing, calls: ["CloseSession" => Worker],
-        token: NONE, reads: (), sessions: it.session,
-    }
-    AcquireLease(it) {
-        release: 1, work: New, calls: ["AcquireLease" => Worker],
-        token: NONE, reads: it.invoice, sessions: it,
-    }
-    WithdrawWaiter(it) {
-        release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: it.session,
-    }
-    RenewLease(it) {
-        release: 1, work: Ongoing, calls: ["RenewLease" => Worker],
-        token: it.token, reads: it.invoice, sessions: (),
-    }
-    // An archived invoice has no lease, so a release reads no record.
-    ReleaseLease(it) {
-        release: 1, work: Ongoing, calls: ["ReleaseLease" => Worker],
-        token: it.token(), reads: (), sessions: it,
-    }
-    ClaimInvoices(it) {
-        release: 1, work: New, calls: ["ClaimInvoices" => Worker],
-        token: NONE, reads: (), sessions: it.session,
-    }
-    SubmitInvoice(it) {
-        release: 1, work: New, calls: [],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    CancelInvoice(it) {
-        release: 1, work: Ongoing, calls: ["CancelInvoice" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    RequeueInvoice(it) {
-        release: 1, work: Ongoing, calls: ["RequeueInvoice" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    BeginCharge(it) {
-        release: 1, work: New, calls: ["BeginCharge" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
-    }
-    AttachProviderObject(it) {
-        release: 1, work: Ongoing, calls: ["AttachProviderObject" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
-    }
-    SettleCharge(it) {
-        release: it.outcome.min_release(), work: Ongoing, calls: ["SettleCharge" => Gate],
-        token: it.token_needed(), reads: it.invoice, sessions: (),
-    }
-    // The verdict "not charged" allows a new charge without proof.
-    ResolveCharge(it) {
-        release: 1, work: Ongoing,
-        calls: ["ResolveCharge" => NamedGate, "ResolveCharge with not_charged" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    ForceRelease(it) {
-        release: 1, work: Ongoing, calls: ["ForceRelease" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    PauseProvider(_) {
-        release: 1, work: Ongoing, calls: ["PauseProvider" => Operator],
-        token: NONE, reads: (), sessions: (),
-    }
-    AllowCharges(_) {
-        release: 1, work: Ongoing, calls: ["AllowCharges" => Operator],
-        token: NONE, reads: (), sessions: (),
-    }
-    Tick {
-        release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    AcquireLeases(it) {
-        release: 1, work: New, calls: ["AcquireLeases" => Worker],
-        token: NONE, reads: *it, sessions: it,
-    }
-    RenewLeases(it) {
-        release: 1, work: Ongoing, calls: ["RenewLeases" => Worker],
-        token: NONE, reads: *it, sessions: (),
-    }
-    ReleaseLeases(it) {
-        release: 1, work: Ongoing, calls: ["ReleaseLeases" => Worker],
-        token: NONE, reads: (), sessions: it,
-    }
-    BootstrapWithin(_) {
-        release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    SubmitOrCorrect(it) {
-        release: 2, work: New, calls: ["SubmitInvoices" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    PostponeInvoice(it) {
-        release: 2, work: Ongoing, calls: ["PostponeInvoice" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
-    }
-    // `billing-worker` sends it when the payers file changes. Without `only_waiting` it requeues.
-    RetryInvoice(it) {
-        release: 2, work: Ongoing,
-        calls: ["RetryInvoice" => Gate, "RetryInvoice without only_waiting" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    MarkInvoicePaid(it) {
-        release: 2, work: Ongoing, calls: ["MarkInvoicePaid" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    WithdrawInvoice(it) {
-        release: 2, work: Ongoing, calls: ["WithdrawInvoice" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    StrikePayment(it) {
-        release: 2, work: Ongoing, calls: ["StrikePayment" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    ForgetObject(it) {
-        release: 2, work: Ongoing, calls: ["ForgetProviderObject" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    // The method `PauseProvider` sends it too.
-    PauseCharges(_) {
-        release: 2, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    FinishUpgrade(it) {
-        release: it.release.max(2), work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    // Its command reads the records once they are in memory.
-    WithRecords(it) {
-        release: it.command.min_release().max(2), work: it.command.work(), calls: [],
-        token: it.command.token_needed(), reads: (), sessions: it.command,
-    }
-    StartRelease(it) {
-        release: it.release.max(3), work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: (),
-    }
-    // A payment is recorded from every client, also with a wrong token.
-    RecordEntry(it) {
-        release: 3, work: Ongoing,
-        calls: [
-            "RecordEntry" => Gate,
-            "RecordEntry by hand" => NamedGate,
-            "RecordEntry of a dispute" => NamedGate
-        ],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
-    ReportRow(it) {
-        release: 3, work: if it.closed { Ongoing } else { New }, calls: ["ReportRows" => NamedGate],
-        token: NONE, reads: it.submit.invoice, sessions: (),
-    }
-    ClaimWork(it) {
-        release: 3, work: New, calls: ["ClaimWork" => Worker],
-        token: NONE, reads: (), sessions: it.claim.session,
-    }
-    BeginPayment(it) {
-        release: 3, work: New, calls: ["BeginPayment" => Gate],
-        token: it.begin.token, reads: it.begin.invoice, sessions: (),
-    }
-    RequestCharge(it) {
-        release: 3, work: New, calls: ["RequestCharge" => NamedGate],
-        token: NONE, reads: it.submit.invoice, sessions: (),
-    }
-    OpenCustomerAttempt(it) {
-        release: 3, work: New, calls: ["OpenCustomerAttempt" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
-    }
+    StateDebt(Box<StateDebt>),
+    RecordMoney(Box<RecordMoney>),
+    CancelDebt(CancelDebt),
+    HoldInvoice(HoldInvoice),
+    SplitPayment(SplitPayment),
+    RegisterSource(RegisterSource),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.
@@ -409,10 +228,17 @@ pub enum ReleaseLease {
 }
 
 impl ReleaseLease {
+    fn min_release(&self) -> u32 {
+        match self {
+            Self::ByToken { invoice, .. } => invoice.min_release(),
+            Self::BySeq { .. } => 1,
+        }
+    }
+
     fn token(&self) -> FencingToken {
         match self {
             Self::ByToken { token, .. } => *token,
-            Self::BySeq { .. } => NONE,
+            Self::BySeq { .. } => FencingToken::NONE,
         }
     }
 }
@@ -505,7 +331,7 @@ impl RecordEntry {
             at: None,
             test: false,
             key: None,
-            token: NONE,
+            token: FencingToken::NONE,
             dispute: None,
         }
     }
@@ -669,7 +495,9 @@ impl SettleCharge {
             | Outcome::Pending { .. }
             | Outcome::Unknown { .. } => self.token,
             // The ledger records a payment from every client, also with a wrong token.
-            Outcome::Charged(_) | Outcome::LookedUp(Some(_)) | Outcome::Cancelled { .. } => NONE,
+            Outcome::Charged(_) | Outcome::LookedUp(Some(_)) | Outcome::Cancelled { .. } => {
+                FencingToken::NONE
+            }
         }
     }
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
-use crate::ids::{AmountMinor, Reference, SourceId, WallTime};
+use crate::ids::{AmountMinor, InvoiceId, Reference, SourceId, WallTime};
 
 /// What an entry records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +84,10 @@ pub(crate) enum Doubt {
     /// This ledger charged less than is due, so a restore has lost a transfer or a credit note. Ends
     /// when nothing is due.
     Short,
+    /// It has waited for another owner, customer or currency than the one that was stated.
+    OtherDebt,
+    /// This ledger charged more than the debt, so a restore may have lost a correction.
+    AboveDebt,
 }
 
 /// What the user's table says about an invoice that comes from it.
@@ -142,6 +146,9 @@ pub struct Balance {
     pub due: u64,
     /// What the customer has paid too much and not got back.
     pub to_refund: u64,
+    /// The part of the debt that no entry covers, although this ledger charged all that was due. A
+    /// restore has lost a transfer or credit note. It is never charged.
+    pub gap: u64,
 }
 
 /// A line of a balance.
@@ -166,4 +173,8 @@ pub struct EntryView {
     pub doubtful: bool,
     /// The amount of the invoice's row counts this payment.
     pub counted_by_source: bool,
+    /// The part that an operator has given to other invoices.
+    pub moved: u64,
+    /// For the share of a payment: the invoice on which that payment is recorded.
+    pub split_from: Option<InvoiceId>,
 }

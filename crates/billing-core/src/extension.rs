@@ -12,9 +12,10 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::debt::{Awaited, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::{Decision, Entry, Row};
-use crate::ids::{AmountMinor, ObjectId};
-use crate::order::{BeforeCustomer, Order};
+use crate::ids::{AmountMinor, ObjectId, RetryInMs};
+use crate::order::{BeforeCustomer, EarlyAttempts, Order};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {
@@ -88,6 +89,15 @@ extension! {
         order: Box<Order> = 5, since 3;
         /// Set while a customer attempt is unresolved.
         before_customer: BeforeCustomer = 6, since 3;
+        stated: Stated = 7, since 4;
+        /// Set until the first statement, if an entry, a hold or a cancellation came before it.
+        awaited: Box<Awaited> = 8, since 4;
+        /// Why a worker has cancelled or postponed the invoice.
+        stop_reason: StopReason = 9, since 4;
+        /// See [`crate::Balance::gap`].
+        gap: AmountMinor = 10, since 4;
+        sharing: Box<Sharing> = 11, since 4;
+        early_attempts: EarlyAttempts = 12, since 4;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -104,6 +114,8 @@ extension! {
         by_customer: () = 2, since 3;
         /// With `by_customer`: the customer has begun a bank debit.
         debit_running: () = 3, since 3;
+        /// A withdrawn attempt was declined: the wait after its end, or None for no further attempt.
+        wait_after_decline: Option<RetryInMs> = 4, since 4;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }
@@ -116,6 +128,7 @@ extension! {
         live: () = 1, since 3;
         /// An attempt in test mode has begun at a provider.
         tested: () = 2, since 3;
+        sources: Vec<RegisteredSource> = 3, since 4;
     }
 }
 

@@ -35,6 +35,23 @@ fn is_readable(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }
 
+/// "RE 17" and "RE 17 " look the same, and as two invoices of 80 they would take 160. So an id has
+/// no space at either end and no invisible character.
+fn is_invoice_id(text: &str) -> bool {
+    let is_invisible = |letter| {
+        matches!(
+            letter,
+            '\u{ad}' // The soft hyphen.
+                | '\u{61c}' | '\u{200b}'..='\u{200f}' // Marks without a width.
+                | '\u{2028}'..='\u{202e}' // Line breaks and changes of direction.
+                | '\u{2060}'..='\u{206f}' // Joiners and isolates.
+                | '\u{feff}' // The byte order mark.
+                | char::REPLACEMENT_CHARACTER // A letter that a wrong encoding has lost.
+        )
+    };
+    is_word(text) || (is_readable(text) && text.trim() == text && !text.contains(is_invisible))
+}
+
 fn is_ledger_id(text: &str) -> bool {
     // No dot, because a dot separates the parts of an idempotency key.
     text.bytes()
@@ -111,8 +128,8 @@ macro_rules! text_id {
 }
 
 text_id!(
-    /// Identifies an invoice. Chosen by the caller.
-    InvoiceId, "invoice_id", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
+    /// Identifies an invoice. Chosen by the caller, and compared byte for byte.
+    InvoiceId, "invoice_id", TEXT_BYTES_MAX, is_invoice_id, "1..=128 bytes of visible text without a space at either end"
 );
 text_id!(
     CustomerId,
@@ -178,6 +195,14 @@ text_id!(
     /// The provider's id of a payment method.
     MethodId, "payment_method", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
 );
+
+impl InvoiceId {
+    /// The first release whose nodes and workers can read this id and its idempotency keys.
+    #[must_use]
+    pub fn min_release(&self) -> u32 {
+        if is_word(&self.0) { 1 } else { 4 }
+    }
+}
 
 impl Actor {
     /// The actor of changes that time alone causes: expired leases, grants to waiters, reviews.
@@ -532,6 +557,9 @@ impl Stamp {
 
 /// `<ledger id>.<attempt number>.<invoice id>`: the ledger issues one per charge attempt. The
 /// provider gets it with a suffix: `:create`, `:confirm` or `:cancel`.
+///
+/// A key goes into an HTTP header. So an id with a space or a letter outside ASCII is written in
+/// base64url, and a `u` after the number marks that: `shop.1u.TsK6IDE3` is a key of `Nº 17`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IdempotencyKey {
     pub ledger: LedgerId,
@@ -550,6 +578,13 @@ impl IdempotencyKey {
         };
         let (ledger, rest) = text.split_once('.').ok_or_else(out)?;
         let (number, invoice) = rest.split_once('.').ok_or_else(out)?;
+        let (number, invoice, encoded) = match number.strip_suffix('u') {
+            Some(number) => (number, from_base64(invoice).ok_or_else(out)?.into(), true),
+            None => (number, Cow::Borrowed(invoice), false),
+        };
+        if encoded == is_word(&invoice) {
+            return Err(out());
+        }
         // Each key has one spelling: "+1" and "01" would parse as numbers, but were never issued.
         if number.starts_with('0') || !number.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(out());
@@ -561,7 +596,7 @@ impl IdempotencyKey {
                 .ok()
                 .and_then(|n| AttemptNumber::new(n).ok())
                 .ok_or_else(out)?,
-            invoice: InvoiceId::new(invoice).map_err(|_| out())?,
+            invoice: InvoiceId::new(&invoice).map_err(|_| out())?,
         })
     }
 }
@@ -575,7 +610,12 @@ impl std::str::FromStr for IdempotencyKey {
 
 impl fmt::Display for IdempotencyKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.ledger, self.number, self.invoice)
+        let (ledger, number, invoice) = (&self.ledger, self.number, self.invoice.as_str());
+        if is_word(invoice) {
+            write!(f, "{ledger}.{number}.{invoice}")
+        } else {
+            write!(f, "{ledger}.{number}u.{}", to_base64(invoice))
+        }
     }
 }
 
@@ -598,6 +638,33 @@ impl<'de> Deserialize<'de> for IdempotencyKey {
     }
 }
 
+const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Without padding.
+fn to_base64(text: &str) -> String {
+    let byte = |at: usize| usize::from(text.as_bytes().get(at).copied().unwrap_or(0));
+    let digit = |bit: usize| {
+        let pair = byte(bit / 8) << 8 | byte(bit / 8 + 1);
+        char::from(BASE64_URL[(pair >> (10 - bit % 8)) & 63])
+    };
+    (0..text.len() * 8).step_by(6).map(digit).collect()
+}
+
+/// Accepts only what `to_base64` writes.
+fn from_base64(digits: &str) -> Option<String> {
+    let digit = |at: usize| {
+        let letter = digits.as_bytes().get(at)?;
+        BASE64_URL.iter().position(|known| known == letter)
+    };
+    let byte = |bit: usize| {
+        let pair = digit(bit / 6)? << 6 | digit(bit / 6 + 1)?;
+        u8::try_from((pair >> (4 - bit % 6)) & 255).ok()
+    };
+    let bytes = (0..digits.len() * 6 / 8).map(|at| byte(at * 8));
+    let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
+    (to_base64(&text) == digits).then_some(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -615,14 +682,18 @@ mod tests {
         for bad in [
             String::new(),
             "a".repeat(129),
-            "a b".into(),
-            "ü".into(),
+            "ü".repeat(65),
+            " a".into(),
+            "a\u{a0}".into(),
+            "\u{feff}a".into(),
+            "a\u{202e}b".into(),
+            "N\u{fffd} 17".into(),
             "a\n".into(),
         ] {
             let refused = InvoiceId::new(&bad).map_err(|out| out.to_string());
             assert_eq!(
                 refused,
-                Err("invoice_id must be 1..=128 printable ASCII characters without spaces".into()),
+                Err("invoice_id must be 1..=128 bytes of visible text without a space at either end".into()),
                 "{bad:?}"
             );
         }
@@ -660,13 +731,25 @@ mod tests {
 
     #[test]
     fn a_key_reads_back_as_it_was_written_and_has_one_spelling() {
-        let key = IdempotencyKey {
-            ledger: LedgerId::new("prod-eu").unwrap(),
-            number: AttemptNumber::new(3).unwrap(),
-            invoice: InvoiceId::new("2026.11/inv.7").unwrap(),
+        let key = |ledger: &str, number, invoice: &str| IdempotencyKey {
+            ledger: LedgerId::new(ledger).unwrap(),
+            number: AttemptNumber::new(number).unwrap(),
+            invoice: InvoiceId::new(invoice).unwrap(),
         };
-        assert_eq!(key.to_string(), "prod-eu.3.2026.11/inv.7");
-        assert_eq!(IdempotencyKey::parse(&key.to_string()), Ok(key));
+        for (invoice, text, release) in [
+            ("2026.11/inv.7", "prod-eu.3.2026.11/inv.7", 1),
+            ("TsK6IDE3", "prod-eu.3.TsK6IDE3", 1),
+            ("Nº 17", "prod-eu.3u.TsK6IDE3", 4),
+            ("RE 2026/17", "prod-eu.3u.UkUgMjAyNi8xNw", 4),
+            ("ü", "prod-eu.3u.w7w", 4),
+        ] {
+            let key = key("prod-eu", 3, invoice);
+            assert_eq!(key.to_string(), text);
+            assert_eq!(key.invoice.min_release(), release);
+            assert_eq!(IdempotencyKey::parse(text), Ok(key));
+        }
+        let longest = key(&"l".repeat(32), 1_000_000, &"ü".repeat(64));
+        assert!(format!("{longest}{KEY_SUFFIX}").len() <= KEY_BYTES_MAX);
         for bad in [
             "",
             "prod",
@@ -677,6 +760,11 @@ mod tests {
             "prod.1000001.i",
             "pr od.1.i",
             "prod.1.",
+            "prod.1.Nº 17",
+            "prod.1u.aQ", // "i" needs no encoding.
+            "prod.1u.w7x",
+            "prod.1u.w7w=",
+            "prod.u.w7w",
         ] {
             assert!(IdempotencyKey::parse(bad).is_err(), "{bad:?}");
         }

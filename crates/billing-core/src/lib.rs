@@ -10,6 +10,7 @@ mod table;
 
 pub mod command;
 pub mod currency;
+pub mod debt;
 pub mod entry;
 pub mod extension;
 #[cfg(any(test, fuzzing))]
@@ -27,6 +28,7 @@ mod status;
 
 pub use command::*;
 pub use currency::Currency;
+pub use debt::{Awaited, NextStep, NextStepKind, Owner, RegisteredSource, Stated, StopReason};
 pub use entry::{Balance, EntryKind, EntryView};
 pub use ids::*;
 pub use ledger::audit::{

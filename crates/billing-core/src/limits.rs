@@ -56,6 +56,17 @@ pub const PENDING_MS_MAX: u64 = 30 * DAY_MS;
 pub const DETAILS_BYTES_MAX: usize = 4_096;
 /// Failed attempts after which no request gets another one, until an operator requeues the invoice.
 pub const REQUEST_DECLINES_MAX: u32 = RETRY_WAITS_MAX as u32 + 1;
+/// Declined attempts ahead of the schedule after which a request no longer skips a wait. One card
+/// then stays below ten declines a day, and seven scheduled retries remain.
+pub const EARLY_ATTEMPTS_MAX: u32 = 8;
+/// How often the banks allow a returned debit to be presented again.
+pub const DEBIT_REPEATS_MAX: usize = 2;
+/// Listed invoices that one payment stops. No more ids fit into a value of Stripe's metadata.
+pub const LISTED_ASKED_MAX: usize = 250;
+/// Other invoices that one report of a payment lists. A repeat can list more.
+pub const LISTED_INVOICES_MAX: usize = 16;
+/// Names of sources that are tied to a table.
+pub const SOURCES_MAX: usize = 256;
 /// Declined payment methods of an order. The oldest one that no bank has declined is forgotten.
 pub const METHOD_DECLINES_MAX: usize = REQUEST_DECLINES_MAX as usize + 4;
 /// How long the customer has to pay, from the last request for the payment form.
@@ -145,6 +156,7 @@ const _: () = assert!(
 );
 const _: () = assert!(AUDIT_RECORDS_MAX >= 2 * AUDIT_CHUNK_RECORDS);
 const _: () = assert!(
-    LEDGER_ID_BYTES_MAX + 1 + 7 + 1 + TEXT_BYTES_MAX + KEY_SUFFIX.len() <= KEY_BYTES_MAX,
+    LEDGER_ID_BYTES_MAX + 1 + 7 + 2 + (TEXT_BYTES_MAX * 4).div_ceil(3) + KEY_SUFFIX.len()
+        <= KEY_BYTES_MAX,
     "the longest key with its suffix must be one that a provider accepts"
 );

@@ -49,6 +49,15 @@ pub struct MethodDecline {
     pub retry_at: Option<ClusterTime>,
 }
 
+/// The attempts that an application has asked for before the schedule's wait was over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyAttempts {
+    /// How many of them were declined.
+    pub declined: u32,
+    /// Whether the newest request is one of them, and is not counted in `declined`.
+    pub is_pending: bool,
+}
+
 /// The state that returns when a customer attempt ends unpaid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeforeCustomer {

@@ -76,7 +76,7 @@ pub enum Rejection {
     #[error("invoice {invoice} was never submitted, so it cannot be charged")]
     NotSubmitted { invoice: InvoiceId },
     #[error(
-        "invoice {invoice} was submitted with {field} {recorded}, not {presented}; its amount and due date can be corrected until the first charge attempt"
+        "invoice {invoice} was submitted with {field} {recorded}, not {presented}; only its owner can correct it, under the same id"
     )]
     SubmittedOtherwise {
         invoice: InvoiceId,

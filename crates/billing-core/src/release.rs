@@ -15,8 +15,8 @@ pub struct Formats {
     pub ledger: u16,
 }
 
-/// Release 1 first. Lower format numbers were never released. The formats and rules of these
-/// releases are frozen: a change needs a new entry.
+/// Release 1 first. Lower format numbers were never released. The formats and rules of releases
+/// 1 to 3 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -33,10 +33,18 @@ const RELEASES: &[Formats] = &[
         log_entry: 6,
         ledger: 7,
     },
+    // 4: version 0.4. Owners and corrections of debts, money before its debt, shared payments.
+    Formats {
+        log_entry: 7,
+        ledger: 8,
+    },
 ];
 
 /// The first release in which an invoice has a balance.
 pub const BALANCES: u32 = 3;
+
+/// The first release in which a debt has an owner.
+pub const DEBTS: u32 = 4;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

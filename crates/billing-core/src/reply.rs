@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::command::{ProviderAccount, Terms};
 use crate::currency::Currency;
+use crate::debt::{NextStep, Stated, StopReason};
 use crate::entry::{Balance, EntryView};
 use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
@@ -296,6 +297,15 @@ pub struct InvoiceView {
     pub order: Option<OrderView>,
     /// Set while a customer attempt is unresolved: the time until a worker looks at it.
     pub customer_wait_ms: Option<u64>,
+    /// None: no owner has stated the debt.
+    pub stated: Option<Stated>,
+    /// An entry, a hold or a cancellation waits for the first statement.
+    pub awaits_debt: bool,
+    /// Why a worker has cancelled or postponed the invoice.
+    pub stop_reason: Option<StopReason>,
+    /// The last open amount of its row.
+    pub row_open: Option<AmountMinor>,
+    pub next_step: Option<NextStep>,
 }
 
 /// A provider object that a worker must cancel.

@@ -256,6 +256,22 @@ mod switch {
 
         /// A FAILED invoice is FAILED again after a customer attempt without a payment.
         EarlierStateReturnsAfterCustomer,
+
+        // Debts.
+        /// An application's correction counts only if it names the present revision.
+        CorrectionNamesRevision,
+        /// An entry for an unknown id waits for its debt.
+        MoneyWaitsForDebt,
+        /// The difference between a debt and our own payment from before a restore is not due.
+        GapNeverCharged,
+        /// A source cannot report the invoice of another source.
+        SourceKeepsItsInvoices,
+        /// A payment that may be meant for other invoices too puts them into REVIEW.
+        SharedPaymentReviewed,
+        /// An attempt that an application asks for ahead of the schedule uses up no scheduled one.
+        RequestsSpareSchedule,
+        /// The decline of a withdrawn attempt decides about the next attempt.
+        WithdrawnDeclineCounts,
     }
 
     #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 
 #[cfg(doc)]
 use super::Command;
-use super::{AcquireLease, ReleaseLease, RenewLease, Requester};
+use super::{AcquireLease, ReleaseLease, RenewLease, Requester, SplitPayment};
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
 /// Who may send a command to a node that checks roles. An operator may send every command.
@@ -42,7 +42,8 @@ macro_rules! command_table {
             /// The first release that can read this command.
             #[must_use]
             pub fn min_release(&self) -> u32 {
-                match self { $(Self::$variant $(($payload))? => $release,)* }
+                let release = match self { $(Self::$variant $(($payload))? => $release,)* };
+                self.invoices_read().map(InvoiceId::min_release).fold(release, u32::max)
             }
 
             #[must_use]
@@ -86,13 +87,17 @@ pub(super) use command_table;
 
 /// The column `reads`, in one type and without an allocation.
 #[derive(Default)]
-pub(super) struct Reads<'a>(Option<&'a InvoiceId>, &'a [AcquireLease], &'a [RenewLease]);
+pub(super) struct Reads<'a>(
+    [Option<&'a InvoiceId>; 2],
+    &'a [AcquireLease],
+    &'a [RenewLease],
+);
 
 impl<'a> Reads<'a> {
     pub fn ids(self) -> impl Iterator<Item = &'a InvoiceId> {
         let acquired = self.1.iter().map(|acquire| &acquire.invoice);
         let renewed = self.2.iter().map(|renew| &renew.invoice);
-        self.0.into_iter().chain(acquired).chain(renewed)
+        self.0.into_iter().flatten().chain(acquired).chain(renewed)
     }
 }
 
@@ -104,19 +109,25 @@ impl From<&()> for Reads<'_> {
 
 impl<'a> From<&'a InvoiceId> for Reads<'a> {
     fn from(id: &'a InvoiceId) -> Self {
-        Self(Some(id), &[], &[])
+        Self([Some(id), None], &[], &[])
+    }
+}
+
+impl<'a> From<&'a SplitPayment> for Reads<'a> {
+    fn from(split: &'a SplitPayment) -> Self {
+        Self([Some(&split.invoice), Some(&split.to)], &[], &[])
     }
 }
 
 impl<'a> From<&'a Vec<AcquireLease>> for Reads<'a> {
     fn from(acquires: &'a Vec<AcquireLease>) -> Self {
-        Self(None, acquires, &[])
+        Self([None; 2], acquires, &[])
     }
 }
 
 impl<'a> From<&'a Vec<RenewLease>> for Reads<'a> {
     fn from(renews: &'a Vec<RenewLease>) -> Self {
-        Self(None, &[], renews)
+        Self([None; 2], &[], renews)
     }
 }
 

@@ -30,6 +30,15 @@ impl Command {
             // Without balances, the submitted amount is due.
             Self::BeginPayment(payment) => Self::BeginCharge(payment.begin),
             Self::RecordEntry(record) => record.in_second_release()?,
+            // The older releases read the reason from its sentence.
+            Self::CancelDebt(it) if !it.even_if_unknown => {
+                Self::WithdrawInvoice(it.cancel).in_release(release)?
+            }
+            Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
+            // They refuse an early transfer, and put an early payment into REVIEW.
+            Self::RecordMoney(it) if it.other_invoices.is_empty() => {
+                Self::RecordEntry(Box::new(it.record)).in_release(release)?
+            }
             // Waiting is safe for every command.
             _ => return None,
         };

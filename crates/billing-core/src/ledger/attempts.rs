@@ -143,6 +143,14 @@ impl Ledger {
                     return Err(Rejection::ClocksDisagree { apart_ms });
                 }
                 invoice.check_object_account(&begin.terms)?;
+                if invoice.waits_for_order() && begin.terms.provider.as_str() != MANUAL {
+                    return Err(wrong_terms(
+                        &begin.invoice,
+                        "payer",
+                        "the application's",
+                        "the worker's",
+                    ));
+                }
                 if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
                     invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
                     // A gate that has not read the order would charge another payment method.
@@ -235,6 +243,7 @@ impl Ledger {
             changed.cancel_object();
         }
         changed.doubts = 0;
+        changed.end_hold();
         changed.add_attempt(attempt);
         Ok(number)
     }

@@ -237,7 +237,7 @@ pub enum What {
     LeaseEnded {
         holder: HolderId,
     },
-    /// The submission was corrected before the first attempt.
+    /// The owner has corrected the debt.
     Corrected {
         customer: CustomerId,
         amount: AmountMinor,
@@ -298,6 +298,17 @@ pub enum What {
     ChargeRequested,
     /// An attempt has begun in which the customer confirms the payment.
     CustomerAttemptOpened,
+    /// An operator has said how much of a payment is for another invoice.
+    PaymentSplit {
+        payment: Reference,
+        to: InvoiceId,
+        amount: u64,
+    },
+    /// The name of a source was tied to a table.
+    SourceRegistered {
+        source: SourceId,
+        identity: Reference,
+    },
 }
 
 impl What {
@@ -350,6 +361,8 @@ impl What {
             | Self::RowChanged { .. }
             | Self::AttemptOutdated
             | Self::ChargeRequested
+            | Self::PaymentSplit { .. }
+            | Self::SourceRegistered { .. }
             | Self::CustomerAttemptOpened => None,
         }
     }
@@ -405,6 +418,8 @@ impl What {
             Self::AttemptOutdated => "attempt outdated",
             Self::ChargeRequested => "charge requested",
             Self::CustomerAttemptOpened => "customer attempt opened",
+            Self::PaymentSplit { .. } => "payment split",
+            Self::SourceRegistered { .. } => "source registered",
         }
     }
 
@@ -457,6 +472,12 @@ impl What {
                 object.to_string()
             }
             Self::Charged { reference } | Self::MarkedPaid { reference } => reference.to_string(),
+            Self::PaymentSplit {
+                payment,
+                to,
+                amount,
+            } => format!("{amount} of {payment} to {to}"),
+            Self::SourceRegistered { source, identity } => format!("{source}: {identity}"),
             Self::Postponed { reason } => reason.to_string(),
             Self::PaymentStruck {
                 reference,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::state::{Attempt, Charge, Invoice, Phase, ProviderObject};
+use super::state::{Attempt, Invoice, ProviderObject};
 use crate::entry::{Balance, Closing, Decision, Doubt, Entry, EntryKind, EntryView};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::reply::{AttemptState, ReviewReason};
@@ -16,6 +16,13 @@ pub(super) struct Sums {
     pub whole: u64,
     /// `Balance::paid` without the overpayments that were refunded.
     pub kept: u64,
+}
+
+impl Sums {
+    /// The part of the whole debt that no money covers.
+    pub fn lacking(&self) -> u64 {
+        self.whole.saturating_sub(self.kept)
+    }
 }
 
 impl Invoice {
@@ -33,57 +40,11 @@ impl Invoice {
         }
     }
 
-    fn as_entry(&self, charge: &Charge) -> Entry {
-        let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
-        let own = terms.is_some() || self.is_object(&charge.reference);
-        let doubt = match self.phase {
-            _ if self.submission.is_none() => Some(Doubt::NotSubmitted),
-            Phase::Review(ReviewReason::NotSubmitted) => Some(Doubt::NotSubmitted),
-            Phase::Review(ReviewReason::OtherSum) => Some(Doubt::OtherSum),
-            Phase::Review(ReviewReason::AttemptNotOpen) => Some(Doubt::AttemptNotOpen),
-            Phase::Review(_) | Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => {
-                None
-            }
-        };
-        let test_object = self.object.as_ref().is_some_and(|object| !object.live);
-        Entry {
-            id: charge.reference.clone(),
-            kind: match own || charge.amount.is_some() {
-                true => EntryKind::Payment,
-                false => EntryKind::Transfer,
-            },
-            amount: charge.amount,
-            currency: charge.currency,
-            at: None,
-            test: terms.map_or(own && test_object, |terms| !terms.live),
-            own,
-            struck: false,
-            doubt,
-            excess: 0,
-            booked: false,
-        }
-    }
-
     pub fn decision(&self) -> Option<Decision> {
         if self.has_entries() {
             return self.extension.decision;
         }
-        let cancelled = Some(Decision::Cancelled {
-            kept: 0,
-            by_row: self.closing().is_some(),
-        });
-        match self.phase {
-            Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,
-            Phase::Paid => {
-                let (sum, charge) = (self.submission.as_ref()?, self.charges.first()?);
-                let same_currency = charge.currency.is_none_or(|it| it == sum.currency);
-                let owed = charge.amount.unwrap_or(sum.amount).get() * u64::from(same_currency);
-                (!charge.pays(sum)).then_some(Decision::Accepted { owed })
-            }
-            Phase::Ready | Phase::Failed | Phase::Review(_) => {
-                cancelled.filter(|_| self.has_withdrawn_attempt())
-            }
-        }
+        self.decision_of_release_2()
     }
 
     pub fn has_withdrawn_attempt(&self) -> bool {
@@ -128,7 +89,10 @@ impl Invoice {
     /// report. No amount that the ledger has seen would show that.
     fn may_have_closed_with(&self, payment: &Entry) -> bool {
         let second = |time: WallTime| time.0 / 1_000;
-        let is_before = |closing: Closing| payment.at.map(second) < Some(second(closing.at));
+        // Providers date payments by the second. Release 3 took that of the closing for a later one.
+        let until =
+            |closing: Closing| second(closing.at) + u64::from(self.extension.stated.is_some());
+        let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.remainder && row.closed_by.is_some())
             && !payment.own
@@ -183,11 +147,12 @@ impl Invoice {
         let mut balance = Balance::default();
         let (closed_by, is_given_up) = (self.closed_by(), self.is_given_up());
         let (mut kept, mut counted, mut counted_at_close) = (0, 0, 0);
-        let (mut perhaps_owed, mut perhaps_closed_with) = (0, 0);
+        let (mut perhaps_owed, mut perhaps_closed_with, mut is_debt_unsure) = (0, 0, false);
         for entry in entries.iter() {
             let amount = self.amount_of(entry);
             if entry.kind == EntryKind::CreditNote && !entry.struck {
                 balance.credited += amount;
+                is_debt_unsure |= entry.doubt.is_some();
             }
             // The table has subtracted a payment that it counts, and not added this part again yet.
             if let EntryKind::Dispute { payment } = &entry.kind
@@ -202,6 +167,7 @@ impl Invoice {
             let (refunded, disputed) = self.taken_from(&entries, entry);
             balance.disputed += disputed;
             let paid = amount - disputed * u64::from(rule!(DisputeIsOwedAgain));
+            let paid = paid.saturating_sub(self.moved_from(&entry.id));
             let refunds = entries.iter().filter(|it| !it.struck);
             let refunds = refunds.filter(|it| it.kind.payment() == Some(&entry.id));
             let excess = match rule!(RefundIsNotOwedAgain) {
@@ -230,6 +196,8 @@ impl Invoice {
                     true => perhaps_closed_with += paid,
                     false => perhaps_owed += paid,
                 }
+            } else if matches!(entry.doubt, Some(Doubt::OtherDebt | Doubt::AboveDebt)) {
+                is_debt_unsure = true;
             } else if !is_given_up && self.is_counted(&entry.id) {
                 // `counted` lacks this part, and it must not be refunded twice.
                 perhaps_owed += excess;
@@ -237,6 +205,8 @@ impl Invoice {
         }
         let open = row.and_then(|row| row.open).unwrap_or(sum.amount).get();
         let whole = (open + counted).saturating_sub(balance.credited);
+        // 30 of 80 were paid when the rest was given up, so 30 were owed. That is never more than
+        // the debt, and never more than the money that has stayed.
         let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
         balance.owed = match self.decision() {
             Some(Decision::Accepted { owed }) => owed,
@@ -246,13 +216,17 @@ impl Invoice {
         };
         // An accepted sum never makes more due than the invoice or its row does.
         let at_most = if closed_by.is_some() { 0 } else { whole };
-        balance.due = balance.owed.min(at_most).saturating_sub(kept);
+        let uncovered = balance.owed.min(at_most).saturating_sub(kept);
+        balance.gap = uncovered.min(self.extension.gap.map_or(0, AmountMinor::get));
+        balance.due = uncovered - balance.gap;
         if is_given_up {
             // Only the sum by which the row has fallen can be a payment that it took.
             perhaps_owed = perhaps_owed.min(sum.amount.get().saturating_sub(open + counted));
         }
         let not_to_refund = balance.refunded + balance.owed + perhaps_owed + perhaps_closed_with;
-        balance.to_refund = balance.paid.saturating_sub(not_to_refund);
+        if !is_debt_unsure {
+            balance.to_refund = balance.paid.saturating_sub(not_to_refund);
+        }
         Sums {
             balance,
             whole,
@@ -270,10 +244,12 @@ impl Invoice {
         match doubt {
             _ if overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
             _ if overpaid && self.charges.len() > 1 => Some(ReviewReason::SecondCharge),
-            Some(Doubt::NotSubmitted) => Some(ReviewReason::NotSubmitted),
+            Some(Doubt::NotSubmitted | Doubt::OtherDebt) => Some(ReviewReason::NotSubmitted),
             Some(Doubt::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
-            Some(Doubt::OtherSum | Doubt::Uncounted | Doubt::Short) => Some(ReviewReason::OtherSum),
-            None => overpaid.then_some(ReviewReason::OtherSum),
+            Some(Doubt::OtherSum | Doubt::Uncounted | Doubt::Short | Doubt::AboveDebt) => {
+                Some(ReviewReason::OtherSum)
+            }
+            None => (overpaid || self.share_question().is_some()).then_some(ReviewReason::OtherSum),
         }
     }
 
@@ -282,8 +258,14 @@ impl Invoice {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
         let mut doubtful = entries.iter().filter(|it| it.doubt.is_some() && !it.struck);
         doubtful.clone().next().is_some()
-            && doubtful.all(|it| !it.kind.is_money_in())
+            && doubtful.all(|it| it.kind.payment().is_some())
+            && self.share_question().is_none()
             && self.balance().to_refund == 0
+    }
+
+    /// Whether the bank has taken money back, or an operator has struck an entry.
+    pub fn has_lost_money(&self) -> bool {
+        self.balance().disputed > 0 || self.entries().iter().any(|it| it.struck)
     }
 
     /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
@@ -329,6 +311,8 @@ impl Invoice {
             own: entry.own,
             struck: entry.struck,
             doubtful: entry.doubt.is_some() && !entry.struck,
+            moved: self.moved_from(&entry.id),
+            split_from: self.split_from(&entry.id),
             counted_by_source: self.is_counted(&entry.id),
         };
         self.entries().iter().map(view).collect()

@@ -3,15 +3,15 @@
 //! never opens an attempt for a charge, or ends one without evidence.
 
 use super::rebalance::Cause;
-use super::state::{Attempt, Charge, Phase, Proof};
+use super::state::{Attempt, Phase, Proof};
 use super::*;
 use crate::command::{
-    CancelInvoice, Charged, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry,
-    RequeueInvoice, RetryInvoice, StrikePayment,
+    CancelDebt, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry, RequeueInvoice,
+    RetryInvoice,
 };
 use crate::entry::{Decision, EntryKind};
 use crate::order::BeforeCustomer;
-use crate::reply::{AttemptState, ReviewReason};
+use crate::reply::AttemptState;
 
 impl Ledger {
     pub(super) fn postpone(
@@ -25,6 +25,7 @@ impl Ledger {
         Self::check_not_charged(invoice)?;
         let changed = invoice.change();
         changed.next_try = now.plus(postpone.retry_in.get());
+        changed.end_hold();
         changed.notes_mut().reason = Some(postpone.reason.clone());
         let what = What::Postponed {
             reason: postpone.reason.clone(),
@@ -80,6 +81,7 @@ impl Ledger {
             let changed = invoice.change();
             changed.next_try = now;
             changed.waiting_until = None;
+            changed.end_hold();
             let what = What::RetriedNow {
                 reason: retry.reason.clone(),
             };
@@ -100,27 +102,13 @@ impl Ledger {
         if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
             return invoice.status_reply();
         }
-        Self::check_not_charged(invoice)?;
-        if self.has_balances() {
-            let transfer = RecordEntry::new(id, reference, EntryKind::Transfer);
-            return self.record_transfer(invoice, &transfer);
+        if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
+            Self::check_not_charged(invoice)?;
         }
-        let number = invoice.next_number()?;
-        let changed = invoice.change();
-        let charged = Charged {
-            reference: reference.clone(),
-            amount: None,
-            currency: None,
-        };
-        changed.charges.push(Charge::new(&charged, number));
-        changed.settle_attempt(number, reference);
-        changed.unstrike(reference);
-        let what = What::MarkedPaid {
-            reference: reference.clone(),
-        };
-        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.close_invoice(invoice, Phase::Paid, What::Paid);
-        invoice.status_reply()
+        self.record_transfer(
+            invoice,
+            &RecordEntry::new(id, reference, EntryKind::Transfer),
+        )
     }
 
     /// Cancels at once if no payment can still succeed. Otherwise the attempt is withdrawn: the
@@ -129,9 +117,9 @@ impl Ledger {
     pub(super) fn withdraw_invoice(
         &mut self,
         invoice: &mut Taken,
-        withdraw: &CancelInvoice,
+        withdraw: &CancelDebt,
     ) -> Result<Reply, Rejection> {
-        let id = &withdraw.invoice;
+        let id = &withdraw.cancel.invoice;
         if invoice.unresolved_attempt().is_none()
             && let Some(withdrawn) = self.new_withdrawal(invoice)?
         {
@@ -198,70 +186,20 @@ impl Ledger {
     fn request_withdrawal(
         &mut self,
         invoice: &mut Taken,
-        withdraw: &CancelInvoice,
+        withdraw: &CancelDebt,
         number: AttemptNumber,
     ) -> Result<Reply, Rejection> {
-        let (id, now) = (&withdraw.invoice, self.scalars.now);
+        let (id, now) = (&withdraw.cancel.invoice, self.scalars.now);
         let changed = invoice.change();
-        changed.cancel_rest(withdraw.reason.as_ref(), self.wall_perhaps());
+        changed.cancel_rest(withdraw.stop_reason, self.wall_perhaps());
         changed.phase = Phase::Ready;
         changed.end_waits(now);
         let what = What::WithdrawalAsked {
-            reason: withdraw.reason.clone(),
+            reason: withdraw.cancel.reason.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
         self.review_if_unanswered(invoice);
         invoice.status_reply()
-    }
-
-    /// The remaining payments decide the new status.
-    pub(super) fn strike(
-        &mut self,
-        invoice: &mut Taken,
-        strike: &StrikePayment,
-    ) -> Result<Reply, Rejection> {
-        if self.has_balances() {
-            return self.strike_entry(invoice, strike);
-        }
-        let (id, reference) = (&strike.invoice, &strike.reference);
-        if invoice.struck(reference) {
-            return invoice.status_reply();
-        }
-        if !invoice.has_charge(reference) {
-            return Err(Rejection::InvalidArgument {
-                field: "reference".into(),
-                bound: "that of a payment which is recorded for the invoice".into(),
-            });
-        }
-        let number = invoice.change().strike(reference, &strike.evidence);
-        let what = What::PaymentStruck {
-            reference: reference.clone(),
-            evidence: strike.evidence.clone(),
-        };
-        self.append_audit(what, Some(id), FencingToken::NONE, number);
-        self.close_by_payments(invoice);
-        invoice.status_reply()
-    }
-
-    /// Before release 3.
-    fn close_by_payments(&mut self, invoice: &mut Taken) {
-        let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
-        let (open, payments) = (
-            invoice.unresolved_attempt().is_some(),
-            invoice.charges.as_slice(),
-        );
-        match (open, payments, &invoice.submission) {
-            (false, [], _) if was_cancelled => {
-                let what = What::InvoiceCancelled { reason: None };
-                self.close_invoice(invoice, Phase::Cancelled, what);
-            }
-            (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
-            (false, [payment], Some(sum)) if payment.pays(sum) => {
-                self.close_invoice(invoice, Phase::Paid, What::Paid);
-            }
-            // An operator must still decide about the remaining payments.
-            (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => {}
-        }
     }
 
     /// Refused while a request may still succeed: a wrong API key could hide an existing object.
@@ -338,6 +276,10 @@ impl Invoice {
 
     /// Forgets that the payment was struck, so that it can be recorded again.
     pub fn unstrike(&mut self, reference: &Reference) {
+        // The money of a struck share has gone back to the bank, or to the invoice of its payment.
+        if self.split_from(reference).is_some() {
+            return;
+        }
         if self.struck(reference)
             && let Some(entries) = &mut self.extension.entries
         {

@@ -29,12 +29,12 @@ pub(super) fn invalid(field: &'static str, bound: impl Into<String>) -> Rejectio
 }
 
 impl Invoice {
-    fn entry(&self, id: &Reference) -> Option<Entry> {
+    pub(super) fn entry(&self, id: &Reference) -> Option<Entry> {
         self.entries().iter().find(|entry| entry.id == *id).cloned()
     }
 
     /// A struck entry makes room for a new one.
-    fn check_room(&self) -> Result<(), Rejection> {
+    pub(super) fn check_room(&self) -> Result<(), Rejection> {
         let standing = self.entries().iter().filter(|entry| !entry.struck).count();
         Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)
     }
@@ -58,6 +58,16 @@ impl Invoice {
         let is_remainder = row.remainder || row.open.is_some();
         let is_part = self.amount_of(entry) < self.balance().due;
         !self.is_counted(&entry.id) && (is_part || is_remainder) && rule!(UncountedPaymentReviewed)
+    }
+
+    /// The amount of an entry that names none: what is due, or else the gap.
+    fn rest(&self) -> u64 {
+        let balance = self.balance();
+        if balance.due > 0 {
+            balance.due
+        } else {
+            balance.gap
+        }
     }
 
     fn end_doubts(&mut self) {
@@ -87,7 +97,7 @@ impl Invoice {
         made_by: Option<AttemptNumber>,
     ) -> Option<Doubt> {
         let Some(sum) = &self.submission else {
-            return Some(Doubt::NotSubmitted);
+            return (!self.awaits_debt() || self.is_given_up()).then_some(Doubt::NotSubmitted);
         };
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
@@ -109,6 +119,8 @@ impl Invoice {
             Some(Doubt::OtherSum)
         } else if as_outcome && !is_expected && self.charges.is_empty() && !self.is_given_up() {
             Some(Doubt::AttemptNotOpen)
+        } else if (!is_as_asked || !(is_expected || as_outcome)) && self.is_above_debt(entry) {
+            Some(Doubt::AboveDebt)
         } else if entry.own {
             (!is_as_asked).then_some(Doubt::Short)
         } else {
@@ -119,6 +131,17 @@ impl Invoice {
 
 impl Ledger {
     pub(super) fn record_entry(&mut self, record: &RecordEntry) -> Result<Reply, Rejection> {
+        self.check_entry(record)?;
+        match record.kind {
+            EntryKind::Payment => {
+                self.on_invoice_or_new(&record.invoice, record, Self::record_kind)
+            }
+            _ => self.on_invoice(&record.invoice, record, Self::record_kind),
+        }
+    }
+
+    /// Refuses a wrong key, and a test payment on a live ledger.
+    pub(super) fn check_entry(&self, record: &RecordEntry) -> Result<(), Rejection> {
         let id = &record.invoice;
         let is_payment = record.kind == EntryKind::Payment;
         match &record.key {
@@ -141,12 +164,20 @@ impl Ledger {
                 return Err(invalid("test", "false: this ledger charges real money"));
             }
         }
+        Ok(())
+    }
+
+    pub(super) fn record_kind(
+        &mut self,
+        invoice: &mut Taken,
+        record: &RecordEntry,
+    ) -> Result<Reply, Rejection> {
         match record.kind {
-            EntryKind::Payment => self.on_invoice_or_new(id, record, Self::record_payment),
-            EntryKind::Transfer => self.on_invoice(id, record, Self::record_transfer),
-            EntryKind::CreditNote => self.on_invoice(id, record, Self::record_credit_note),
+            EntryKind::Payment => self.record_payment(invoice, record),
+            EntryKind::Transfer => self.record_transfer(invoice, record),
+            EntryKind::CreditNote => self.record_credit_note(invoice, record),
             EntryKind::Refund { .. } | EntryKind::Dispute { .. } => {
-                self.on_invoice(id, record, Self::record_return)
+                self.record_loss(invoice, record, false)
             }
         }
     }
@@ -227,13 +258,19 @@ impl Ledger {
         entry.amount = entry.amount.or_else(|| match (attempt, keyed) {
             (Some(attempt), _) => attempt.extension.amount,
             (None, Some(_)) => None,
-            (None, None) => AmountMinor::new(invoice.balance().due).ok(),
+            (None, None) => AmountMinor::new(invoice.rest()).ok(),
         });
+        if self.has_debts()
+            && let Some(owner) = invoice.owner()
+        {
+            // Today's rules apply to a record of an earlier release too.
+            invoice.adopt(owner);
+        }
         entry.doubt = invoice
             .doubt_about(&entry, keyed, made_by)
             .filter(|_| !is_the_rest);
         let cause = match entry.doubt {
-            Some(Doubt::Uncounted | Doubt::Short) | None => Cause::Payment,
+            Some(Doubt::Uncounted | Doubt::Short | Doubt::AboveDebt) | None => Cause::Payment,
             Some(_) => Cause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
@@ -265,6 +302,10 @@ impl Ledger {
             let is_whole = Some(invoice.amount_of(&entry)) == invoiced;
             if !is_whole || !(entry.own || entry.kind == EntryKind::Transfer) {
                 ledger.audit_entry(invoice, &entry);
+            }
+            ledger.note_money_in(invoice, &entry);
+            if entry.own {
+                invoice.change().end_hold();
             }
             invoice.change().push_entry(entry);
         });
@@ -329,21 +370,26 @@ impl Ledger {
 
     /// For entries that a person types. True: this one is recorded already, and counts.
     fn check_by_hand(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rejection> {
-        let Some(sum) = &invoice.submission else {
-            let invoice = invoice.id.clone();
-            return Err(Rejection::NotSubmitted { invoice });
-        };
-        if record.currency.is_some_and(|it| it != sum.currency) {
-            return Err(invalid(
-                "currency",
-                format!("{}, that of the invoice", sum.currency),
-            ));
+        let currency = invoice.submission.as_ref().map(|sum| sum.currency);
+        match currency {
+            None if !invoice.awaits_debt() => {
+                let invoice = invoice.id.clone();
+                return Err(Rejection::NotSubmitted { invoice });
+            }
+            Some(currency) if record.currency.is_some_and(|it| it != currency) => {
+                return Err(invalid(
+                    "currency",
+                    format!("{currency}, that of the invoice"),
+                ));
+            }
+            Some(_) | None => {}
         }
         let known = invoice.entry(&record.id);
         if invoice.struck(&record.id) || known.as_ref().is_some_and(|known| known.struck) {
             // Only the word that the invoice is paid brings a struck payment back.
             let is_paid = record.kind == EntryKind::Transfer && record.amount.is_none();
-            return match is_paid && invoice.struck(&record.id) {
+            let is_share = invoice.split_from(&record.id).is_some();
+            return match is_paid && !is_share && invoice.struck(&record.id) {
                 true => Ok(false),
                 false => Err(invalid("entry_id", "new: an entry with this id was struck")),
             };
@@ -361,7 +407,8 @@ impl Ledger {
         if same_kind && same_amount {
             return Ok(true);
         }
-        let (kind, amount) = (known.kind.word(), Money::new(amount, sum.currency));
+        let amount = currency.map_or(amount.to_string(), |it| Money::new(amount, it).to_string());
+        let kind = known.kind.word();
         Err(invalid(
             "entry_id",
             format!("new: it names a {kind} of {amount}"),
@@ -386,7 +433,7 @@ impl Ledger {
         paid.owe_again();
         paid.unstrike(&record.id);
         paid.end_doubts();
-        if paid.balance().due == 0 {
+        if paid.rest() == 0 && !paid.awaits_debt() {
             Self::check_not_charged(invoice)?;
             return Err(invalid(
                 "amount_minor",
@@ -411,9 +458,10 @@ impl Ledger {
             let bound = "an invoice that comes from no table: lower the amount of its row instead";
             return Err(invalid("invoice_id", bound));
         }
-        let due = invoice.balance().due;
-        let amount = record.amount.or(AmountMinor::new(due).ok());
-        if amount.is_none_or(|amount| amount.get() > due) {
+        let balance = invoice.balance();
+        let due = balance.due + balance.gap;
+        let amount = record.amount.or(AmountMinor::new(invoice.rest()).ok());
+        if amount.is_none_or(|amount| amount.get() > due) && !invoice.awaits_debt() {
             return Err(invalid(
                 "amount_minor",
                 format!("at most {due}, which is due"),
@@ -433,14 +481,6 @@ impl Ledger {
     }
 
     /// Records a refund or a dispute.
-    fn record_return(
-        &mut self,
-        invoice: &mut Taken,
-        record: &RecordEntry,
-    ) -> Result<Reply, Rejection> {
-        self.record_loss(invoice, record, false)
-    }
-
     /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
     fn record_loss(
         &mut self,
@@ -561,7 +601,12 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    fn remove_entry(&mut self, invoice: &mut Taken, id: &Reference, evidence: &Evidence) {
+    pub(super) fn remove_entry(
+        &mut self,
+        invoice: &mut Taken,
+        id: &Reference,
+        evidence: &Evidence,
+    ) {
         let changed = invoice.change();
         // No worker reports the row of a PAID invoice, and an open one is charged what its row says.
         let waits_for_row = changed.phase != Phase::Paid;
@@ -586,7 +631,19 @@ impl Ledger {
     pub(super) fn accept_payments(&mut self, invoice: &mut Taken) {
         let balance = invoice.balance();
         let is_part = |it: &Entry| matches!(it.doubt, Some(Doubt::Uncounted | Doubt::Short));
-        if (invoice.charges.len() > 1 && balance.to_refund > 0)
+        let is_early = |it: &Entry| it.doubt == Some(Doubt::OtherDebt) && !it.struck;
+        // A confirmation answers neither question, and would give up the rest.
+        if invoice.share_question().is_some() || invoice.entries().iter().any(is_early) {
+            return;
+        }
+        // A paid row may list our 30 and 50 under other references. Only the operator can know.
+        let is_asked = invoice.extension.stated.is_some()
+            && invoice.has_closed_row()
+            && invoice
+                .entries()
+                .iter()
+                .any(|it| it.doubt == Some(Doubt::Uncounted));
+        if (invoice.charges.len() > 1 && balance.to_refund > 0 && !is_asked)
             || (balance.due > 0 && invoice.entries().iter().any(is_part))
         {
             return;

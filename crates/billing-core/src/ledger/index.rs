@@ -221,6 +221,8 @@ impl Invoice {
             && entries + counted <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
+// A dispute of a shared payment changes all of its invoices.
+&& self.extension.sharing.is_none()
     }
 
     fn lane(&self) -> Lane {
@@ -268,7 +270,10 @@ impl Invoice {
             InvoiceStatus::Pending => {
                 if self.next_try > now {
                     entries.deadline = Some(self.next_try);
-                } else if let Some(sum) = self.submission.as_ref().filter(|_| !entries.closing) {
+                } else if let Some(sum) = &self.submission
+                    && !entries.closing
+                    && !self.waits_for_order()
+                {
                     entries.lane = self.lane();
                     // An application waits for a requested charge, so it goes before all others.
                     let due_at = if self.is_requested() {

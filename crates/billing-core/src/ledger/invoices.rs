@@ -3,7 +3,7 @@
 use super::entries::invalid;
 use super::state::{Phase, Submission};
 use super::*;
-use crate::command::{CancelInvoice, RequeueInvoice, SubmitInvoice};
+use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
 use crate::reply::ReviewReason;
 
 /// Refuses a submission that differs from the recorded invoice. Names the first field that differs.
@@ -34,99 +34,53 @@ pub(super) fn check_same_bill(
 }
 
 impl Ledger {
-    pub(super) fn submit(
+    /// Stores a first statement or a correction, without a check.
+    pub(super) fn store_submission(
         &mut self,
         invoice: &mut Taken,
         submit: &SubmitInvoice,
-    ) -> Result<Reply, Rejection> {
-        if let Some(known) = &invoice.submission {
-            check_same_bill(known, submit, None)?;
-            return Ok(Reply::Submitted { unchanged: true });
-        }
-        self.submit_new(invoice, submit)
-    }
-
-    /// Accepts corrections until the first charge attempt. A cancelled invoice stays cancelled.
-    pub(super) fn submit_or_correct(
-        &mut self,
-        invoice: &mut Taken,
-        submit: &SubmitInvoice,
-    ) -> Result<Reply, Rejection> {
-        let id = &submit.invoice;
-        let Some(known) = &invoice.submission else {
-            return self.submit_new(invoice, submit);
-        };
-        // A submission without a due date keeps the recorded one.
-        let same = check_same_bill(known, submit, submit.due_at.as_ref());
-        // The same id for another customer is a mistake: two systems may use the same numbers.
-        let fixed = invoice.number_last > 0
-            || invoice.has_entries()
-            || invoice.extension.order.is_some()
-            || known.customer != submit.customer;
-        match same {
-            Err(refused) if fixed => return Err(refused),
-            Ok(()) if fixed || known.priority == submit.priority || invoice.lease.is_some() => {
-                return Ok(Reply::Submitted { unchanged: true });
-            }
-            Ok(()) | Err(_) => {}
-        }
-        if invoice.lease.is_some() {
-            // The holder is about to charge the recorded amount.
-            return Err(self.held_by_other(invoice));
-        }
-        let sum = Submission {
-            customer: submit.customer.clone(),
-            amount: submit.amount,
-            currency: submit.currency,
-            due_at: submit.due_at.unwrap_or(known.due_at),
-            priority: submit.priority,
-            order: known.order,
-        };
-        invoice.change().submission = Some(sum);
-        let what = What::Corrected {
-            customer: submit.customer.clone(),
-            amount: submit.amount,
-            currency: submit.currency,
-        };
-        self.append_audit(what, Some(id), FencingToken::NONE, None);
-        Ok(Reply::Corrected)
-    }
-
-    fn submit_new(
-        &mut self,
-        invoice: &mut Taken,
-        submit: &SubmitInvoice,
-    ) -> Result<Reply, Rejection> {
-        self.scalars.order_last += 1;
-        let sum = Submission {
-            customer: submit.customer.clone(),
-            amount: submit.amount,
-            currency: submit.currency,
-            due_at: submit.due_at.unwrap_or(self.wall_reached()),
-            priority: submit.priority,
-            order: self.scalars.order_last,
-        };
+    ) -> Reply {
         let changed = invoice.change();
-        changed.submission = Some(sum);
+        let known = changed.submission.as_ref().map(|it| (it.due_at, it.order));
+        self.scalars.order_last += u64::from(known.is_none());
+        let (due_at, order) = known.unwrap_or((self.wall_reached(), self.scalars.order_last));
+        let (customer, amount, currency) =
+            (submit.customer.clone(), submit.amount, submit.currency);
+        changed.submission = Some(Submission {
+            customer: customer.clone(),
+            amount,
+            currency,
+            due_at: submit.due_at.unwrap_or(due_at),
+            priority: submit.priority,
+            order,
+        });
         // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
         // counts.
-        if changed.phase == Phase::Failed && changed.charges.is_empty() {
+        if known.is_none() && changed.phase == Phase::Failed && changed.charges.is_empty() {
             changed.phase = Phase::Ready;
         }
-        let what = What::Submitted {
-            customer: submit.customer.clone(),
-            amount: submit.amount,
-            currency: submit.currency,
+        let what = match known {
+            Some(_) => What::Corrected {
+                customer,
+                amount,
+                currency,
+            },
+            None => What::Submitted {
+                customer,
+                amount,
+                currency,
+            },
         };
         self.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
-        Ok(Reply::Submitted { unchanged: false })
+        known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
     }
 
     pub(super) fn cancel(
         &mut self,
         invoice: &mut Taken,
-        cancel: &CancelInvoice,
+        debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
+        let cancel = &debt.cancel;
         if invoice.phase == Phase::Cancelled {
             return Ok(Reply::Status {
                 status: InvoiceStatus::Cancelled,
@@ -134,7 +88,7 @@ impl Ledger {
         }
         Self::check_not_charged(invoice)?;
         let changed = invoice.change();
-        changed.cancel_rest(cancel.reason.as_ref(), self.wall_perhaps());
+        changed.cancel_rest(debt.stop_reason, self.wall_perhaps());
         changed.set_phase(Phase::Cancelled);
         self.close_object(invoice);
         let what = What::InvoiceCancelled {
@@ -190,18 +144,17 @@ impl Ledger {
         let changed = invoice.change();
         *changed = owed;
         // The way out of an order for a wrong customer or account. Its details are gone already.
-        if changed.phase == Phase::Cancelled {
-            changed.extension.order = None;
+        if changed.phase == Phase::Cancelled
+            && changed.extension.order.take().is_some()
+            && let Some(stated) = &mut changed.extension.stated
+        {
+            stated.owner = Owner::Operator;
         }
         changed.phase = Phase::Ready;
         if !rule!(RequeueWaitsForAttempt) {
             changed.attempts.retain(|attempt| !attempt.is_unresolved());
         }
-        changed.retries = 0;
-        if let Some(order) = &mut changed.extension.order {
-            order.declines.clear();
-        }
-        changed.next_try = now;
+        changed.restart_schedule(now);
         let what = What::Requeued {
             reason: requeue.reason.clone(),
         };
@@ -218,6 +171,12 @@ impl Ledger {
             return Err(Rejection::AttemptOpen {
                 invoice: id(),
                 number: attempt.number,
+            });
+        }
+        if let Some((_, payment)) = invoice.share_question() {
+            return Err(Rejection::ChargeRecorded {
+                invoice: id(),
+                reference: payment.clone(),
             });
         }
         match (invoice.charges.first(), invoice.phase) {

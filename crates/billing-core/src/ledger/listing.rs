@@ -26,16 +26,22 @@ pub enum Group {
     /// IN_DOUBT or REVIEW.
     InDoubt,
     ToRefund,
+    /// See [`crate::Balance::gap`].
+    Gap,
+    /// Entries that wait for their debt, in the currency of the first one that names any.
+    Awaiting,
 }
 
 impl Group {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Collected,
         Self::CollectedInTest,
         Self::Open,
         Self::Declined,
         Self::InDoubt,
         Self::ToRefund,
+        Self::Gap,
+        Self::Awaiting,
     ];
 }
 
@@ -115,7 +121,7 @@ impl Listing {
         Self {
             customer: invoice.submission.as_ref().map(|it| it.customer.clone()),
             references: references.cloned().collect(),
-            amounts: amounts(invoice),
+            amounts: amounts(invoice).or_else(|| awaiting(invoice)),
         }
     }
 
@@ -178,7 +184,25 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
         Group::Open | Group::Declined | Group::InDoubt if due_in == Some(group) => balance.due,
         Group::Open | Group::Declined | Group::InDoubt => 0,
         Group::ToRefund => balance.to_refund,
+        Group::Gap => balance.gap,
+        Group::Awaiting => 0,
     });
+    Some((currency, amounts))
+}
+
+fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
+    let entries = invoice
+        .extension
+        .entries
+        .as_ref()
+        .filter(|_| invoice.awaits_debt())?;
+    let waiting = entries
+        .iter()
+        .filter(|it| !it.struck && it.kind.payment().is_none());
+    let currency = waiting.clone().find_map(|entry| entry.currency)?;
+    let waiting = waiting.filter(|entry| entry.currency.is_none_or(|it| it == currency));
+    let mut amounts = [0; Group::ALL.len()];
+    amounts[Group::Awaiting as usize] = waiting.map(|entry| invoice.amount_of(entry)).sum();
     Some((currency, amounts))
 }
 
@@ -192,7 +216,7 @@ fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
         let (refunded, disputed) = invoice.taken_from(&entries, payment);
         invoice
             .amount_of(payment)
-            .saturating_sub(refunded + disputed)
+            .saturating_sub(refunded + disputed + invoice.moved_from(&payment.id))
     });
     kept.sum()
 }

@@ -7,16 +7,20 @@ mod archive;
 mod attempts;
 pub mod audit;
 mod audit_log;
+mod awaited;
 mod balance;
 mod claims;
 mod corrections;
+mod debts;
 mod entries;
 mod hashes;
 mod index;
 mod invariants;
 mod invoices;
 mod leases;
+mod legacy;
 mod listing;
+mod next_step;
 mod operator;
 mod orders;
 mod reads;
@@ -25,6 +29,7 @@ mod report;
 mod rows;
 mod sessions;
 mod settle;
+mod shares;
 mod snapshot;
 mod state;
 mod taken;
@@ -37,15 +42,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::command::Command;
+use crate::command::{Command, StateDebt};
 use crate::cow::CowMap;
+use crate::debt::Owner;
 use crate::digest::{Tag, digest, write_canonical};
 use crate::extension::LedgerExtension;
 use crate::ids::*;
 use crate::limits::*;
 
 use crate::rejection::Rejection;
-use crate::release::Formats;
+use crate::release::{DEBTS, Formats};
 use crate::reply::{
     Alarm, Applied, ArchivedAudit, ArchivedInvoice, InvoiceStatus, InvoiceView, Reply, WaiterAnswer,
 };
@@ -63,6 +69,9 @@ pub use listing::{Group, Listing, SearchKey, Sums, Total};
 pub use reads::InvoiceFilter;
 pub use rebalance::ROW_CLOSED;
 pub use snapshot::{Archived, BadSnapshot};
+
+/// The answer to a statement or request that changes nothing.
+const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
 
 /// Bounds and back-offs. Part of the replicated state, so they are equal on every replica and
 /// stored in snapshots. Tests use smaller ones.
@@ -164,6 +173,9 @@ struct ApplyContext {
     sessions: Vec<SessionId>,
     /// Invoices whose lease has ended, for `serve_freed`.
     freed: Vec<InvoiceId>,
+    /// New money from outside, and changed invoices that share one, for `follow_shared_payments`.
+    money_in: Vec<(InvoiceId, Reference)>,
+    sharing: BTreeSet<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
     /// Archived invoices that this entry has put back into memory, with their numbers.
@@ -182,6 +194,8 @@ impl ApplyContext {
             invoices: Vec::new(),
             sessions: Vec::new(),
             freed: Vec::new(),
+            money_in: Vec::new(),
+            sharing: BTreeSet::new(),
             archived: Vec::new(),
             archived_audit: Vec::new(),
             put_back: Vec::new(),
@@ -289,6 +303,15 @@ impl Ledger {
         if self.needs_record(command) {
             return Ok(Reply::RecordNeeded);
         }
+        if self.release < DEBTS {
+            return self.run_as_released(command);
+        }
+        let result = self.run_rule(command);
+        self.follow_shared_payments();
+        result
+    }
+
+    fn run_rule(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::BootstrapWithin(within) => self.bootstrap_within(within),
@@ -304,10 +327,16 @@ impl Ledger {
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work)),
             Command::RecordEntry(record) => self.record_entry(record),
             Command::ReportRow(report) => self.report_row(report),
-            Command::SubmitInvoice(it) => self.on_invoice_or_new(&it.invoice, it, Self::submit),
+            Command::RecordMoney(money) => self.record_money(money),
+            Command::SplitPayment(split) => self.split_payment(split),
+            Command::RegisterSource(register) => self.register_source(register),
+            Command::StateDebt(debt) => self.state_debt(debt),
+            Command::SubmitInvoice(submit) => self.submit(submit),
             Command::SubmitOrCorrect(it) => {
-                self.on_invoice_or_new(&it.invoice, it, Self::submit_or_correct)
+                self.state_debt(&StateDebt::new(it.clone(), Owner::Operator))
             }
+            Command::CancelDebt(debt) => self.cancel_debt(debt),
+            Command::HoldInvoice(it) => self.on_record(&it.postpone.invoice, it, Self::hold),
             Command::PostponeInvoice(it) => self.on_invoice(&it.invoice, it, Self::postpone),
             Command::RetryInvoice(it) => self.on_invoice(&it.invoice, it, Self::retry),
             Command::PauseCharges(pause) => Ok(self.pause_charges(pause)),
@@ -317,11 +346,11 @@ impl Ledger {
             Command::WithRecords(with) => self.with_records(with),
             Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_paid),
             Command::WithdrawInvoice(it) => {
-                self.on_invoice(&it.invoice, it, Self::withdraw_invoice)
+                self.on_invoice(&it.invoice, &it.into(), Self::withdraw_invoice)
             }
-            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike),
+            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_entry),
             Command::ForgetObject(it) => self.on_invoice(&it.invoice, it, Self::forget_object),
-            Command::CancelInvoice(it) => self.on_invoice(&it.invoice, it, Self::cancel),
+            Command::CancelInvoice(it) => self.on_invoice(&it.invoice, &it.into(), Self::cancel),
             Command::RequeueInvoice(it) => self.on_invoice(&it.invoice, it, Self::requeue),
             Command::BeginCharge(it) => self.begin(it, None),
             Command::BeginPayment(it) => self.begin(&it.begin, Some(it.amount)),

@@ -35,7 +35,7 @@ impl Ledger {
             // A new cluster finishes the upgrade before its bootstrap. So no client of a new cluster
             // meets the first release's rules.
             Command::Tick | Command::FinishUpgrade(_) | Command::StartRelease(_) => true,
-            _ if command.min_release() >= BALANCES && !self.has_balances() => {
+            _ if command.min_release() > self.release.max(BALANCES - 1) => {
                 return Err(invalid(
                     "release",
                     "in use on every node: finish the upgrade",

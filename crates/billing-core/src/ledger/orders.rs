@@ -7,7 +7,8 @@ use super::invoices::check_same_bill;
 use super::state::{Attempt, Phase, Proof};
 use super::*;
 use crate::command::{
-    BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge, SubmitInvoice,
+    BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge, RetryWaits,
+    SubmitInvoice,
 };
 use crate::order::*;
 
@@ -16,13 +17,40 @@ use crate::reply::AttemptState;
 impl Ledger {
     pub(super) fn request_charge(&mut self, request: &RequestCharge) -> Result<Reply, Rejection> {
         let id = &request.submit.invoice;
+        let known = self.invoice(id);
+        if known.is_some_and(|it| it.submission.is_none() && !it.is_lease_only()) {
+            // Entries have waited for this statement. After it the command cannot be refused.
+            self.state_debt(&request.statement())?;
+            return self.request_charge(request).or(Ok(UNCHANGED));
+        }
+        if !self.takes_request(request)? {
+            return Ok(UNCHANGED);
+        }
+        self.on_invoice_or_new(id, request, |ledger, invoice, request| {
+            if invoice.submission.is_none() {
+                ledger.state(invoice, &request.statement())?;
+            }
+            invoice.adopt(Owner::Api);
+            let is_early = invoice.retries > 0 && invoice.next_try > ledger.scalars.now;
+            let early = invoice
+                .change()
+                .extension
+                .early_attempts
+                .get_or_insert_default();
+            early.is_pending = is_early && rule!(RequestsSpareSchedule);
+            Ok(ledger.place_order(invoice, request))
+        })
+    }
+
+    /// Whether the request gets an attempt.
+    pub(super) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
+        let id = &request.submit.invoice;
         if let Some(known) = self.invoice(id)
             && !self.needs_attempt(known, request)?
         {
-            return Ok(Reply::Submitted { unchanged: true });
+            return Ok(false);
         }
-        self.check_may_charge(id, &request.account)?;
-        self.on_invoice_or_new(id, request, Self::place_order)
+        self.check_may_charge(id, &request.account).map(|()| true)
     }
 
     /// False: the invoice has the answer to this request, or an attempt that will bring one.
@@ -36,10 +64,8 @@ impl Ledger {
         if !matches!(invoice.phase, Phase::Ready | Phase::Failed) {
             return Ok(false);
         }
-        if invoice.extension.row.is_some() {
-            // Only a worker that reads the row knows whether it is still owed.
-            return Err(invalid("source", "unset: a table has this invoice"));
-        }
+        invoice.check_owner(Owner::Api)?;
+        self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&request.account)?;
         if invoice.lease.is_some()
             || invoice.unresolved_attempt().is_some()
@@ -50,7 +76,7 @@ impl Ledger {
         let order = invoice.extension.order.as_deref();
         let was_closed = match order {
             Some(order) => order.stage == OrderStage::Closed,
-            None => invoice.balance().disputed > 0 || invoice.entries().iter().any(|it| it.struck),
+            None => invoice.has_lost_money(),
         };
         if invoice.phase == Phase::Failed && was_closed && rule!(RequestLeavesLossToOperator) {
             return Err(Rejection::WrongStatus {
@@ -67,7 +93,11 @@ impl Ledger {
         }
         let declines = order.iter().flat_map(|order| &order.declines);
         let mut declines = declines.filter(|it| it.method == request.method && it.counted);
-        let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last);
+        let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last)
+            && invoice
+                .extension
+                .early_attempts
+                .is_none_or(|it| it.declined < EARLY_ATTEMPTS_MAX);
         let stands = |it: &MethodDecline| it.retry_at.is_none_or(|at| at > now && !skips_wait);
         if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
             return Ok(false);
@@ -79,18 +109,7 @@ impl Ledger {
         Ok(true)
     }
 
-    fn place_order(
-        &mut self,
-        invoice: &mut Taken,
-        request: &RequestCharge,
-    ) -> Result<Reply, Rejection> {
-        if invoice.submission.is_none() {
-            let submit = SubmitInvoice {
-                due_at: None,
-                ..request.submit.clone()
-            };
-            self.submit(invoice, &submit)?;
-        }
+    pub(super) fn place_order(&mut self, invoice: &mut Taken, request: &RequestCharge) -> Reply {
         let changed = invoice.change();
         let earlier = changed.extension.order.take();
         let (details, declines) = earlier
@@ -109,6 +128,7 @@ impl Ledger {
             stage: OrderStage::Requested,
             declines,
         }));
+        // Workers of 0.3 read the order only of an invoice with this priority.
         if let Some(sum) = &mut changed.submission {
             sum.priority = Priority::MAX;
         }
@@ -116,7 +136,7 @@ impl Ledger {
         changed.next_try = self.scalars.now;
         let id = Some(&invoice.id);
         self.append_audit(What::ChargeRequested, id, FencingToken::NONE, None);
-        Ok(Reply::Submitted { unchanged: false })
+        Reply::Submitted { unchanged: false }
     }
 
     pub(super) fn open_customer_attempt(
@@ -139,6 +159,7 @@ impl Ledger {
             });
         };
         self.check_may_charge(id, &account)?;
+        self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&account)?;
         invoice.check_object_account(&open.terms)?;
         if invoice.lease.is_some() {
@@ -222,8 +243,7 @@ impl Ledger {
         counted: bool,
     ) {
         let attempt = invoice.unresolved_attempt();
-        let is_ours = |it: &&Attempt| it.follows_order() && it.state != AttemptState::Withdrawn;
-        let Some(attempt) = attempt.filter(is_ours).map(|it| it.number) else {
+        let Some(attempt) = attempt.filter(|it| it.follows_order()).map(|it| it.number) else {
             return;
         };
         let order = invoice.change().extension.order.as_mut();
@@ -259,7 +279,52 @@ impl Ledger {
     }
 }
 
+impl RequestCharge {
+    /// The debt that the request states, if it is the first one.
+    pub(super) fn statement(&self) -> StateDebt {
+        let submit = SubmitInvoice {
+            due_at: None,
+            ..self.submit.clone()
+        };
+        StateDebt::new(submit, Owner::Api)
+    }
+}
+
 impl Invoice {
+    /// The wait after the decline of the unresolved attempt. None: no further attempt.
+    ///
+    /// A card lacks 80, and its owner clicks "try again" seven times in a minute. Each click repeats
+    /// the first wait, so all scheduled retries remain. Every attempt counts for the limits of the
+    /// networks: 15 repeats, and the two of a debit's schedule.
+    pub(super) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
+        let early = self.extension.early_attempts.unwrap_or_default();
+        let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
+            || self.retries as usize >= RETRY_WAITS_MAX;
+        let spared = if is_limit {
+            0
+        } else {
+            early.declined + u32::from(early.is_pending)
+        };
+        waits.after(self.retries.saturating_sub(spared))
+    }
+
+    /// Counts an attempt that has ended without a charge. `counted`: a bank was asked.
+    pub(super) fn count_failure(&mut self, counted: bool) {
+        self.retries += u32::from(counted);
+        if let Some(early) = &mut self.extension.early_attempts {
+            early.declined += u32::from(std::mem::take(&mut early.is_pending) && counted);
+        }
+    }
+
+    /// Gives the invoice all of its attempts again.
+    pub(super) fn restart_schedule(&mut self, now: ClusterTime) {
+        (self.retries, self.next_try) = (0, now);
+        self.extension.early_attempts = None;
+        if let Some(order) = &mut self.extension.order {
+            order.declines.clear();
+        }
+    }
+
     /// Whether a request waits for its attempt to begin.
     pub fn is_requested(&self) -> bool {
         let order = self.extension.order.as_ref();

@@ -445,6 +445,11 @@ impl Ledger {
             attempt_outdated: invoice.has_withdrawn_attempt()
                 && !matches!(invoice.decision(), Some(Decision::Cancelled { .. })),
             order: self.order_view(invoice),
+            stated: invoice.stated(),
+            awaits_debt: invoice.awaits_debt(),
+            stop_reason: invoice.stop_reason(),
+            row_open: invoice.row_open(),
+            next_step: self.next_step(invoice),
             customer_wait_ms: invoice.has_customer_attempt().then(|| {
                 let until = invoice.waiting_until;
                 until.map_or(0, |until| self.scalars.now.ms_until(until))

@@ -3,12 +3,12 @@
 
 use super::state::Phase;
 use super::*;
+use crate::debt::StopReason;
 use crate::entry::{Closing, Decision, Doubt, Entry, EntryKind};
-use crate::release::BALANCES;
 use crate::reply::{AttemptState, ReviewReason};
 
-/// The reason of a cancellation that a closed row has caused. Never change it: workers requeue only
-/// these invoices when their row opens again.
+/// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
+/// it never changes. Newer ones read [`StopReason`].
 pub const ROW_CLOSED: &str = "its row in the database is not open and due";
 
 /// What has changed the money of an invoice.
@@ -17,8 +17,8 @@ pub(super) enum Cause {
     Payment,
     /// A payment that contradicts the ledger's evidence. Its review does not wait for an attempt.
     Contradiction,
-    /// The table has changed. That can end a review without an operator.
-    Row,
+    /// A row, a statement or an operator has answered a question. After the review, workers go on.
+    Answer,
     Other,
 }
 
@@ -37,7 +37,14 @@ impl Invoice {
     pub fn give_up_rest(&mut self, by_row: bool) {
         if self.has_entries() {
             let sums = self.sums();
-            let kept = sums.kept.min(sums.balance.owed);
+            let kept = match self.awaits_debt() {
+                true => self
+                    .charges
+                    .iter()
+                    .map(|it| it.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
+                    .sum(),
+                false => sums.kept.min(sums.balance.owed),
+            };
             self.extension.decision = Some(Decision::Cancelled { kept, by_row });
             // Nothing is charged, whether the row counts a dispute or not.
             for entry in self
@@ -52,6 +59,10 @@ impl Invoice {
 
     /// The whole amount is owed again, after a cancellation or a closed row.
     pub fn owe_again(&mut self) {
+        // A worker must see that an operator has overruled its suspicion of a repeat.
+        self.extension
+            .stop_reason
+            .take_if(|it| *it != StopReason::RowRepeated);
         if matches!(self.extension.decision, Some(Decision::Cancelled { .. })) {
             self.extension.decision = None;
         }
@@ -60,11 +71,26 @@ impl Invoice {
         }
     }
 
-    /// Gives up the rest for this reason. [`ROW_CLOSED`] also closes the row as a report does.
-    pub fn cancel_rest(&mut self, reason: Option<&Evidence>, at: WallTime) {
+    /// Why a worker has cancelled or postponed the invoice.
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        match self.decision() {
+            Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
+            _ => self.extension.stop_reason,
+        }
+    }
+
+    /// Forgets that a payment from before a restore was running.
+    pub fn end_hold(&mut self) {
+        self.extension
+            .stop_reason
+            .take_if(|it| *it == StopReason::PaymentRunning);
+    }
+
+    /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
+    pub fn cancel_rest(&mut self, reason: Option<StopReason>, at: WallTime) {
         let had_failed = self.has_failed();
-        let is_by_row = reason.is_some_and(|reason| reason.as_str() == ROW_CLOSED);
-        let by_row = is_by_row && self.extension.row.is_some();
+        let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
+        self.extension.stop_reason = None;
         self.give_up_rest(by_row);
         if let Some(row) = self.extension.row.as_mut().filter(|_| by_row) {
             row.closed_by.get_or_insert_with(|| row.counted.clone());
@@ -86,7 +112,7 @@ impl Invoice {
                 || self.needs_operator()
                 || self.review_reason(&self.balance()).is_some())
         {
-            self.extension.decision = None;
+            (self.extension.decision, self.extension.stop_reason) = (None, None);
         }
     }
 
@@ -121,7 +147,9 @@ impl Invoice {
 
             let is_idle = match entry.doubt {
                 Some(Doubt::Short) => sums.balance.due == 0,
-                // Only a dispute gives a table a reason to show a rest of our own payment.
+                Some(Doubt::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
+                // We charged 80, and the row asks for 30 again. That is owed only if the bank took 30
+                // back.
                 Some(Doubt::Uncounted) if entry.own && sums.balance.disputed == 0 => {
                     sums.balance.due == 0
                 }
@@ -157,6 +185,16 @@ impl Invoice {
         }
     }
 
+    /// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
+    /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
+    fn is_paid_by_row(&self) -> bool {
+        let is_ours = |it: &Entry| it.own && !it.struck && self.is_counted(&it.id);
+        self.extension.stated.is_some()
+            && self.closed_by().is_some()
+            && self.closing().is_some_and(|closing| !closing.is_void)
+            && self.entries().iter().any(is_ours)
+    }
+
     /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
     fn had_failed(&self) -> bool {
         self.closing().is_some_and(|closing| closing.had_failed)
@@ -178,11 +216,6 @@ impl Invoice {
 }
 
 impl Ledger {
-    /// Whether every node has the rules of balances.
-    pub(super) fn has_balances(&self) -> bool {
-        self.release >= BALANCES
-    }
-
     /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
     pub(super) fn close_object(&self, invoice: &mut Taken) {
         if self.has_balances()
@@ -203,6 +236,11 @@ impl Ledger {
         invoice.change().entries_mut();
         let due_before = invoice.balance().due;
         change(self, invoice);
+        let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+        if is_first_statement {
+            self.meet_debt(invoice);
+        }
+        invoice.change().narrow_gap();
         invoice.change().follow_reopened_row();
         invoice.change().end_idle_doubts();
         invoice.change().assign_refunds();
@@ -215,7 +253,12 @@ impl Ledger {
             self.close_object(invoice);
         }
         self.decide_by_balance(invoice, cause);
+        // The bank took our 80 back before the debt was stated again. Only an operator charges anew.
+        if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
         self.after_attempt(invoice);
+        self.note_shared_change(invoice);
     }
 
     fn withdraw_outdated(&mut self, invoice: &mut Taken) {
@@ -255,11 +298,16 @@ impl Ledger {
         let is_covered = match invoice.decision() {
             Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
             Some(Decision::Cancelled { .. }) | None => {
-                balance.owed > 0 && balance.owed == sums.whole
+                let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
+                balance.owed > 0 && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row())
             }
         };
         let is_closed = balance.due == 0 && invoice.submission.is_some();
         let (next, what) = match phase {
+            _ if invoice.awaits_debt() && invoice.is_given_up() => {
+                (Phase::Cancelled, What::InvoiceCancelled { reason: None })
+            }
+            _ if invoice.awaits_debt() => (Phase::Ready, What::Requeued { reason: None }),
             _ if is_closed && is_covered && !invoice.charges.is_empty() => {
                 invoice.change().if_it_stays_settled(Invoice::owe_again);
                 (Phase::Paid, What::Paid)
@@ -280,7 +328,7 @@ impl Ledger {
                 (Phase::Failed, What::Failed)
             }
             Phase::Ready | Phase::Failed => return,
-            Phase::Review(_) if cause == Cause::Row && !invoice.needs_operator() => {
+            Phase::Review(_) if cause == Cause::Answer && !invoice.needs_operator() => {
                 (Phase::Ready, What::Requeued { reason: None })
             }
             // Money that was there is gone. Only an operator starts another charge.

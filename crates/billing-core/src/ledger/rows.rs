@@ -6,56 +6,96 @@ use super::invoices::check_same_bill;
 use super::rebalance::Cause;
 use super::state::Phase;
 use super::*;
-use crate::command::{ReportRow, SubmitInvoice};
+use crate::command::{RegisterSource, ReportRow, SubmitInvoice};
+use crate::debt::RegisteredSource;
 use crate::entry::{Closing, Decision, Doubt, Entry, EntryKind, Row};
 
+pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+    if report.counted.len() > ENTRIES_MAX {
+        return Err(invalid("counted_payment_ids", "at most 64 ids"));
+    }
+    Ok(())
+}
+
 impl Ledger {
-    pub(super) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
-        if report.counted.len() > ENTRIES_MAX {
-            return Err(invalid("counted_payment_ids", "at most 64 ids"));
-        }
-        self.on_invoice_or_new(&report.submit.invoice, report, Self::follow_row)
+    /// The names of sources that are tied to a table.
+    #[must_use]
+    pub fn sources(&self) -> &[RegisteredSource] {
+        self.extension.sources.as_deref().unwrap_or_default()
     }
 
-    fn follow_row(&mut self, invoice: &mut Taken, report: &ReportRow) -> Result<Reply, Rejection> {
-        let submit = &report.submit;
-        if invoice.extension.order.is_some() {
-            return Err(invalid(
-                "invoice_id",
-                "one that no application has charged through the HTTP API",
-            ));
-        }
-        let bound_to = invoice.extension.row.as_ref().map(|row| &row.source);
-        if let Some(source) = bound_to.filter(|it| report.closed && **it != report.source) {
-            return Err(invalid(
-                "source",
-                format!("{source}, the table of this invoice"),
-            ));
-        }
-        let is_fixed = invoice.number_last > 0 || invoice.has_entries() || report.closed;
-        let reply = match &invoice.submission {
-            Some(known) if is_fixed => {
-                let amount = known.amount;
-                check_same_bill(
-                    known,
-                    &SubmitInvoice {
-                        amount,
-                        ..submit.clone()
-                    },
-                    None,
-                )?;
-                if amount != submit.amount && invoice.balance().credited > 0 {
-                    let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
-                    return Err(invalid("amount_minor", bound));
-                }
-                Reply::Submitted { unchanged: true }
+    pub(super) fn register_source(
+        &mut self,
+        register: &RegisterSource,
+    ) -> Result<Reply, Rejection> {
+        let new = &register.source;
+        let is_named =
+            |it: &Reference| *it == new.identity || Some(it) == register.replaces_identity.as_ref();
+        match self.sources().iter().find(|known| known.name == new.name) {
+            Some(known) if known == new => return Ok(Reply::Done),
+            Some(known) if !is_named(&known.identity) => {
+                let bound = format!("{}, to which this name belongs", known.identity);
+                return Err(invalid("identity", bound));
             }
-            Some(_) | None => self.submit_or_correct(invoice, submit)?,
-        };
+            None if self.sources().len() >= SOURCES_MAX => {
+                return Err(invalid("source", "one of at most 256 names"));
+            }
+            Some(_) | None => {}
+        }
+        let sources = self.extension.sources.get_or_insert_default();
+        sources.retain(|known| known.name != new.name);
+        sources.push(new.clone());
+        let (source, identity) = (new.name.clone(), new.identity.clone());
+        self.append_ledger_audit(What::SourceRegistered { source, identity });
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
+        check_bounds(report)?;
+        self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
+            invoice.check_owner(Owner::Source)?;
+            // Two databases have an invoice 17 of 80. The payment of one must not pay the other.
+            if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+                invoice.check_source(&report.source)?;
+            }
+            let follows_row = invoice.follows_row(report)?;
+            let reply = match follows_row {
+                true => UNCHANGED,
+                false => ledger.state(
+                    invoice,
+                    &StateDebt::new(report.submit.clone(), Owner::Source),
+                )?,
+            };
+            let reply = ledger.follow_row(invoice, report, reply);
+            ledger.admit_early_entries(invoice);
+            if invoice.extension.row.is_some() {
+                invoice.adopt(Owner::Source);
+            }
+            Ok(reply)
+        })
+    }
+
+    /// Whether the invoice was reported under the former name of this source.
+    fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
+        let reported = invoice.extension.row.as_ref().map(|row| &row.source);
+        self.sources()
+            .iter()
+            .any(|it| it.name == *source && it.former_name.as_ref() == reported)
+    }
+
+    /// Stores what the row of a stated debt shows. `reply`: the answer to the statement.
+    pub(super) fn follow_row(
+        &mut self,
+        invoice: &mut Taken,
+        report: &ReportRow,
+        reply: Reply,
+    ) -> Reply {
+        let submit = &report.submit;
+        let is_fixed = !invoice.is_untouched() || report.closed;
         let row = invoice.row_after(report, self.wall_perhaps());
         let known = invoice.extension.row.as_deref();
         if known == Some(&row) || invoice.ignores(&row) {
-            return Ok(reply);
+            return reply;
         }
         let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
             (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
@@ -63,13 +103,13 @@ impl Ledger {
         let has_payments = invoice.entries().iter().any(|it| it.kind.is_money_in());
         if (is_same_debt || !is_fixed) && !has_payments {
             invoice.change().extension.row = Some(Box::new(row));
-            return Ok(reply);
+            return reply;
         }
         let has_new_amount = known.and_then(|known| known.open) != row.open;
         let has_new_sums = has_new_amount
             || invoice.has_closed_row()
             || known.is_none_or(|known| known.counted != row.counted);
-        self.change_money(invoice, Cause::Row, |ledger, invoice| {
+        self.change_money(invoice, Cause::Answer, |ledger, invoice| {
             let changed = invoice.change();
             let whole_before = changed.sums().whole;
             changed.extension.row = Some(Box::new(row));
@@ -97,10 +137,10 @@ impl Ledger {
             let what = What::RowChanged { open };
             ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         });
-        Ok(match reply {
+        match reply {
             Reply::Submitted { unchanged: true } => Reply::Corrected,
             reply => reply,
-        })
+        }
     }
 }
 
@@ -114,7 +154,9 @@ impl Entry {
                 }
             }
             EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
-                self.doubt.take_if(|doubt| *doubt != Doubt::OtherSum);
+                self.doubt.take_if(|doubt| {
+                    !matches!(doubt, Doubt::OtherSum | Doubt::OtherDebt | Doubt::AboveDebt)
+                });
             }
             EntryKind::Payment | EntryKind::Transfer => {
                 if (!self.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
@@ -127,6 +169,43 @@ impl Entry {
 }
 
 impl Invoice {
+    /// The last open amount of its row.
+    pub fn row_open(&self) -> Option<AmountMinor> {
+        let submitted = self.submission.as_ref().map(|sum| sum.amount);
+        self.extension.row.as_ref()?.open.or(submitted)
+    }
+
+    /// Refuses the report of another table than the invoice's.
+    pub(super) fn check_source(&self, source: &SourceId) -> Result<(), Rejection> {
+        match self.extension.row.as_ref().map(|row| &row.source) {
+            Some(own) if own != source => Err(invalid(
+                "source",
+                format!("{own}, the table of this invoice"),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether the report's amount is a remainder beside the stated debt, and no statement. After an
+    /// attempt for 80, a row of 50 may count a payment of 30. Refuses another customer or currency.
+    pub(super) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
+        let is_fixed = !self.is_untouched() || report.closed;
+        let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
+            return Ok(false);
+        };
+        let amount = known.amount;
+        let submit = SubmitInvoice {
+            amount,
+            ..report.submit.clone()
+        };
+        check_same_bill(known, &submit, None)?;
+        if amount != report.submit.amount && self.balance().credited > 0 {
+            let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
+            return Err(invalid("amount_minor", bound));
+        }
+        Ok(true)
+    }
+
     /// Notes which disputes and struck payments the amount of an open row includes. Any change of the
     /// row says so, except for a part of our own payment: a worker may have failed to book that.
     fn note_booked_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {

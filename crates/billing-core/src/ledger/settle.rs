@@ -5,12 +5,12 @@
 use super::entries::{Keyed, invalid};
 use super::leases::backoff_ms;
 use super::rebalance::Cause;
-use super::state::{Attempt, Charge, Decline, LastSettlement, Phase, Proof};
+use super::state::{Attempt, Decline, LastSettlement, Phase, Proof};
 use super::*;
 use crate::command::{
     Charged, Finality, NotCharged, Outcome, ResolveCharge, Retry, SettleCharge, Verdict,
 };
-use crate::rejection::Bound;
+use crate::entry::Doubt;
 use crate::reply::{AttemptState, ReviewReason};
 
 /// The gate's schedule for the next attempt. `retry_in`: None for no further attempt.
@@ -33,6 +33,16 @@ impl Ledger {
             Outcome::Cancelled { object } => {
                 self.on_record(id, settle, |ledger, invoice, settle| {
                     ledger.object_cancelled(invoice, settle, object)
+                })
+            }
+            Outcome::NotCharged(ended)
+                if settle.token == FencingToken::NONE
+                    && self
+                        .invoice(id)
+                        .is_some_and(|it| self.keeps_late_decline(it)) =>
+            {
+                self.on_record(id, settle, |ledger, invoice, settle| {
+                    ledger.decline_withdrawn(invoice, settle, ended)
                 })
             }
             Outcome::Declined { .. }
@@ -201,13 +211,44 @@ impl Ledger {
         invoice.status_reply()
     }
 
+    /// A credit note of 10 has withdrawn a debit of 80, which the bank then refuses. The other 70 are
+    /// not presented. That holds once the cancellation of the object has ended the attempt.
+    fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
+        invoice.has_withdrawn_attempt()
+            && !invoice.has_customer_attempt()
+            && self.has_debts()
+            && rule!(WithdrawnDeclineCounts)
+    }
+
+    /// Needs no lease, because it ends no attempt and can only delay the next one.
+    fn decline_withdrawn(
+        &mut self,
+        invoice: &mut Taken,
+        settle: &SettleCharge,
+        ended: &NotCharged,
+    ) -> Result<Reply, Rejection> {
+        if invoice
+            .attempt_with_key(&settle.key)?
+            .extension
+            .wait_after_decline
+            .is_none()
+        {
+            let unproven = NotCharged {
+                finality: Finality::None,
+                ..ended.clone()
+            };
+            self.not_charged(invoice, settle, &unproven);
+        }
+        invoice.status_reply()
+    }
+
     /// A decline with the provider's message and the gate's schedule.
     fn not_charged(&mut self, invoice: &mut Taken, settle: &SettleCharge, ended: &NotCharged) {
         let id = &settle.invoice;
         invoice.change().notes_mut().reason = ended.reason.clone();
         let (retry_in, counted) = match &ended.retry {
             Retry::Never => (None, true),
-            Retry::After(waits) => (waits.after(invoice.retries), true),
+            Retry::After(waits) => (invoice.next_wait(waits), true),
             Retry::Uncounted(wait) => (Some(*wait), false),
         };
         let decline = counted.then(|| Decline {
@@ -224,8 +265,17 @@ impl Ledger {
             counted,
         };
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
+        let is_withdrawn = invoice.has_withdrawn_attempt();
+        if counted && self.keeps_late_decline(invoice) {
+            let wait = &mut invoice.change_attempt().extension.wait_after_decline;
+            if wait.replace(retry_in).is_none() {
+                self.note_decline(invoice, ended, retry_in, counted);
+            }
+        }
         if let Some(proof) = proof {
-            self.note_decline(invoice, ended, retry_in, counted);
+            if !is_withdrawn {
+                self.note_decline(invoice, ended, retry_in, counted);
+            }
             let next = NextAttempt { retry_in, counted };
             self.end_without_charge(invoice, AttemptState::Declined, proof, Some(next));
         }
@@ -245,6 +295,12 @@ impl Ledger {
         let attempt = invoice.change_attempt();
         let by_customer = attempt.is_by_customer();
         let withdrawn = attempt.state == AttemptState::Withdrawn;
+        let declined = attempt.extension.wait_after_decline.take();
+        let declined = declined.map(|retry_in| NextAttempt {
+            retry_in,
+            counted: true,
+        });
+        let next = declined.or(next);
         attempt.state = state;
         attempt.proof = Some(proof);
         let retryable = attempt
@@ -256,7 +312,8 @@ impl Ledger {
             config.retry_backoff_ms_max,
             invoice.retries,
         );
-        let is_outdated = withdrawn && invoice.has_entries();
+        let is_cancelled = withdrawn && !invoice.has_entries();
+        let is_outdated = withdrawn && !is_cancelled && declined.is_none();
         let (wait, counted) = match next {
             _ if is_outdated || by_customer => (0, false),
             None => (backoff, true),
@@ -265,7 +322,7 @@ impl Ledger {
         let changed = invoice.change();
         changed.waiting_until = None;
         changed.doubts = 0;
-        changed.retries += u32::from(counted);
+        changed.count_failure(counted);
         changed.next_try = now.plus(wait);
         let give_up = match next {
             _ if by_customer => false,
@@ -277,7 +334,7 @@ impl Ledger {
         }
         if is_outdated {
             // The balance has decided.
-        } else if invoice.phase == Phase::Ready && withdrawn {
+        } else if invoice.phase == Phase::Ready && is_cancelled {
             let what = What::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
         } else if invoice.phase == Phase::Ready && give_up {
@@ -344,63 +401,12 @@ impl Ledger {
         token: FencingToken,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
-        if self.has_balances() {
-            let keyed = Keyed {
-                number,
-                token,
-                as_outcome: true,
-            };
-            return self.record_outcome(invoice, keyed, charged);
-        }
-        if invoice.has_charge(&charged.reference) {
-            let by_holder = token != FencingToken::NONE && invoice.lease_token() == token;
-            // The provider still shows a payment that an operator has struck. An operator must
-            // compare them before the next charge.
-            if by_holder && invoice.struck(&charged.reference) {
-                self.put_in_review(invoice, ReviewReason::AttemptNotOpen);
-            }
-            return invoice.status_reply();
-        }
-        let changed = invoice.change();
-        Bound::ChargesPerInvoice.check(changed.charges.len(), CHARGES_PER_INVOICE_MAX)?;
-        let live = changed.unresolved_attempt().map(|attempt| attempt.number);
-        // The object belongs to the invoice: a report may still carry the key of the attempt that
-        // created it.
-        let object = changed
-            .standing_object()
-            .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
-        let settled = live
-            .filter(|live| *live == number || object)
-            .unwrap_or(number);
-        let foreseen = live == Some(settled);
-        let charge = Charge::new(charged, settled);
-        let verdict = match (&changed.submission, changed.phase) {
-            _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
-            (None, _) => Err(ReviewReason::NotSubmitted),
-            (Some(sum), _) if !charge.pays(sum) => Err(ReviewReason::OtherSum),
-            (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
-            (Some(_), Phase::Review(_)) if foreseen || live.is_none() => Ok(()),
-            (Some(_), Phase::Ready | Phase::Failed) if foreseen => Ok(()),
-            (Some(_), Phase::Ready | Phase::Failed | Phase::Review(_) | Phase::Paid) => {
-                Err(ReviewReason::AttemptNotOpen)
-            }
+        let keyed = Keyed {
+            number,
+            token,
+            as_outcome: true,
         };
-        changed.charges.push(charge);
-        changed.settle_attempt(settled, &charged.reference);
-        let what = What::Charged {
-            reference: charged.reference.clone(),
-        };
-        self.append_audit(what, Some(&invoice.id), token, Some(settled));
-        match verdict {
-            Ok(()) => {
-                self.close_invoice(invoice, Phase::Paid, What::Paid);
-            }
-            Err(reason) => {
-                self.raise_alarm(&invoice.id, &charged.reference, reason);
-                self.put_in_review(invoice, reason);
-            }
-        }
-        invoice.status_reply()
+        self.record_outcome(invoice, keyed, charged)
     }
 
     pub(super) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
@@ -429,6 +435,12 @@ impl Ledger {
             verdict: resolve.verdict.clone(),
             evidence: resolve.evidence.clone(),
         };
+        let early = invoice.entry(&charged.reference);
+        if let Some(entry) = early.filter(|it| it.doubt == Some(Doubt::OtherDebt) && !it.struck) {
+            self.confirm_early_entry(invoice, &entry)?;
+            self.append_audit(what, Some(id), FencingToken::NONE, None);
+            return invoice.status_reply();
+        }
         if !confirmed {
             let reply =
                 self.record_charge(invoice, resolve.key.number, FencingToken::NONE, charged)?;
@@ -439,10 +451,8 @@ impl Ledger {
         let payable = matches!(invoice.phase, Phase::Review(_))
             && invoice.unresolved_attempt().is_none()
             && invoice.submission.is_some();
-        if payable && self.has_balances() {
+        if payable {
             self.accept_payments(invoice);
-        } else if payable && invoice.charges.len() == 1 {
-            self.close_invoice(invoice, Phase::Paid, What::Paid);
         }
         invoice.status_reply()
     }

@@ -637,6 +637,7 @@ impl Invoice {
                 (Some(_), None) => InvoiceStatus::Processing,
                 (None, Some(_)) if self.waiting_until.is_some() => InvoiceStatus::Waiting,
                 (None, Some(_)) => InvoiceStatus::InDoubt,
+                (None, None) if self.extension.awaited.is_some() => InvoiceStatus::Waiting,
                 (None, None) => InvoiceStatus::Pending,
             },
         }
@@ -648,6 +649,7 @@ impl Invoice {
             && self.phase == Phase::Ready
             && self.attempts.is_empty()
             && self.charges.is_empty()
+            && self.extension.awaited.is_none()
     }
 
     /// Nothing needs the record any more.

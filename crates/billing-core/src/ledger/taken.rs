@@ -72,7 +72,9 @@ impl Ledger {
         rule: impl FnOnce(&mut Self, &mut Taken, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         let result = self.with_invoice(id, |ledger, invoice| {
-            let is_invoice = invoice.submission.is_some() || invoice.phase != Phase::Ready;
+            let is_invoice = invoice.submission.is_some()
+                || invoice.phase != Phase::Ready
+                || invoice.awaits_debt();
             is_invoice.then(|| rule(ledger, invoice, command))
         });
         result.flatten().unwrap_or_else(|| not_found(id))

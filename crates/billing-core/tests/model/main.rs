@@ -12,6 +12,7 @@ mod balances;
 #[path = "../stories/check.rs"]
 mod check;
 mod clock;
+mod debts;
 mod deck;
 mod dice;
 mod gates;

@@ -133,7 +133,13 @@ fn asked(command: &Command) -> &'static str {
         | Command::ClaimWork(_)
         | Command::BeginPayment(_)
         | Command::RequestCharge(_)
-        | Command::OpenCustomerAttempt(_) => "a command of release 3",
+        | Command::OpenCustomerAttempt(_)
+        | Command::StateDebt(_)
+        | Command::RecordMoney(_)
+        | Command::CancelDebt(_)
+        | Command::HoldInvoice(_)
+        | Command::SplitPayment(_)
+        | Command::RegisterSource(_) => "a command of a later release",
         Command::OpenSession(_) => "open session",
         Command::KeepAlive(_) => "keep alive",
         Command::CloseSession(_) => "close session",

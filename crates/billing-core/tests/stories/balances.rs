@@ -226,7 +226,7 @@ fn a_partly_paid_invoice_can_be_postponed_and_retried_but_not_corrected() {
         from release 3
          0s  op submits inv of 80                             => submitted
          1s  op records transfer t1 of 30 on inv              => PENDING
-         1s  op corrects inv of 20                            => refused: invoice inv was submitted with amount_minor 80, not 20; its amount and due date can be corrected until the first charge attempt
+         1s  op corrects inv of 20                            => refused: invoice inv was submitted with amount_minor 80, not 20; only its owner can correct it, under the same id
          2s  ana acquires inv for 60s                         => token 1
          2s  ana postpones inv with token 1 until 1h          => PENDING
          3s  op retries inv                                   => PENDING

@@ -151,7 +151,8 @@ impl Play {
             }
             [_, "starts", ..] => self.start(command),
             [
-                "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode",
+                "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"
+                | "step",
                 ..,
             ] => {
                 let (_, expected) = split(command);
@@ -162,6 +163,7 @@ impl Play {
                     "entries" => self.entries(words[2]),
                     "objects" => self.objects_to_close(&words),
                     "mode" => self.mode(),
+                    "step" => self.next_step(words[2]),
                     "time" => format!("{} ms", self.ledger.now().0),
                     _ => self
                         .ledger

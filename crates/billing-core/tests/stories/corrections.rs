@@ -13,8 +13,8 @@ fn an_invoice_is_corrected_until_its_first_attempt() {
          2s  ana acquires inv-1 for 60s               => token 1
          2s  op corrects inv-1 of 70                  => refused: invoice inv-1 is held by ana for another 60000 ms
          2s  ana begins inv-1 with token 1            => L.1.inv-1 within 3600000 ms
-         3s  op corrects inv-1 of 70                  => refused: invoice inv-1 was submitted with amount_minor 50, not 70; its amount and due date can be corrected until the first charge attempt
-         3s  op corrects inv-1 of 50 due 2s           => refused: invoice inv-1 was submitted with due_at 1790000001000, not 1790000002000; its amount and due date can be corrected until the first charge attempt
+         3s  op corrects inv-1 of 70                  => refused: invoice inv-1 was submitted with amount_minor 50, not 70; only its owner can correct it, under the same id
+         3s  op corrects inv-1 of 50 due 2s           => refused: invoice inv-1 was submitted with due_at 1790000001000, not 1790000002000; only its owner can correct it, under the same id
          3s  op corrects inv-1 of 50 priority 9       => unchanged
     ");
 }
@@ -345,7 +345,7 @@ fn an_invoice_cannot_be_corrected_to_another_customer() {
     check(
         "
          0s  op corrects inv-1 of 500                 => submitted
-         1s  op corrects inv-1 of 500 to other        => refused: invoice inv-1 was submitted with customer_id cus-1, not other; its amount and due date can be corrected until the first charge attempt
+         1s  op corrects inv-1 of 500 to other        => refused: invoice inv-1 was submitted with customer_id cus-1, not other; only its owner can correct it, under the same id
     ",
     );
 }

@@ -7,9 +7,9 @@ fn submitting_is_idempotent_and_other_contents_are_refused() {
     check("
          0s  op submits inv-1 of 500 in EUR to cus-1 => submitted
          1s  op submits inv-1 of 500 in eur to cus-1 priority 9 => unchanged
-         1s  op submits inv-1 of 501 in EUR to cus-1 => refused: invoice inv-1 was submitted with amount_minor 500, not 501; its amount and due date can be corrected until the first charge attempt
-         1s  op submits inv-1 of 500 in USD to cus-1 => refused: invoice inv-1 was submitted with currency EUR, not USD; its amount and due date can be corrected until the first charge attempt
-         1s  op submits inv-1 of 500 in EUR to cus-2 => refused: invoice inv-1 was submitted with customer_id cus-1, not cus-2; its amount and due date can be corrected until the first charge attempt
+         1s  op submits inv-1 of 501 in EUR to cus-1 => refused: invoice inv-1 was submitted with amount_minor 500, not 501; only its owner can correct it, under the same id
+         1s  op submits inv-1 of 500 in USD to cus-1 => refused: invoice inv-1 was submitted with currency EUR, not USD; only its owner can correct it, under the same id
+         1s  op submits inv-1 of 500 in EUR to cus-2 => refused: invoice inv-1 was submitted with customer_id cus-1, not cus-2; only its owner can correct it, under the same id
     ");
 }
 

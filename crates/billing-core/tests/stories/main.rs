@@ -2,11 +2,13 @@
 
 mod check;
 
+mod awaited;
 mod balances;
 mod batches;
 mod begins;
 mod claims;
 mod corrections;
+mod debts;
 mod invoices;
 mod leases;
 mod objects;
@@ -18,5 +20,6 @@ mod routing;
 mod rows;
 mod sessions;
 mod settles;
+mod shares;
 mod upgrade;
 mod waits;

@@ -99,7 +99,7 @@ fn a_part_payment_withdraws_the_open_attempt_and_the_rest_is_charged_at_once() {
          1s  op records transfer t1 of 30 on inv              => CHARGING
          1s  balance of inv                                   => CHARGING, owed 80, paid 30, due 50, outdated, closing pi_1
          1s  ana begins inv with token 1 charging 50 lookup   => refused: attempt 1 of invoice inv is closing: a look-up counts in 3659001 ms
-         2s  ana settles inv/1 with token 1 declined no_funds object waits 1d => IN_DOUBT
+         2s  ana settles inv/1 with token 1 declined busy object uncounted 1d => IN_DOUBT
          3s  ben settles inv/1 cancelled pi_1                 => PENDING
          3s  ben opens a session for 60s                      => session for 60000 ms
          3s  ben claims 1 as 1 at psp                         => claimed [inv:2 charging 50]

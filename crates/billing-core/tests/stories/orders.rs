@@ -1,6 +1,6 @@
 //! Requests of an application, and attempts in which the customer pays.
 
-use crate::check::check;
+use crate::check::{Play, check};
 
 #[test]
 fn repeated_requests_share_one_attempt() {
@@ -8,8 +8,8 @@ fn repeated_requests_share_one_attempt() {
         from release 3
          0s  app requests inv of 80 by pm_1                   => submitted
          0s  app requests inv of 80 by pm_2                   => unchanged
-         0s  app requests inv of 81 by pm_1                   => refused: invoice inv was submitted with amount_minor 80, not 81; its amount and due date can be corrected until the first charge attempt
-         0s  op corrects inv of 40                            => refused: invoice inv was submitted with amount_minor 80, not 40; its amount and due date can be corrected until the first charge attempt
+         0s  app requests inv of 81 by pm_1                   => refused: invoice inv was submitted with amount_minor 80, not 81; only its owner can correct it, under the same id
+         0s  op corrects inv of 40                            => refused: invoice inv was submitted with amount_minor 80, not 40; only its owner can correct it, under the same id
          0s  db reports inv of 80                             => refused: invoice_id must be one that no application has charged through the HTTP API
          1s  ana acquires inv for 60s                         => token 1
          1s  ana begins inv with token 1 charging 80          => refused: wrong terms for invoice inv: payer is the order's, not the worker's
@@ -85,7 +85,7 @@ fn only_its_object_ends_a_customer_attempt_and_the_earlier_state_returns() {
 
 #[test]
 fn a_customer_gets_five_objects_a_day() {
-    let mut play = crate::check::Play::new(billing_core::Config::default(), 3, false);
+    let mut play = Play::new(billing_core::Config::default(), 3, false);
     play.bootstrap();
     play.ask(0, "op submits inv");
     for nth in 1..=5 {
@@ -100,4 +100,42 @@ fn a_customer_gets_five_objects_a_day() {
             .starts_with("refused")
     );
     assert_eq!(play.ask(86_401_000, "app offers inv"), "WAITING");
+}
+
+#[test]
+fn clicks_leave_the_schedule_and_keep_the_limits_of_the_networks() {
+    for (waits, clicked, in_all) in [
+        ("1d/1d/1d", 9, 12),
+        (&["1d"; 15].join("/"), 9, 16),
+        ("1d/1d", 3, 3),
+    ] {
+        let mut play = Play::new(billing_core::Config::default(), 4, false);
+        play.bootstrap();
+        let decline = |play: &mut Play, at_ms: u64, nth: u64| {
+            play.ask(at_ms, "ana acquires inv for 60s");
+            play.ask(
+                at_ms,
+                &format!("ana begins inv with token {nth} print order:"),
+            );
+            play.ask(
+                at_ms,
+                &format!("ana settles inv/{nth} with token {nth} declined poor sole waits {waits}"),
+            )
+        };
+        let (mut attempts, mut status) = (0, String::new());
+        while play.ask(
+            0,
+            &format!("app requests inv by pm_1 after {}", attempts.max(1)),
+        ) == "submitted"
+        {
+            attempts += 1;
+            status = decline(&mut play, 0, attempts);
+        }
+        assert_eq!(attempts, clicked, "{waits}");
+        while status == "PENDING" {
+            attempts += 1;
+            status = decline(&mut play, attempts * 86_400_000, attempts);
+        }
+        assert_eq!((attempts, status.as_str()), (in_all, "FAILED"), "{waits}");
+    }
 }

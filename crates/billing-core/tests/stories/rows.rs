@@ -34,8 +34,8 @@ fn a_row_is_corrected_until_the_first_attempt() {
 fn a_row_that_falls_after_a_decline_is_charged_the_rest() {
     charging_row("
          1s  ana settles inv/1 with token 1 declined no_funds object waits 1s => PENDING
-         2s  db reports inv of 50 to other                    => refused: invoice inv was submitted with customer_id cus-1, not other; its amount and due date can be corrected until the first charge attempt
-         2s  db reports inv of 50 in USD                      => refused: invoice inv was submitted with currency EUR, not USD; its amount and due date can be corrected until the first charge attempt
+         2s  db reports inv of 50 to other                    => refused: invoice inv was submitted with customer_id cus-1, not other; only its owner can correct it, under the same id
+         2s  db reports inv of 50 in USD                      => refused: invoice inv was submitted with currency EUR, not USD; only its owner can correct it, under the same id
          2s  db reports inv of 50                             => corrected
          2s  db reports inv of 50                             => unchanged
          2s  balance of inv                                   => PENDING, owed 50, due 50, closing pi_1

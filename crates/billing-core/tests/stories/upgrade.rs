@@ -130,3 +130,24 @@ fn a_mixed_ledger_is_live_after_the_upgrade() {
     ",
     );
 }
+
+/// Random stories with the state hashes that the ledger of 0.3 gave them.
+#[test]
+fn old_logs_replay_to_the_state_of_their_release() {
+    let recorded = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/released/replayed_stories.txt"
+    ));
+    for story in recorded.unwrap().trim().split("\n\n") {
+        let (head, lines) = story.split_once('\n').unwrap();
+        let (release, hash) = head.split_once(' ').unwrap();
+        let mut play = crate::check::Play::new(Default::default(), release.parse().unwrap(), true);
+        play.bootstrap();
+        for line in lines.lines() {
+            let (at_ms, command) = line.split_once(' ').unwrap();
+            play.ask(at_ms.parse().unwrap(), command);
+        }
+        let replayed = play.ledger.state_hash().map(|byte| format!("{byte:02x}"));
+        assert_eq!(replayed.concat(), hash, "{story}");
+    }
+}

@@ -9,12 +9,18 @@ use crate::dice::Dice;
 pub fn play(story: &mut Story, dice: &mut Dice) {
     let is_row = dice.percent(30);
     let has_application = dice.percent(40);
-    if dice.percent(90) {
+    if dice.percent(80) {
         story.say("op submits inv of 80");
     }
+    let has_debts = dice.percent(50);
+    if has_debts && dice.percent(60) {
+        story.say("op submits two of 40");
+    }
     for _ in 0..dice.between(5, 50) {
-        if !story.has_balances() && dice.percent(8) {
-            story.say("op upgrades to 3");
+        if story.release() < limits::RELEASE && dice.percent(8) {
+            story.say(&format!("op upgrades to {}", dice.between(3, 4)));
+        } else if has_debts && dice.percent(30) {
+            story.say(&draw_about_debts(dice));
         } else if dice.percent(8) {
             story.wait(*dice.pick(&[2, 100, 5_000]));
         } else if has_application && story.has_balances() && dice.percent(20) {
@@ -30,7 +36,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
             story.say(&line);
         }
     }
-    story.say("op upgrades to 3");
+    story.say("op upgrades to 4");
     clear_and_charge(story);
 }
 
@@ -126,9 +132,37 @@ fn draw(story: &Story, dice: &mut Dice, is_row: bool) -> String {
     }
 }
 
+/// A command of release 4, or one on a second invoice of the customer.
+fn draw_about_debts(dice: &mut Dice) -> String {
+    let (one, other) = *dice.pick(&[("inv", "two"), ("two", "inv")]);
+    let (id, amount) = (*dice.pick(&["ch_1", "t1"]), *dice.pick(&[10, 40, 80, 120]));
+    let (who, nth) = (*dice.pick(&["op", "app"]), dice.between(1, 2));
+    match dice.below(12) {
+        0 | 1 => format!("{who} states {one} of {amount} late replacing {nth}"),
+        2 => format!("{who} states {one} of 80 to ben late replacing {nth} formerly cus-1"),
+        3 => format!("op records transfer {id} of {amount} on {one} awaiting {who}"),
+        4 => format!(
+            "op records {} on {one} awaiting {who}",
+            dice.pick(&["transfer t1", "credit cn1", "credit cn1 of 10"])
+        ),
+        5 => format!("op records payment pi_1 of {amount} on {one} attempt {nth} awaiting {who}"),
+        6 => format!("hook records payment {id} of {amount} on {one} listing {other}"),
+        7 | 8 => format!(
+            "op splits {id} on {one} to {other} {}",
+            dice.pick(&["", "giving 10", "giving 40"])
+        ),
+        9 => format!("hook records dispute du_{nth} of {amount} from {id} on {one}"),
+        10 => format!("op strikes {id} of two"),
+        _ => format!("op revokes {one} even if unknown"),
+    }
+}
+
 fn clear_and_charge(story: &mut Story) {
     story.wait(10_000);
     story.say("op submits inv of 80");
+    for id in ["ch_1", "t1", "pi_1"] {
+        story.say(&format!("op strikes {id} of two"));
+    }
     let view = story.view().expect("submitted");
     if let Some(attempt) = view.open_attempt {
         story.say(&format!("op resolves inv/{} not charged", attempt.number));
@@ -141,6 +175,13 @@ fn clear_and_charge(story: &mut Story) {
     }
     story.say("op requeues inv");
     story.say("op retries inv");
+    let view = story.view().expect("submitted");
+    if let (Some(Owner::Api), Some(bill)) = (view.stated.map(|it| it.owner), view.bill) {
+        story.say(&format!(
+            "app requests inv of {} to {} by pm_3",
+            bill.amount, bill.customer
+        ));
+    }
     story.say("ana acquires inv for 60s");
     let view = story.view().expect("submitted");
     let (held, number) = (format!("with token {}", story.token), view.attempts + 1);

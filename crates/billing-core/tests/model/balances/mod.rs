@@ -1,4 +1,4 @@
-//! Random stories under release 3. No second ledger says what each answer must be: `story` checks
+//! Random stories under the newest rules. No second ledger says what each answer must be: `story` checks
 //! what holds after any command, and `books` judges honest reports by the true payments. A failure
 //! prints its story.
 
@@ -20,7 +20,10 @@ const STORIES: u64 = 3_000;
 const TIMES_MIN: u64 = 10;
 
 /// The verbs and answers that every full run must reach.
-const EXPECTED: [(&str, &str); 16] = [
+const EXPECTED: [(&str, &str); 19] = [
+    ("states", "=> corrected"),
+    ("awaiting", "=> WAITING"),
+    ("giving", "=> P"),
     ("requests", "=> submitted"),
     ("offers", "=> WAITING"),
     ("records payment", "=> PENDING"),
@@ -49,7 +52,7 @@ fn balances_agree_with_the_true_payments() {
         let mut dice = Dice::new(seed);
         let is_honest = dice.percent(50);
         let upgrades = !is_honest && dice.percent(40);
-        let mut story = Story::new(if upgrades { RELEASE - 1 } else { RELEASE });
+        let mut story = Story::new(if upgrades { 2 } else { RELEASE });
         let play = if is_honest {
             shop::play
         } else {

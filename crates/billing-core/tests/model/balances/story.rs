@@ -34,8 +34,12 @@ impl Story {
         self.plays[0].view("inv")
     }
 
+    pub fn release(&self) -> u32 {
+        self.plays[0].ledger.release_in_use()
+    }
+
     pub fn has_balances(&self) -> bool {
-        self.plays[0].ledger.release_in_use() >= release::BALANCES
+        self.release() >= release::BALANCES
     }
 
     pub fn wait(&mut self, seconds: u64) {
@@ -72,7 +76,7 @@ impl Story {
         );
         let verb = line.split(' ').nth(1).expect("a name and a verb");
         if [
-            "records", "reports", "strikes", "marks", "cancels", "revokes",
+            "records", "reports", "strikes", "marks", "cancels", "revokes", "states", "splits",
         ]
         .contains(&verb)
         {
@@ -119,6 +123,10 @@ impl Story {
                 "closed with a payable object"
             );
         }
+        assert!(
+            view.status != InvoiceStatus::Review || view.next_step.is_some(),
+            "a review without a next step"
+        );
         let needs_person = balance.to_refund > 0 || view.entries.iter().any(|it| it.doubtful);
         if needs_person && view.open_attempt.is_none() {
             assert_eq!(view.status, InvoiceStatus::Review, "{balance:?}");

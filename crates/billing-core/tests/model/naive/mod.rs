@@ -421,7 +421,13 @@ impl Model {
             | Command::ClaimWork(_)
             | Command::BeginPayment(_)
             | Command::RequestCharge(_)
-            | Command::OpenCustomerAttempt(_) => {
+            | Command::OpenCustomerAttempt(_)
+            | Command::StateDebt(_)
+            | Command::RecordMoney(_)
+            | Command::CancelDebt(_)
+            | Command::HoldInvoice(_)
+            | Command::SplitPayment(_)
+            | Command::RegisterSource(_) => {
                 unreachable!("this model has the rules of release 2")
             }
             Command::BootstrapWithin(_) => unreachable!("a story tells it"),

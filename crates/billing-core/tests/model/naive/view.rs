@@ -135,6 +135,15 @@ impl Model {
             attempt_outdated: false,
             order: None,
             customer_wait_ms: None,
+            stated: invoice.bill.as_ref().map(|_| Stated {
+                owner: Owner::Operator,
+                revision: 1,
+                has_due_date: None,
+            }),
+            awaits_debt: false,
+            stop_reason: None,
+            row_open: None,
+            next_step: told.and_then(|told| told.next_step.clone()),
             row_closed: false,
             waiters: invoice.waiters.len() as u64,
             next_try_in_ms: match told {

@@ -25,6 +25,12 @@ impl Play {
         let wait = WaitMs::new(after("waiting").map_or(0, ms)).unwrap();
         let evidence = || Evidence::new("seen in the books").unwrap();
         let second = rest.get(1).copied().unwrap_or("");
+        let postpone = || PostponeInvoice {
+            invoice: invoice(second),
+            token,
+            reason: Detail::new("no payment method").unwrap(),
+            retry_in: RetryInMs::new(after("until").map_or(0, ms)).unwrap(),
+        };
         let command = match rest.first().copied().unwrap_or(who) {
             "tick" => Command::Tick,
             "bootstraps" => {
@@ -50,6 +56,50 @@ impl Play {
                     _ => Command::StartRelease(finish),
                 }
             }
+            "records" if has("awaiting") || has("listing") => {
+                Command::RecordMoney(Box::new(RecordMoney {
+                    record: entry(rest, token),
+                    awaited: has("awaiting").then(|| awaited(rest)),
+                    other_invoices: after("listing")
+                        .iter()
+                        .flat_map(|ids| ids.split('/'))
+                        .map(invoice)
+                        .collect(),
+                }))
+            }
+            "states" => Command::StateDebt(Box::new(StateDebt {
+                replaces_revision: number("replacing").unwrap_or(0) as u32,
+                correct_attempted: has("late"),
+                former_customer: after("formerly").map(|id| CustomerId::new(id).unwrap()),
+                ..StateDebt::new(submission(rest), owner(who).unwrap())
+            })),
+            "splits" => Command::SplitPayment(SplitPayment {
+                invoice: invoice(after("on").unwrap()),
+                payment: Reference::new(second).unwrap(),
+                to: invoice(after("to").unwrap()),
+                amount: after("giving").map(amount),
+            }),
+            "registers" => Command::RegisterSource(RegisterSource {
+                source: RegisteredSource {
+                    name: SourceId::new(second).unwrap(),
+                    identity: Reference::new(after("at").unwrap()).unwrap(),
+                    former_name: after("formerly").map(|name| SourceId::new(name).unwrap()),
+                },
+                replaces_identity: after("replacing").map(|it| Reference::new(it).unwrap()),
+            }),
+            "revokes" if has("unknown") => Command::CancelDebt(CancelDebt {
+                cancel: CancelInvoice {
+                    invoice: invoice(second),
+                    reason: None,
+                },
+                stop_reason: None,
+                even_if_unknown: true,
+            }),
+            "holds" => Command::HoldInvoice(HoldInvoice {
+                postpone: postpone(),
+                stop_reason: StopReason::PaymentRunning,
+                awaited: awaited(rest),
+            }),
             "records" => Command::RecordEntry(Box::new(entry(rest, token))),
             "reports" => Command::ReportRow(Box::new(ReportRow {
                 submit: submission(rest),
@@ -162,12 +212,7 @@ impl Play {
                 }
             }
             "corrects" => Command::SubmitOrCorrect(submission(rest)),
-            "postpones" => Command::PostponeInvoice(PostponeInvoice {
-                invoice: invoice(second),
-                token,
-                reason: Detail::new("no payment method").unwrap(),
-                retry_in: RetryInMs::new(after("until").map_or(0, ms)).unwrap(),
-            }),
+            "postpones" => Command::PostponeInvoice(postpone()),
             "retries" => Command::RetryInvoice(RetryInvoice {
                 invoice: invoice(second),
                 reason: None,
@@ -288,6 +333,22 @@ impl Play {
             Some(seq) => (self.session_of(who), Seq::new(seq).unwrap()),
             None => (self.request_of(who, false), Seq::FIRST),
         }
+    }
+}
+
+fn owner(who: &str) -> Option<Owner> {
+    match who {
+        "op" => Some(Owner::Operator),
+        "app" => Some(Owner::Api),
+        _ => None,
+    }
+}
+
+/// Reads `awaiting app to cus-1`, or `awaiting anyone`.
+fn awaited(words: &[&str]) -> Awaited {
+    Awaited {
+        owner: after(words, "awaiting").and_then(owner),
+        customer: after(words, "to").map(|id| CustomerId::new(id).unwrap()),
     }
 }
 

@@ -40,6 +40,7 @@ impl Play {
             ("refunded", view.balance.refunded),
             ("disputed", view.balance.disputed),
             ("due", view.balance.due),
+            ("gap", view.balance.gap),
             ("to refund", view.balance.to_refund),
         ];
         let mut seen = view.status.to_string();
@@ -52,6 +53,16 @@ impl Play {
         if let Some(object) = view.object.filter(|_| view.closing_object) {
             seen += &format!(", closing {object}");
         }
+        seen
+    }
+
+    pub(super) fn next_step(&self, id: &str) -> String {
+        let Some(step) = self.view(id).expect("a known invoice").next_step else {
+            return "none".into();
+        };
+        let mut seen = format!("{:?} {}", step.kind, step.amount);
+        seen.extend(step.entry.map(|entry| format!(", {entry}")));
+        seen.extend(step.other_invoice.map(|other| format!(", {other}")));
         seen
     }
 

@@ -1,0 +1,83 @@
+//! The commands that state, stop and split debts.
+
+use serde::{Deserialize, Serialize};
+
+use super::{CancelInvoice, PostponeInvoice, RecordEntry, SubmitInvoice};
+use crate::debt::{Awaited, Owner, RegisteredSource, StopReason};
+use crate::ids::*;
+
+/// States or corrects a debt. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateDebt {
+    pub submit: SubmitInvoice,
+    /// A source states its debts with [`super::ReportRow`] instead.
+    pub owner: Owner,
+    /// For an application: the revision that it corrects. 0: it corrects nothing.
+    pub replaces_revision: u32,
+    /// For an operator: correct the debt also after an attempt or an entry.
+    pub correct_attempted: bool,
+    /// To change the payer: the present one. The sender has just recorded that customer's payments.
+    pub former_customer: Option<CustomerId>,
+}
+
+impl StateDebt {
+    /// A statement that asks for no late correction.
+    #[must_use]
+    pub fn new(submit: SubmitInvoice, owner: Owner) -> Self {
+        Self {
+            submit,
+            owner,
+            replaces_revision: 0,
+            correct_attempted: false,
+            former_customer: None,
+        }
+    }
+}
+
+/// A [`RecordEntry`] that may come before its debt, or be meant for several invoices.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordMoney {
+    pub record: RecordEntry,
+    /// If the id has no debt yet, the entry waits for this statement.
+    pub awaited: Option<Awaited>,
+    /// The other ids that the payment lists: at most [`crate::limits::LISTED_INVOICES_MAX`].
+    pub other_invoices: Vec<InvoiceId>,
+}
+
+/// Like [`super::Command::WithdrawInvoice`], with a typed reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelDebt {
+    pub cancel: CancelInvoice,
+    /// None: a person or an application has decided.
+    pub stop_reason: Option<StopReason>,
+    /// An unknown id becomes CANCELLED, and stays so when its debt is stated.
+    pub even_if_unknown: bool,
+}
+
+/// Like [`PostponeInvoice`], with a typed reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldInvoice {
+    pub postpone: PostponeInvoice,
+    pub stop_reason: StopReason,
+    /// If the id has no debt yet, it waits for this statement.
+    pub awaited: Awaited,
+}
+
+/// An operator says how much of a payment is for another invoice. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SplitPayment {
+    /// The invoice on which the payment is recorded.
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub to: InvoiceId,
+    /// None: nothing of it is for that invoice.
+    pub amount: Option<AmountMinor>,
+}
+
+/// Ties a source's name to its table. The first identity wins. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegisterSource {
+    pub source: RegisteredSource,
+    /// The stored identity, if the table has moved.
+    pub replaces_identity: Option<Reference>,
+}

@@ -1,0 +1,111 @@
+//! Who has stated a debt, what waits for that statement, and what a person must do next. The rules
+//! are in `ledger/debts.rs`, `ledger/awaited.rs` and `ledger/shares.rs`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{CustomerId, InvoiceId, Reference, SourceId};
+
+/// Who says how much the customer owes. Only the owner corrects the debt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Owner {
+    /// A file or a gRPC client. A source or an application can adopt the invoice.
+    Operator,
+    /// An application, through the worker's HTTP API.
+    Api,
+    /// The table that the invoice's row names.
+    Source,
+}
+
+/// The newest statement of a debt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stated {
+    pub owner: Owner,
+    /// 1 for the first statement. Each correction adds 1.
+    pub revision: u32,
+    /// Whether the owner has named a due date. None: an earlier release stored the invoice.
+    pub has_due_date: Option<bool>,
+}
+
+/// The statement that the entries of an unknown id wait for. None: any value fits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Awaited {
+    pub owner: Option<Owner>,
+    pub customer: Option<CustomerId>,
+}
+
+/// Why a worker has cancelled or postponed an invoice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopReason {
+    /// The row owes nothing. A worker requeues the invoice if the row opens again.
+    RowClosed,
+    /// A payment from before a restore is still running.
+    PaymentRunning,
+    /// The row may repeat a paid row that a restore of the database has lost.
+    RowRepeated,
+}
+
+/// Ties the name of a source to one table, so that a second table cannot use that name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegisteredSource {
+    pub name: SourceId,
+    /// The worker derives it from the database. The ledger only compares it.
+    pub identity: Reference,
+    /// The source may take over invoices that were reported under this name.
+    pub former_name: Option<SourceId>,
+}
+
+/// The payments that an invoice shares, or may share, with other invoices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sharing {
+    /// Payments that are recorded on this invoice.
+    pub(crate) offered: Vec<SharedPayment>,
+    /// An operator must say how much of these payments is for this invoice.
+    pub(crate) questions: Vec<(InvoiceId, Reference)>,
+    /// The invoice was FAILED before the questions, and is so again afterwards.
+    pub(crate) was_failed: bool,
+    /// The payments of which this invoice has a share.
+    pub(crate) received: Vec<(InvoiceId, Reference)>,
+}
+
+/// A payment that may be meant for several invoices.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SharedPayment {
+    pub id: Reference,
+    /// The listed invoices that the ledger has asked about. None: the payment names one invoice.
+    pub listed: Option<Vec<InvoiceId>>,
+    /// The amounts that an operator has given to other invoices.
+    pub shares: Vec<(InvoiceId, u64)>,
+}
+
+/// What a person must do about an invoice. Every sentence of advice is made from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NextStep {
+    pub kind: NextStepKind,
+    pub entry: Option<Reference>,
+    /// In minor units. 0: the step has no amount.
+    pub amount: u64,
+    pub other_invoice: Option<InvoiceId>,
+}
+
+/// The kinds of [`NextStep`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextStepKind {
+    /// Look the attempt up at the provider, and record the result.
+    ResolveAttempt,
+    /// Refund the amount.
+    Refund,
+    /// Confirm the entry if it belongs to this invoice. Otherwise strike it.
+    ConfirmOrStrike,
+    /// Make the table say whether the row's amount counts the entry.
+    ListPayment,
+    /// Check that the row's amount includes the dispute, then requeue the invoice.
+    CheckDispute,
+    /// Record the transfers, credit notes or corrections of this amount that a restore has lost.
+    RecordLostEntries,
+    /// Let the owner state the debt, or repeat its newest correction.
+    StateDebt,
+    /// Say how much of the entry is for the other invoice, which lacks the amount.
+    SplitPayment,
+    /// Say how much of the other invoice's entry is for this one, which lacks the amount.
+    TakeShare,
+}

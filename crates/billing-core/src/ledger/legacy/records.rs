@@ -1,0 +1,88 @@
+//! Reads the records and commands of earlier releases in today's terms.
+
+use crate::command::{CancelDebt, CancelInvoice};
+use crate::debt::{Owner, Stated, StopReason};
+use crate::entry::{Decision, Doubt, Entry, EntryKind};
+use crate::ledger::rebalance::ROW_CLOSED;
+use crate::ledger::state::{Charge, Invoice, Phase};
+use crate::reply::ReviewReason;
+
+/// Workers of 0.2 and 0.3 give their reason as a sentence.
+impl From<&CancelInvoice> for CancelDebt {
+    fn from(cancel: &CancelInvoice) -> Self {
+        let is_by_row = cancel.reason.iter().any(|it| it.as_str() == ROW_CLOSED);
+        Self {
+            cancel: cancel.clone(),
+            stop_reason: is_by_row.then_some(StopReason::RowClosed),
+            even_if_unknown: false,
+        }
+    }
+}
+
+impl Invoice {
+    /// The statement of a record that stores no owner.
+    pub fn stated_by_release_3(&self) -> Option<Stated> {
+        let owner = match (&self.extension.row, &self.extension.order) {
+            (Some(_), _) => Owner::Source,
+            (None, Some(_)) => Owner::Api,
+            (None, None) => Owner::Operator,
+        };
+        self.submission.as_ref().map(|_| Stated {
+            owner,
+            revision: 1,
+            has_due_date: None,
+        })
+    }
+
+    /// A payment of a record that stores no entries.
+    pub fn as_entry(&self, charge: &Charge) -> Entry {
+        let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
+        let own = terms.is_some() || self.is_object(&charge.reference);
+        let doubt = match self.phase {
+            _ if self.submission.is_none() => Some(Doubt::NotSubmitted),
+            Phase::Review(ReviewReason::NotSubmitted) => Some(Doubt::NotSubmitted),
+            Phase::Review(ReviewReason::OtherSum) => Some(Doubt::OtherSum),
+            Phase::Review(ReviewReason::AttemptNotOpen) => Some(Doubt::AttemptNotOpen),
+            Phase::Review(_) | Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => {
+                None
+            }
+        };
+        let test_object = self.object.as_ref().is_some_and(|object| !object.live);
+        Entry {
+            id: charge.reference.clone(),
+            kind: match own || charge.amount.is_some() {
+                true => EntryKind::Payment,
+                false => EntryKind::Transfer,
+            },
+            amount: charge.amount,
+            currency: charge.currency,
+            at: None,
+            test: terms.map_or(own && test_object, |terms| !terms.live),
+            own,
+            struck: false,
+            doubt,
+            excess: 0,
+            booked: false,
+        }
+    }
+
+    /// The decision of a record that stores no entries.
+    pub fn decision_of_release_2(&self) -> Option<Decision> {
+        let cancelled = Some(Decision::Cancelled {
+            kept: 0,
+            by_row: self.closing().is_some(),
+        });
+        match self.phase {
+            Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,
+            Phase::Paid => {
+                let (sum, charge) = (self.submission.as_ref()?, self.charges.first()?);
+                let same_currency = charge.currency.is_none_or(|it| it == sum.currency);
+                let owed = charge.amount.unwrap_or(sum.amount).get() * u64::from(same_currency);
+                (!charge.pays(sum)).then_some(Decision::Accepted { owed })
+            }
+            Phase::Ready | Phase::Failed | Phase::Review(_) => {
+                cancelled.filter(|_| self.has_withdrawn_attempt())
+            }
+        }
+    }
+}

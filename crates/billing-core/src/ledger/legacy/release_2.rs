@@ -1,0 +1,194 @@
+//! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
+
+use crate::command::{Charged, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict};
+use crate::ledger::state::{Charge, Phase};
+use crate::ledger::*;
+use crate::rejection::Bound;
+use crate::reply::ReviewReason;
+
+impl Ledger {
+    pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        if let Command::SettleCharge(it) = command
+            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &it.outcome
+        {
+            self.check_key(&it.invoice, &it.key)?;
+            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
+                ledger.record_whole(invoice, it.key.number, it.token, charged)
+            });
+        }
+        if let Command::ResolveCharge(it) = command
+            && let Verdict::Charged(charged) = &it.verdict
+        {
+            self.check_key(&it.invoice, &it.key)?;
+            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
+                ledger.resolve_whole(invoice, it, charged)
+            });
+        }
+        match command {
+            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_whole),
+            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_whole),
+            _ => self.run_release_3(command),
+        }
+    }
+
+    fn record_whole(
+        &mut self,
+        invoice: &mut Taken,
+        number: AttemptNumber,
+        token: FencingToken,
+        charged: &Charged,
+    ) -> Result<Reply, Rejection> {
+        if invoice.has_charge(&charged.reference) {
+            let by_holder = token != FencingToken::NONE && invoice.lease_token() == token;
+            // The provider still shows a payment that an operator has struck. An operator must
+            // compare them before the next charge.
+            if by_holder && invoice.struck(&charged.reference) {
+                self.put_in_review(invoice, ReviewReason::AttemptNotOpen);
+            }
+            return invoice.status_reply();
+        }
+        let changed = invoice.change();
+        Bound::ChargesPerInvoice.check(changed.charges.len(), CHARGES_PER_INVOICE_MAX)?;
+        let live = changed.unresolved_attempt().map(|attempt| attempt.number);
+        // The object belongs to the invoice: a report may still carry the key of the attempt that
+        // created it.
+        let object = changed
+            .standing_object()
+            .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
+        let settled = live
+            .filter(|live| *live == number || object)
+            .unwrap_or(number);
+        let foreseen = live == Some(settled);
+        let charge = Charge::new(charged, settled);
+        let verdict = match (&changed.submission, changed.phase) {
+            _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
+            (None, _) => Err(ReviewReason::NotSubmitted),
+            (Some(sum), _) if !charge.pays(sum) => Err(ReviewReason::OtherSum),
+            (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
+            (Some(_), Phase::Review(_)) if foreseen || live.is_none() => Ok(()),
+            (Some(_), Phase::Ready | Phase::Failed) if foreseen => Ok(()),
+            (Some(_), Phase::Ready | Phase::Failed | Phase::Review(_) | Phase::Paid) => {
+                Err(ReviewReason::AttemptNotOpen)
+            }
+        };
+        changed.charges.push(charge);
+        changed.settle_attempt(settled, &charged.reference);
+        let what = What::Charged {
+            reference: charged.reference.clone(),
+        };
+        self.append_audit(what, Some(&invoice.id), token, Some(settled));
+        match verdict {
+            Ok(()) => {
+                self.close_invoice(invoice, Phase::Paid, What::Paid);
+            }
+            Err(reason) => {
+                self.raise_alarm(&invoice.id, &charged.reference, reason);
+                self.put_in_review(invoice, reason);
+            }
+        }
+        invoice.status_reply()
+    }
+
+    fn resolve_whole(
+        &mut self,
+        invoice: &mut Taken,
+        resolve: &ResolveCharge,
+        charged: &Charged,
+    ) -> Result<Reply, Rejection> {
+        let number = resolve.key.number;
+        invoice.change().unstrike(&charged.reference);
+        let confirmed = invoice.has_charge(&charged.reference);
+        if !confirmed {
+            self.record_whole(invoice, number, FencingToken::NONE, charged)?;
+        }
+        let what = What::Resolved {
+            verdict: resolve.verdict.clone(),
+            evidence: resolve.evidence.clone(),
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
+        if confirmed
+            && matches!(invoice.phase, Phase::Review(_))
+            && invoice.unresolved_attempt().is_none()
+            && invoice.submission.is_some()
+            && invoice.charges.len() == 1
+        {
+            self.close_invoice(invoice, Phase::Paid, What::Paid);
+        }
+        invoice.status_reply()
+    }
+
+    fn mark_whole(
+        &mut self,
+        invoice: &mut Taken,
+        mark: &MarkInvoicePaid,
+    ) -> Result<Reply, Rejection> {
+        let (id, reference) = (&mark.invoice, &mark.reference);
+        let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
+        if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
+            return invoice.status_reply();
+        }
+        Self::check_not_charged(invoice)?;
+        let number = invoice.next_number()?;
+        let changed = invoice.change();
+        let charged = Charged {
+            reference: reference.clone(),
+            amount: None,
+            currency: None,
+        };
+        changed.charges.push(Charge::new(&charged, number));
+        changed.settle_attempt(number, reference);
+        changed.unstrike(reference);
+        let what = What::MarkedPaid {
+            reference: reference.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        self.close_invoice(invoice, Phase::Paid, What::Paid);
+        invoice.status_reply()
+    }
+
+    /// The remaining payments decide the new status.
+    fn strike_whole(
+        &mut self,
+        invoice: &mut Taken,
+        strike: &StrikePayment,
+    ) -> Result<Reply, Rejection> {
+        let (id, reference) = (&strike.invoice, &strike.reference);
+        if invoice.struck(reference) {
+            return invoice.status_reply();
+        }
+        if !invoice.has_charge(reference) {
+            return Err(Rejection::InvalidArgument {
+                field: "reference".into(),
+                bound: "that of a payment which is recorded for the invoice".into(),
+            });
+        }
+        let number = invoice.change().strike(reference, &strike.evidence);
+        let what = What::PaymentStruck {
+            reference: reference.clone(),
+            evidence: strike.evidence.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, number);
+        self.close_by_payments(invoice);
+        invoice.status_reply()
+    }
+
+    fn close_by_payments(&mut self, invoice: &mut Taken) {
+        let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
+        let (open, payments) = (
+            invoice.unresolved_attempt().is_some(),
+            invoice.charges.as_slice(),
+        );
+        match (open, payments, &invoice.submission) {
+            (false, [], _) if was_cancelled => {
+                let what = What::InvoiceCancelled { reason: None };
+                self.close_invoice(invoice, Phase::Cancelled, what);
+            }
+            (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
+            (false, [payment], Some(sum)) if payment.pays(sum) => {
+                self.close_invoice(invoice, Phase::Paid, What::Paid);
+            }
+            // An operator must still decide about the remaining payments.
+            (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => {}
+        }
+    }
+}

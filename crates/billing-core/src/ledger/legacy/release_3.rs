@@ -1,0 +1,91 @@
+//! Statements up to release 3: a debt has no owner, and is fixed from its first attempt on.
+
+use crate::command::{ReportRow, SubmitInvoice};
+use crate::ledger::invoices::check_same_bill;
+use crate::ledger::rows::check_bounds;
+use crate::ledger::*;
+
+impl Ledger {
+    pub(super) fn run_release_3(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        match command {
+            Command::SubmitInvoice(it) => {
+                self.on_invoice_or_new(&it.invoice, it, Self::submit_once)
+            }
+            Command::SubmitOrCorrect(it) => {
+                self.on_invoice_or_new(&it.invoice, it, Self::submit_or_correct)
+            }
+            Command::ReportRow(it) => {
+                check_bounds(it)?;
+                self.on_invoice_or_new(&it.submit.invoice, &**it, Self::take_over_row)
+            }
+            Command::RequestCharge(it) if !self.takes_request(it)? => Ok(UNCHANGED),
+            Command::RequestCharge(it) => {
+                self.with_invoice_or_new(&it.submit.invoice, |ledger, invoice| {
+                    if invoice.submission.is_none() {
+                        ledger.store_submission(invoice, &it.statement().submit);
+                    }
+                    Ok(ledger.place_order(invoice, it))
+                })
+            }
+            _ => self.run_rule(command),
+        }
+    }
+
+    /// An open row takes its invoice from any other source.
+    fn take_over_row(
+        &mut self,
+        invoice: &mut Taken,
+        report: &ReportRow,
+    ) -> Result<Reply, Rejection> {
+        invoice.check_owner(Owner::Source)?;
+        if report.closed {
+            invoice.check_source(&report.source)?;
+        }
+        let reply = match invoice.follows_row(report)? {
+            true => UNCHANGED,
+            false => self.submit_or_correct(invoice, &report.submit)?,
+        };
+        Ok(self.follow_row(invoice, report, reply))
+    }
+
+    fn submit_once(
+        &mut self,
+        invoice: &mut Taken,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        match &invoice.submission {
+            Some(known) => check_same_bill(known, submit, None).map(|()| UNCHANGED),
+            None => Ok(self.store_submission(invoice, submit)),
+        }
+    }
+
+    /// Accepts corrections until the first charge attempt. A cancelled invoice stays cancelled.
+    fn submit_or_correct(
+        &mut self,
+        invoice: &mut Taken,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        let Some(known) = &invoice.submission else {
+            return Ok(self.store_submission(invoice, submit));
+        };
+        // A submission without a due date keeps the recorded one.
+        let same = check_same_bill(known, submit, submit.due_at.as_ref());
+        // The same id for another customer is a mistake: two systems may use the same numbers.
+        let fixed = invoice.number_last > 0
+            || invoice.has_entries()
+            || invoice.extension.order.is_some()
+            || known.customer != submit.customer;
+        match same {
+            Err(refused) if fixed => return Err(refused),
+            Ok(()) if fixed || known.priority == submit.priority || invoice.lease.is_some() => {
+                return Ok(Reply::Submitted { unchanged: true });
+            }
+            Ok(()) | Err(_) => {}
+        }
+        if invoice.lease.is_some() {
+            // The holder is about to charge the recorded amount.
+            return Err(self.held_by_other(invoice));
+        }
+        Ok(self.store_submission(invoice, submit))
+    }
+}

@@ -1,0 +1,165 @@
+//! A second ledger for today's rules about one debt: owners, corrections, money before the debt and
+//! the gap after a restore. It has a few counters and no entries. Both ledgers must accept the same
+//! commands, and show the same status and sums.
+
+use billing_core::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, Review, Waiting};
+use billing_core::{Config, Owner, limits};
+
+use crate::check::Play;
+use crate::dice::Dice;
+use crate::knob;
+
+#[derive(Default)]
+struct Model {
+    owner: Option<Owner>,
+    revision: u32,
+    amount: u64,
+    credited: u64,
+    /// Transfers and our payment, less the dispute.
+    paid: u64,
+    /// Our payment from before a restore.
+    charged: u64,
+    disputed: u64,
+    gap: u64,
+    /// The money that had come when the rest was cancelled.
+    kept: Option<u64>,
+    status: Option<InvoiceStatus>,
+}
+
+impl Model {
+    fn whole(&self) -> u64 {
+        self.amount.saturating_sub(self.credited)
+    }
+
+    fn owed(&self) -> u64 {
+        self.kept.map_or(self.whole(), |kept| kept.min(self.paid))
+    }
+
+    fn lacking(&self) -> u64 {
+        self.owed().saturating_sub(self.paid)
+    }
+
+    fn state(&mut self, owner: Owner, amount: u64, is_entitled: bool) -> bool {
+        let has_entries = self.paid + self.credited + self.disputed > 0;
+        let is_draft = !has_entries && owner == Owner::Operator;
+        if self.owner.is_some() && amount != self.amount {
+            let is_owner = owner == Owner::Api || self.owner == Some(owner);
+            let is_open = match self.status {
+                Some(Paid) => self.gap > 0 && amount + self.gap >= self.amount,
+                _ => self.kept.is_none() || is_draft,
+            };
+            if !(is_owner && is_open && (is_entitled || is_draft)) {
+                return false;
+            }
+        }
+        self.revision += u32::from(amount != self.amount);
+        self.amount = amount;
+        if self.owner.is_none() && self.charged > 0 {
+            self.gap = self.lacking().saturating_sub(self.disputed);
+        }
+        if self.status == Some(Paid) {
+            self.gap = self.lacking();
+        }
+        self.owner.get_or_insert(owner);
+        self.decide();
+        if owner == Owner::Api && !matches!(self.status, Some(Paid | Cancelled)) {
+            self.owner = Some(owner);
+        }
+        true
+    }
+
+    fn decide(&mut self) {
+        self.gap = self.gap.min(self.whole().saturating_sub(self.paid));
+        let is_due = self.lacking() > self.gap;
+        self.status = Some(match self.status {
+            _ if self.owner.is_none() => Waiting,
+            _ if self.paid > self.owed() => Review,
+            Some(Waiting) if is_due && self.disputed > 0 => Failed,
+            None | Some(Waiting | Pending) if is_due => Pending,
+            _ if is_due => Failed,
+            _ if self.kept.is_none() && self.paid > 0 => Paid,
+            _ => Cancelled,
+        });
+        if self.status == Some(Cancelled) {
+            self.kept = Some(self.paid);
+        }
+    }
+
+    /// Draws a command and applies it. Returns its line, and whether it is accepted.
+    fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
+        let (debt, sum) = (dice.between(5, 9) * 10, dice.between(1, 4) * 10);
+        let is_stated = self.owner.is_some();
+        let is_entitled = dice.percent(70);
+        let early = "on inv awaiting anyone";
+        let line = match dice.below(8) {
+            0 => {
+                let line = format!(
+                    "op states inv of {debt} {}",
+                    if is_entitled { "late" } else { "" }
+                );
+                return (line, self.state(Owner::Operator, debt, is_entitled));
+            }
+            1 | 2 => {
+                let revision = self.revision.saturating_sub(u32::from(!is_entitled));
+                let line = format!("app states inv of {debt} replacing {revision}");
+                return (line, self.state(Owner::Api, debt, is_entitled));
+            }
+            3 if is_stated || self.credited == 0 => {
+                let line = format!("op records credit c{nth} of {sum} {early}");
+                if is_stated && sum > self.lacking() {
+                    return (line, false);
+                }
+                self.credited += sum;
+                line
+            }
+            4 | 5 if !is_stated && self.charged == 0 => {
+                (self.charged, self.paid) = (sum, self.paid + sum);
+                format!("op records payment pi_1 of {sum} attempt 99 dated 0s {early}")
+            }
+            4 | 5 if self.charged > self.disputed => {
+                (self.disputed, self.paid) = (self.disputed + 10, self.paid - 10);
+                format!("op records dispute d{nth} of 10 from pi_1 on inv")
+            }
+            6 if matches!(self.status, Some(Pending | Failed)) => {
+                self.kept = Some(self.paid);
+                "op cancels inv".to_owned()
+            }
+            _ => {
+                self.paid += sum;
+                format!("op records transfer t{nth} of {sum} {early}")
+            }
+        };
+        self.decide();
+        (line, true)
+    }
+}
+
+#[test]
+fn debts_follow_a_naive_model() {
+    for seed in 1..=knob("MODEL_STORIES").unwrap_or(3_000) {
+        let (mut dice, mut model) = (Dice::new(seed), Model::default());
+        let mut play = Play::new(Config::default(), limits::RELEASE, false);
+        play.bootstrap();
+        let mut story = String::new();
+        for nth in 0..10 {
+            let (line, is_accepted) = model.act(&mut dice, nth);
+            let answer = play.ask(1_000, &line);
+            story += &format!("\n1s  {line} => {answer}");
+            assert_eq!(!answer.starts_with("refused"), is_accepted, "{story}");
+            let view = play.view("inv").expect("each first command is accepted");
+            assert_eq!(Some(view.status), model.status, "{story}");
+            let stated = view.stated.map(|it| (it.owner, it.revision));
+            assert_eq!(stated, model.owner.zip(Some(model.revision)), "{story}");
+            let gap = model.gap.min(model.lacking());
+            let excess = model
+                .owner
+                .map_or(0, |_| model.paid.saturating_sub(model.owed()));
+            let sums = view.balance;
+            assert_eq!(
+                (sums.due, sums.gap, sums.to_refund),
+                (model.lacking() - gap, gap, excess),
+                "{story}"
+            );
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! One payment for several invoices.
+
+use crate::check::check;
+
+const OVERPAID: &str = "
+        from release 4
+         0s  op submits a of 80                                   => submitted
+         0s  op submits b of 50                                   => submitted
+         0s  op submits large of 51                               => submitted
+         0s  op submits other of 50 to ben                        => submitted
+         1s  hook records payment pi_1 of 130 on a                => REVIEW
+             alarm: a pi_1: charged with another sum than invoiced
+";
+
+#[test]
+fn an_operator_splits_a_payment_and_its_dispute_follows() {
+    check(&format!("
+        {OVERPAID}
+         1s  step of a                                            => SplitPayment 50, pi_1, b
+         1s  step of b                                            => TakeShare 50, pi_1, a
+         1s  look at large                                        => PENDING
+         1s  look at other                                        => PENDING
+         2s  op requeues b                                        => refused: invoice b has a recorded charge, reference pi_1
+         2s  op splits pi_1 on a to b giving 51                   => refused: amount_minor must be at most 50, by the payment's rest and the other invoice's
+         3s  op splits pi_1 on a to b giving 50                   => PAID
+         3s  op splits pi_1 on a to b giving 50                   => PAID
+         3s  balance of a                                         => PAID, owed 80, paid 80
+         4s  hook records dispute du_1 of 100 from pi_1 on a      => FAILED
+         4s  balance of a                                         => FAILED, owed 80, disputed 100, due 80
+         4s  balance of b                                         => FAILED, owed 50, paid 30, disputed 20, due 20
+         5s  op strikes du_1 of a                                 => PAID
+         5s  look at b                                            => PAID
+    "));
+}
+
+#[test]
+fn an_invoice_without_a_share_goes_on() {
+    check(&format!(
+        "
+        {OVERPAID}
+         2s  op splits pi_1 on a to b                             => PENDING
+         2s  step of a                                            => Refund 50, pi_1
+    "
+    ));
+}
+
+#[test]
+fn a_refund_of_the_excess_ends_the_question() {
+    check(&format!(
+        "
+        {OVERPAID}
+         2s  hook records refund re_1 of 50 from pi_1 on a        => PAID
+         2s  look at b                                            => PENDING
+    "
+    ));
+}
+
+#[test]
+fn a_struck_share_returns() {
+    check(&format!("
+        {OVERPAID}
+         2s  op splits pi_1 on a to b giving 50                   => PAID
+         3s  op strikes pi_1 of b                                 => FAILED
+             alarm: a pi_1: charged with another sum than invoiced
+         3s  balance of a                                         => REVIEW, owed 80, paid 130, to refund 50
+    "));
+}
+
+#[test]
+fn a_payment_that_lists_two_invoices_counts_once_and_stops_both() {
+    check(
+        "
+        from release 4
+         0s  op submits a of 80                                   => submitted
+         1s  hook records payment pi_1 of 50 on a listing b       => PENDING
+         2s  op submits b of 50                                   => submitted
+         3s  hook records payment pi_1 of 50 on b listing a       => REVIEW
+             alarm: a pi_1: charged with another sum than invoiced
+         4s  op splits pi_1 on a to b giving 50                   => PAID
+         5s  hook records payment pi_1 of 50 on a listing b       => PENDING
+         5s  balance of a                                         => PENDING, owed 80, due 80
+    ",
+    );
+}
