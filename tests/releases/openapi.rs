@@ -55,11 +55,21 @@ fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
 
 /// One line for each difference that can break a caller of the released API.
 fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
-    let [released, mut today] = [released, today].map(|file| {
+    let [mut released, mut today] = [released, today].map(|file| {
         let mut api = Facts::default();
         add_node(&mut api, file, "route", &file["paths"]);
         api
     });
+    // A parameter that has lost its pattern accepts all that it has accepted.
+    for (subject, facts) in &mut released.0 {
+        if let Some(now) = today
+            .0
+            .get(subject)
+            .filter(|_| subject.contains(" parameter "))
+        {
+            facts.retain(|fact| !fact.starts_with("pattern ") || now.contains(fact));
+        }
+    }
     let gone = released.missing_in(&today);
     // A released part of a request may gain fields and values. Any other new fact restricts it.
     today.0.retain(|subject, facts| {

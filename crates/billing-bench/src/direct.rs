@@ -34,7 +34,7 @@ pub struct Direct {
 /// Whether a charge searches the account for other payments of its invoice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Search {
-    /// As for a call of the HTTP API.
+    /// As for a call of the HTTP API, which also reads the customer first.
     Own,
     /// The lower bound for a charge run, in which up to ten charges share a search.
     None,
@@ -176,6 +176,10 @@ impl Connection {
     /// Sends the gate's requests in the gate's order: creates a PaymentIntent, lists the customer's
     /// earlier ones, searches for those of the invoice, and confirms.
     pub async fn charge(&mut self, customer: &str, search: Search) -> Result<()> {
+        if search == Search::Own {
+            let path = format!("/v1/customers/{customer}");
+            self.send(Method::GET, &path, "", None).await?;
+        }
         let create = format!(
             "amount=1999&currency=eur&automatic_payment_methods%5Benabled%5D=true&automatic_payment_methods%5Ballow_redirects%5D=never&metadata%5Binvoice_id%5D={customer}&metadata%5Bcustomer_id%5D={customer}&customer={customer}&metadata%5Bidempotency_key%5D={customer}-1"
         );

@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_client::{Client, Failure, LeaseGuard, v1};
-use billing_core::limits::PRIORITY_MAX;
-use billing_core::{Bill, InvoiceId, Rejection};
+use billing_client::{Client, LeaseGuard, v1};
+use billing_core::{Bill, InvoiceId};
 use billing_gate::{Attempt, Gate, Outcome, PayerChoice, bill_of, is_customer_attempt, urgently};
 
 use crate::check::ChargeCheck;
@@ -30,14 +29,14 @@ pub enum Handled {
     Unreadable,
 }
 
-/// The ledger gives every invoice with an order the highest priority, so others need no read.
-pub fn may_have_order(invoice: &v1::Invoice) -> bool {
-    invoice.priority == i32::from(PRIORITY_MAX)
-}
-
 impl Charger {
-    /// `invoice` has the amount that is due.
-    pub async fn charge(&self, guard: &LeaseGuard, invoice: &v1::Invoice) -> Handled {
+    /// `invoice` has the amount that is due. `order` must have been read under this lease.
+    pub async fn charge(
+        &self,
+        guard: &LeaseGuard,
+        invoice: &v1::Invoice,
+        order: Option<&v1::Order>,
+    ) -> Handled {
         let clock = &self.client.env().clock;
         let since = clock.monotonic();
         let attempt = guard.open_attempt().map(Attempt::try_from).transpose();
@@ -54,12 +53,12 @@ impl Charger {
                     .end_customer_attempt(&self.client, guard, &bill, &attempt)
                     .await
             }
-            attempt => match self.order_of(invoice).await {
-                Ok(Some(order)) => {
-                    self.charge_order(guard, &bill, attempt.as_ref(), &order)
+            attempt => match order {
+                Some(order) => {
+                    self.charge_order(guard, &bill, attempt.as_ref(), order)
                         .await
                 }
-                Ok(None) => match self.payer(&bill, guard).await {
+                None => match self.payer(&bill, guard).await {
                     Some(payer) => {
                         let attempt = attempt.as_ref();
                         self.gate
@@ -68,29 +67,15 @@ impl Charger {
                     }
                     None => return Handled::Left("the source does not allow the charge"),
                 },
-                Err(failure) => Outcome::NotBegun(failure),
             },
         };
-        if let Outcome::Refused(Rejection::WrongTerms { field, .. }) = &outcome
-            && &**field == "amount_minor"
-        {
+        if outcome.amount_changed() {
             return Handled::Left("its amount has changed since the claim");
         }
         tracing::Span::current().record("outcome", outcome.name());
         log_outcome(&bill.invoice, &outcome, clock.monotonic().since(since));
         self.note_payer(bill, &outcome);
         Handled::ByGate(outcome)
-    }
-
-    async fn order_of(&self, invoice: &v1::Invoice) -> Result<Option<v1::Order>, Failure> {
-        match may_have_order(invoice) {
-            true => Ok(self
-                .client
-                .get_balance(&invoice.invoice_id, false)
-                .await?
-                .order),
-            false => Ok(None),
-        }
     }
 
     async fn charge_order(

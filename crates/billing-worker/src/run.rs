@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_client::{
-    Claimed, ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
+    ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
 };
 use billing_core::Rejection;
 use billing_env::{MonoTime, SPANS};
@@ -19,7 +19,7 @@ use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
 use crate::admission::{self, Barred};
-use crate::charger::{Charger, Handled, end_lease, may_have_order};
+use crate::charger::{Charger, Handled, end_lease};
 use crate::check::ChargeCheck;
 use crate::closer::Closer;
 use crate::stop::StopSignal;
@@ -107,9 +107,15 @@ struct Work {
     seemed_unfinished: bool,
     charges: JoinSet<FinishedCharge>,
     /// Invoices whose charge has not begun.
-    claimed: VecDeque<ClaimedInvoice>,
+    claimed: VecDeque<(ClaimedInvoice, Option<v1::Order>)>,
     /// Leases on invoices that this worker may not charge, the oldest first.
     set_aside: VecDeque<(MonoTime, LeaseGuard)>,
+}
+
+/// The invoices of one claim, each with its order.
+struct Claimed {
+    invoices: Vec<(ClaimedInvoice, Option<v1::Order>)>,
+    next_due_in: Option<Duration>,
 }
 
 struct FinishedCharge {
@@ -311,8 +317,6 @@ impl Run {
         stop: &mut StopSignal,
     ) -> SessionEnd {
         let clock = self.client.env().clock.clone();
-        let account = self.gate.provider_account();
-        let source = self.check.as_ref().map(|check| check.source_name());
         let mut claim: Option<BoxFuture<'_, Result<Claimed, Failure>>> = None;
         let mut pause: Option<BoxFuture<'static, ()>> = None;
         let mut lost = Box::pin(session.lost());
@@ -336,7 +340,7 @@ impl Run {
                 let max = u32::try_from(room)
                     .unwrap_or(u32::MAX)
                     .min(billing_core::limits::CLAIM_MAX.into());
-                claim = Some(Box::pin(session.claim_work(max, &account, source)));
+                claim = Some(Box::pin(self.claim(session, max)));
             }
             // The gate wants more charges as it sends requests, and does not announce that.
             let held_back =
@@ -375,6 +379,20 @@ impl Run {
         }
     }
 
+    /// The answer to a claim has no orders, so one read fetches them. No order changes under a lease.
+    async fn claim(&self, session: &Session, max: u32) -> Result<Claimed, Failure> {
+        let account = self.gate.provider_account();
+        let source = self.check.as_ref().map(|check| check.source_name());
+        let claimed = session.claim_work(max, &account, source).await?;
+        let ids = Vec::from_iter(claimed.invoices.iter().map(|it| it.guard.invoice_id()));
+        let states = self.client.get_balances(&ids, false).await?;
+        let orders = states.into_iter().map(|state| state?.order);
+        Ok(Claimed {
+            invoices: claimed.invoices.into_iter().zip(orders).collect(),
+            next_due_in: claimed.next_due_in,
+        })
+    }
+
     /// How many charges may run at the moment.
     fn concurrency(&self) -> usize {
         self.options.concurrency.min(self.gate.concurrency_wanted())
@@ -396,7 +414,7 @@ impl Run {
 
     fn start_charges(&self, work: &mut Work) {
         while work.charges.len() < self.concurrency() && self.charges_left(work) > 0 {
-            let Some(claimed) = work.claimed.pop_front() else {
+            let Some((claimed, order)) = work.claimed.pop_front() else {
                 return;
             };
             // The lease may have ended since the claim.
@@ -408,7 +426,7 @@ impl Run {
                     fencing_token = %claimed.guard.token(),
                     outcome = tracing::field::Empty,
                 );
-                let charge = charge(self.charger(), claimed);
+                let charge = charge(self.charger(), claimed, order);
                 work.charges.spawn(charge.instrument(span));
             }
         }
@@ -440,7 +458,7 @@ impl Run {
         work.claimed.extend(claimed.invoices);
         // An application may wait for these.
         let claimed_now = work.claimed.make_contiguous();
-        claimed_now.sort_by_key(|claimed| !may_have_order(&claimed.invoice));
+        claimed_now.sort_by_key(|(_, order)| order.is_none());
         let idle = work.charges.is_empty() && work.claimed.is_empty();
         let seemed_unfinished = std::mem::take(&mut work.seemed_unfinished);
         if idle {
@@ -593,7 +611,7 @@ impl Run {
         }
         // When another worker's leases end, this run may have to charge their invoices. They are
         // read first, so that an invoice whose lease ends in between is in one of the later lists.
-        let leased = self.any_submitted_invoice_leased().await?
+        let leased = self.any_invoice(v1::InvoiceStatus::Processing).await?
             || self.any_invoice(v1::InvoiceStatus::Charging).await?;
         let in_doubt = self.any_invoice(v1::InvoiceStatus::InDoubt).await?;
         let pending = self.any_invoice(v1::InvoiceStatus::Pending).await?;
@@ -606,33 +624,25 @@ impl Run {
         Ok(Some(Ending::Unfinished { in_doubt }))
     }
 
-    /// Ignores leases on ids that were never submitted as invoices.
-    async fn any_submitted_invoice_leased(&self) -> Result<bool, Failure> {
-        let request = v1::ListInvoicesRequest {
-            status: v1::InvoiceStatus::Processing.into(),
-            page_size: 1_000,
-            ..Default::default()
-        };
-        let mut leased = std::pin::pin!(self.client.invoices(request));
-        while let Some(found) = leased.next().await.transpose()? {
-            if found
-                .invoice
-                .is_some_and(|invoice| !invoice.customer_id.is_empty())
-            {
+    /// Whether an invoice with this status is work for a run.
+    async fn any_invoice(&self, status: v1::InvoiceStatus) -> Result<bool, Failure> {
+        let mut request = v1::ListBalancesRequest::default();
+        request.list.get_or_insert_default().set_status(status);
+        let mut states = std::pin::pin!(self.client.balances(request));
+        while let Some(state) = states.next().await.transpose()? {
+            let read = state.invoice.as_ref();
+            let is_work = match state.owner() {
+                _ if read.is_some_and(|read| read.open_attempt.is_some()) => true,
+                v1::Owner::Unspecified => false,
+                // A debt that an application has only stated waits for its charge call.
+                v1::Owner::Api => state.order.is_some(),
+                _ => true,
+            };
+            if is_work {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    async fn any_invoice(&self, status: v1::InvoiceStatus) -> Result<bool, Failure> {
-        let request = v1::ListInvoicesRequest {
-            status: status.into(),
-            page_size: 1,
-            ..Default::default()
-        };
-        let found = self.client.list_invoices(request).await?;
-        Ok(!found.invoices.is_empty())
     }
 
     /// Waits for the charges that have begun, at most for `grace`. The rest stays in doubt, and
@@ -658,9 +668,13 @@ impl Run {
 }
 
 /// Charges one claimed invoice and ends its lease, unless the lease has to be set aside.
-async fn charge(charger: Charger, claimed: ClaimedInvoice) -> FinishedCharge {
+async fn charge(
+    charger: Charger,
+    claimed: ClaimedInvoice,
+    order: Option<v1::Order>,
+) -> FinishedCharge {
     let ClaimedInvoice { guard, invoice } = claimed;
-    let (outcome, set_aside) = match charger.charge(&guard, &invoice).await {
+    let (outcome, set_aside) = match charger.charge(&guard, &invoice, order.as_ref()).await {
         Handled::Unreadable => (None, Some(guard)),
         // Dropping the guard releases the lease.
         Handled::Left(why) => (

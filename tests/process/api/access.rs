@@ -77,6 +77,8 @@ async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result
     let credit = json!({"kind": "transfer", "amount_minor": 1, "currency": "EUR"});
     let credit = Request::new("PUT /v1/invoices/inv-1/credits/t1").json(&credit);
     let charge = charge_request("inv-1", json!({"payment_method": POOR}));
+    let debt = json!({"amount_minor": 4900, "currency": "EUR", "customer": "cus_42"});
+    let debt = Request::new("PUT /v1/invoices/a%2Fcredits%2Fb").json(&debt);
     let customer = Request::new("GET /v1/customers/cus_42");
     for (token, request, status) in [
         ("wrong", &charge, 401),
@@ -84,6 +86,8 @@ async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result
         (&application, &charge, 402),
         (&application, &credit, 403),
         (&accounting, &credit, 200),
+        (&accounting, &debt, 403),
+        (&application, &debt, 200),
         (&accounting, &customer, 403),
     ] {
         let stream = connect_tls(&test.addresses[0], &test.folder.path().join("tls"), None).await?;

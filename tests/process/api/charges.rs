@@ -34,7 +34,7 @@ async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is
 }
 
 #[tokio::test]
-async fn the_id_stands_for_one_debt_and_its_details_leave_the_ledger() -> Result<()> {
+async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let details = json!({
         "description": "Tea & cake", "receipt_email": "zoe@example.com", "metadata": {"table": "7"},
@@ -70,15 +70,6 @@ async fn the_id_stands_for_one_debt_and_its_details_leave_the_ledger() -> Result
     test.charge("inv-1", json!({}))
         .await?
         .is(200, json!({"replayed": true}));
-    for other in [
-        json!({"amount_minor": 4901}),
-        json!({"currency": "USD"}),
-        json!({"customer": "cus_43"}),
-    ] {
-        test.charge("inv-1", other)
-            .await?
-            .is(409, json!({"code": "invoice_differs"}));
-    }
     assert_eq!(test.books("inv-1").await?, (vec![4900], 1));
     Ok(())
 }
@@ -92,14 +83,40 @@ async fn a_declined_method_is_tried_again_only_on_purpose() -> Result<()> {
             .await?
             .is(402, declined(1));
     }
-    for _ in 0..2 {
-        let again = json!({"payment_method": POOR, "after_attempt": 1});
-        test.charge("inv-1", again).await?.is(402, declined(2));
+    // Seven clicks leave the schedule whole, and a repeated click is no attempt.
+    for attempt in [1, 1, 2, 3, 4, 5, 6, 7] {
+        let again = json!({"payment_method": POOR, "after_attempt": attempt});
+        test.charge("inv-1", again)
+            .await?
+            .is(402, declined(attempt + 1));
     }
     let by_caller = json!({"payment_method": POOR, "retries": "caller"});
     let failed = json!({"invoice": {"status": "failed", "next_attempt_at": null}});
     test.charge("inv-2", by_caller).await?.is(402, failed);
-    assert_eq!(test.books("inv-1").await?, (vec![], 2));
+    assert_eq!(test.books("inv-1").await?, (vec![], 8));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_declined_call_does_not_report_another_call_s_payment_as_new() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let proxy = test.add_worker_behind_proxy().await?;
+    proxy.hold_at(Direction::Requests, b"/confirm");
+    let address = test.addresses[0].clone();
+    let request = charge_request("inv-1", json!({"payment_method": POOR}));
+    let second = async {
+        let is_held = async || Ok(proxy.is_holding());
+        wait_until("the request is held", TIMEOUT, is_held).await?;
+        test.add_worker(&[]).await?;
+        let client = &test.cluster.client;
+        client.force_release("inv-1", "its worker hangs").await?;
+        let paid = test.charge("inv-1", json!({})).await;
+        proxy.release();
+        paid
+    };
+    let (first, second) = tokio::try_join!(repeated(&address, &request), second)?;
+    first.is(200, json!({"replayed": true}));
+    second.is(200, json!({"replayed": false}));
     Ok(())
 }
 

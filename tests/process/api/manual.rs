@@ -52,6 +52,7 @@ async fn the_examples_charge() -> Result<()> {
         "\"status\":\"paid\"",
         "paid\n",
         "paid\n",
+        "\"revision\":2",
         "_secret_",
         "\"kind\":\"paid\"",
     ];
@@ -112,5 +113,5 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
         "--exclude-checks",
         "positive_data_acceptance",
     ]);
-    run(&mut command)?.expect(0, &["Tested: 6"]).map(drop)
+    run(&mut command)?.expect(0, &["Tested: 7"]).map(drop)
 }

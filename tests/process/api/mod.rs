@@ -2,6 +2,7 @@
 
 mod access;
 mod charges;
+mod debts;
 mod manual;
 mod pay_now;
 mod stripe;
@@ -78,7 +79,10 @@ impl TestBed {
     }
 
     async fn without_workers(nodes: usize, sandbox_flags: &[&str]) -> Result<TestBed> {
-        let flags = [&["--create-payers", "all"], sandbox_flags].concat();
+        let mut flags = sandbox_flags.to_vec();
+        if !flags.contains(&"--create-payers") {
+            flags.extend(["--create-payers", "all"]);
+        }
         let bed = common::TestBed::with_options(&flags, |options| options.nodes = nodes).await?;
         Ok(TestBed {
             cluster: bed.cluster,
@@ -146,6 +150,14 @@ impl TestBed {
         let line = format!("GET /v1/invoices/{id}");
         let has_it = async || Ok(self.call(&line, "").await?.json()?["status"] == status);
         wait_until(status, TIMEOUT, has_it).await
+    }
+
+    /// The customer pays 10 euros of the invoice, and billingd is not told.
+    async fn pay_in_shop(&self, id: &str, method: &str) -> Result<Value> {
+        let form = format!(
+            "amount=1000&currency=eur&customer=cus_42&confirm=true&off_session=true&payment_method={method}&metadata[invoice_id]={id}"
+        );
+        self.provider.call("POST /v1/payment_intents", &form).await
     }
 
     async fn intent(&self, id: &Value) -> Result<Value> {

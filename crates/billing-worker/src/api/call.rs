@@ -1,5 +1,4 @@
-//! What all calls share: their time limit, their invoice_locks and their leases. Also the calls that need no
-//! lease.
+//! What all calls share: their time limit, their locks, their leases and their reads.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -8,15 +7,14 @@ use std::time::Duration;
 
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
-use billing_core::InvoiceId;
+use billing_core::{CustomerId, InvoiceId, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
-use billing_gate::Outcome;
+use billing_gate::{NoDefaultMethod, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::error::{ApiError, Reason};
-use super::next_step::{check_mode, check_open, status, submitted};
-use crate::admission::Barred;
+use super::next_step::{check_mode, status, submitted};
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::StopSignal;
@@ -25,8 +23,6 @@ use crate::tally::Tally;
 /// The pauses between two reads of an invoice that another worker has.
 const POLL_FIRST: Duration = Duration::from_millis(10);
 const POLL_MAX: Duration = Duration::from_millis(200);
-/// For the audit log.
-const CANCELLED_BY_API: &str = "an application has cancelled it";
 
 /// The worker's side of the API.
 pub struct ApiWorker {
@@ -108,17 +104,16 @@ impl Call {
         }
     }
 
+    /// Fails for an id that is unknown, or was only leased.
     pub async fn invoice(&self, id: &InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
         let state = self.state(id).await?;
-        match submitted(&state) {
-            Some(_) => {
-                check_mode(&state, &self.worker.charger.gate.provider_account()).map(|()| state)
-            }
-            None => Err(Rejection::NotFound {
-                invoice: id.clone(),
-            }
-            .into()),
+        let is_cancelled = status(&state) == InvoiceStatus::Cancelled;
+        if submitted(&state).is_none() && !state.awaits_debt && !is_cancelled {
+            let invoice = id.clone();
+            return Err(Rejection::NotFound { invoice }.into());
         }
+        check_mode(&state, &self.worker.charger.gate.provider_account())?;
+        Ok(state)
     }
 
     /// `None`: another worker has the invoice, or has closed it.
@@ -170,58 +165,21 @@ impl Call {
         }
     }
 
-    /// A worker with a test key needs no token, so it must not change real invoices.
-    async fn check_may_correct(&self) -> Result<(), ApiError> {
-        let Charger { client, gate, .. } = &self.worker.charger;
-        if !gate.is_live() && client.ledger(false).await?.live {
-            return Err(ApiError::new(
-                Reason::OtherAccount,
-                Barred::TestOnLiveLedger.to_string(),
-            ));
-        }
-        self.check_time()
+    /// The customer's default payment method. Fails if the provider does not know the customer.
+    pub async fn default_method(
+        &self,
+        customer: &CustomerId,
+    ) -> Result<Option<MethodId>, ApiError> {
+        let gate = &self.worker.charger.gate;
+        let (reason, why) = match gate.default_method_of(customer.as_str()).await {
+            Ok(method) => return Ok(Some(MethodId::new(&method)?)),
+            Err(NoDefaultMethod::Missing(_)) => return Ok(None),
+            Err(NoDefaultMethod::UnknownCustomer(why)) => (Reason::NoPaymentMethod, why),
+            Err(NoDefaultMethod::NoAnswer(why)) => (Reason::Unavailable, why),
+            Err(other) => (Reason::Unavailable, format!("{other:?}")),
+        };
+        Err(ApiError::new(reason, why))
     }
-
-    /// Answers when the invoice is CANCELLED, or WAITING for a debit that cannot be stopped.
-    pub async fn cancel(mut self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.check_may_correct().await?;
-        let client = &self.worker.charger.client;
-        let withdrawn = client.withdraw_invoice(id.as_str(), CANCELLED_BY_API).await;
-        let refusal = withdrawn.err().map(ApiError::from);
-        loop {
-            let state = self.invoice(&id).await?;
-            let waited = match (status(&state), &refusal) {
-                (InvoiceStatus::Cancelled, _) | (InvoiceStatus::Waiting, None) => return Ok(state),
-                (InvoiceStatus::Paid, _) => Err(already_paid()),
-                (InvoiceStatus::Review, _) => check_open(&state),
-                (_, Some(refusal)) => Err(refusal.clone()),
-                (_, None) => self.pause().await,
-            };
-            waited.map_err(|error| error.about(&state))?;
-        }
-    }
-
-    /// Records a transfer or a credit note.
-    pub async fn record(
-        self,
-        entry: v1::RecordEntryRequest,
-    ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.check_may_correct().await?;
-        let id = InvoiceId::new(&entry.invoice_id)?;
-        let recorded = self.worker.charger.client.record_entry(entry).await;
-        let state = self.invoice(&id).await?;
-        match recorded {
-            Ok(_) => Ok(state),
-            Err(Failure::Rejected(
-                refusal @ (Rejection::InvalidArgument { .. } | Rejection::Overloaded { .. }),
-            )) => Err(ApiError::new(Reason::EntryRefused, refusal.to_string()).about(&state)),
-            Err(failure) => Err(ApiError::from(failure).about(&state)),
-        }
-    }
-}
-
-pub fn already_paid() -> ApiError {
-    ApiError::new(Reason::AlreadyPaid, "the invoice is paid")
 }
 
 /// The invoice with the amount that is due, as a claim would return it.

@@ -2,12 +2,13 @@
 //! makes. Its answer always comes from the ledger.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{InvoiceId, MethodId};
-use billing_gate::{NoDefaultMethod, Outcome};
+use billing_core::{AuditRecord, InvoiceId, MethodId, What};
+use billing_env::within;
+use billing_gate::Outcome;
 
 use super::call::{Call, due_invoice};
 use super::error::{ApiError, Reason};
-use super::next_step::{ChargeCall, Charged, Progress, Step, ended_attempts, next_step, submitted};
+use super::next_step::{ChargeCall, Charged, Progress, Step, ended_attempts, next_step};
 use crate::charger::{Handled, end_lease};
 
 /// The attempts that one call may get. It asks for another only after one without a decline, as when
@@ -18,33 +19,63 @@ impl Call {
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
         let mut state = self.state(&call.invoice).await?;
         match self.charge_until_answered(&call, &mut state).await {
-            Ok(requests) => Ok(Charged {
+            Ok(granted_after) => Ok(Charged {
+                replayed: match granted_after {
+                    Some(attempt) => !self.is_only_request(&call.invoice, &state, attempt).await,
+                    None => true,
+                },
                 invoice: state,
-                replayed: requests == 0,
             }),
             Err(error) => Err(error.about(&state)),
         }
     }
 
-    /// Keeps `state` up to date. Returns how many attempts the call has got.
+    /// Whether the ledger has granted only this call's request since attempt `after`. If our card was
+    /// declined and another call's card has then paid the 80, only that call may report them as new.
+    async fn is_only_request(
+        &self,
+        id: &InvoiceId,
+        state: &v1::InvoiceBalance,
+        after: u32,
+    ) -> bool {
+        if state.invoice.iter().any(|it| it.attempts == after + 1) {
+            return true;
+        }
+        let client = &self.worker.charger.client;
+        let history = client.get_invoice_history(id.as_str(), false);
+        let Some(Ok(history)) = within(self.clock(), self.time_left() / 2, history).await else {
+            return false;
+        };
+        let requests = history
+            .iter()
+            .filter_map(|sent| AuditRecord::from_canonical(&sent.canonical, [0; 32]).ok())
+            .skip_while(|record| record.key.as_ref().map_or(0, |key| key.number.get()) < after)
+            .filter(|record| record.what == What::ChargeRequested);
+        requests.count() == 1
+    }
+
+    /// Keeps `state` up to date. If the ledger has granted a request of this call, returns the number
+    /// of the attempt before the last such request.
     async fn charge_until_answered(
         &mut self,
         call: &ChargeCall,
         state: &mut v1::InvoiceBalance,
-    ) -> Result<u32, ApiError> {
+    ) -> Result<Option<u32>, ApiError> {
         let (id, account) = (&call.invoice, self.worker.charger.gate.provider_account());
         let mut progress = Progress {
             method: call.method.clone(),
             ended_before: ended_attempts(state),
             got_no_attempt: false,
         };
-        let (mut lock, mut requests) = (None, 0);
+        let debt = call.debt();
+        let (mut lock, mut requests, mut granted_after) = (None, 0, None);
         let (mut has_payer, mut has_acted) = (false, false);
         loop {
-            let step = next_step(state, call, &account, &progress)?;
+            let step = next_step(state, &debt, &account, &progress)?;
             progress.got_no_attempt = false;
             match step {
-                Step::Answer => return Ok(requests),
+                Step::Answer => return Ok(granted_after),
+                Step::StateDebt => drop(Box::pin(self.state_debt(&debt, 0)).await?),
                 Step::Request | Step::Charge | Step::Wait if lock.is_none() => {
                     let (taken, has_waited) = self.lock_invoice(id).await?;
                     lock = Some(taken);
@@ -52,14 +83,12 @@ impl Call {
                         continue;
                     }
                 }
-                Step::Request if !has_payer => {
-                    // An invoice from a file may have an id that only the payers file can translate.
-                    let is_from_file = submitted(state).is_some() && state.order.is_none();
-                    if call.method.is_none() || is_from_file {
-                        progress.method = Some(self.method_at_provider(call).await?);
-                    }
+                // The ledger must store no customer whom the provider does not know.
+                Step::Request
+                    if !has_payer && (call.method.is_none() || state.owner() != v1::Owner::Api) =>
+                {
+                    progress.method = Some(self.method_at_provider(call).await?);
                     has_payer = true;
-                    continue;
                 }
                 Step::Request if requests == REQUESTS_MAX => {
                     let why = state.invoice.as_ref().map_or("", |read| &read.reason);
@@ -68,12 +97,19 @@ impl Call {
                 }
                 Step::Request if !has_acted => {
                     self.check_time()?;
-                    match self.request(call, progress.method.as_ref()).await? {
-                        true => {
+                    match self.request(call, progress.method.as_ref()).await {
+                        Ok(true) => {
                             requests += 1;
+                            granted_after = Some(ended_attempts(state));
                             self.attempt(id).await?;
                         }
-                        false => progress.got_no_attempt = true,
+                        Ok(false) => progress.got_no_attempt = true,
+                        // The next read shows whether it was applied, or how the debt has changed.
+                        Err(
+                            Failure::Unknown(_)
+                            | Failure::Rejected(Rejection::SubmittedOtherwise { .. }),
+                        ) => requests += 1,
+                        Err(failure) => return Err(failure.into()),
                     }
                     has_acted = true;
                 }
@@ -94,49 +130,26 @@ impl Call {
 
     /// The call's payment method, or else the default. Fails if the provider does not know the customer.
     async fn method_at_provider(&self, call: &ChargeCall) -> Result<MethodId, ApiError> {
-        let gate = &self.worker.charger.gate;
-        match (
-            gate.default_method_of(call.customer.as_str()).await,
-            &call.method,
-        ) {
-            (Ok(_) | Err(NoDefaultMethod::Missing(_)), Some(method)) => Ok(method.clone()),
-            (Ok(default), None) => Ok(MethodId::new(&default)?),
-            (Err(NoDefaultMethod::Missing(why) | NoDefaultMethod::UnknownCustomer(why)), _) => {
-                Err(ApiError::new(Reason::NoPaymentMethod, why))
-            }
-            (Err(NoDefaultMethod::NoAnswer(why)), _) => {
-                Err(ApiError::new(Reason::Unavailable, why))
-            }
-            (Err(other), _) => Err(ApiError::new(Reason::Unavailable, format!("{other:?}"))),
-        }
+        let customer = &call.customer;
+        let default = self.default_method(customer).await?;
+        call.method.clone().or(default).ok_or_else(|| {
+            let why = format!("customer {customer} has no default payment method at the provider");
+            ApiError::new(Reason::NoPaymentMethod, why)
+        })
     }
 
     /// False: the invoice is closed or being charged, or an earlier decline of this method stands.
-    async fn request(
-        &self,
-        call: &ChargeCall,
-        method: Option<&MethodId>,
-    ) -> Result<bool, ApiError> {
+    async fn request(&self, call: &ChargeCall, method: Option<&MethodId>) -> Result<bool, Failure> {
         let charger = &self.worker.charger;
         let mut request = v1::RequestChargeRequest::default();
-        request.invoice = Some(v1::Invoice {
-            invoice_id: call.invoice.to_string(),
-            customer_id: call.customer.to_string(),
-            amount_minor: call.amount.get().cast_signed(),
-            currency: call.currency.to_string(),
-            ..v1::Invoice::default()
-        });
+        request.invoice = Some(call.debt().to_invoice());
         request.account = Some(charger.gate.provider_account());
         request.payment_method = method.map(MethodId::to_string).unwrap_or_default();
         request.is_default = call.method.is_none();
         request.caller_retries = call.caller_retries;
         request.details = call.details.encode();
         request.after_attempt = call.after_attempt.map_or(0, |number| number.get());
-        match charger.client.request_charge(request).await {
-            // The next read shows whether it was applied.
-            Err(Failure::Unknown(_)) => Ok(true),
-            requested => Ok(requested?),
-        }
+        charger.client.request_charge(request).await
     }
 
     /// Makes or continues the attempt, unless another worker does.
@@ -152,7 +165,8 @@ impl Call {
         let Some(invoice) = due_invoice(&state).filter(|_| follows_order) else {
             return Ok(());
         };
-        let charge = Box::pin(self.worker.charger.charge(&lease, &invoice));
+        let order = state.order.as_ref();
+        let charge = Box::pin(self.worker.charger.charge(&lease, &invoice, order));
         let Handled::ByGate(outcome) = self.holding(&lease, charge).await else {
             return Ok(());
         };

@@ -1,4 +1,6 @@
-//! Why a call did not succeed, and whether to repeat it.
+//! Why a call did not succeed, and what its caller does next.
+
+use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_core::OutOfBounds;
@@ -21,7 +23,7 @@ pub enum Reason {
     NotDue,
     /// A payment of the invoice was disputed or struck. Only an operator starts another charge.
     PaymentReturned,
-    /// A bank debit is running.
+    /// A bank debit or another payment is running.
     PaymentProcessing,
     /// A table has the invoice, and this call would not see its row.
     InvoiceFromTable,
@@ -37,14 +39,86 @@ pub enum Reason {
     Unavailable,
 }
 
+/// What to do after a refusal. `detail` ends with the same in words. A later release may add steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum NextStep {
+    RepeatCall,
+    CallLater,
+    CallOtherWorker,
+    FixRequest,
+    UseOtherMethod,
+    CorrectDebt,
+    StateDebt,
+    ConfirmUnknownId,
+    LeaveToTable,
+    AskOperator,
+    StopCollecting,
+    RestartEvents,
+}
+
+/// No step leads to a second id. If a declined 80 came back as 85 under a second id, the schedule
+/// would still charge the first, and the customer would pay 165.
+impl fmt::Display for NextStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RepeatCall => "Repeat this call",
+            Self::CallLater => "Repeat this call later, and collect nothing another way meanwhile",
+            Self::CallOtherWorker => "Call a worker with the invoice's account, mode and source",
+            Self::FixRequest => "Correct the request, and send it again",
+            Self::UseOtherMethod => "Charge the same id with another payment method, or use pay-now",
+            Self::CorrectDebt => {
+                "Keep the id, and compare this debt with your books. If it is right, call with these \
+                 values. If it has changed, send today's debt to PUT /v1/invoices/{id} with this \
+                 revision as replaces_revision, and then charge it. If nothing is owed, cancel it"
+            }
+            Self::StateDebt => {
+                "If the id is right, state its debt with PUT /v1/invoices/{id}, and repeat this call"
+            }
+            Self::ConfirmUnknownId => {
+                "If the id is right and must never be charged, repeat with ?even_if_unknown=true"
+            }
+            Self::LeaveToTable => "Leave it to the table's worker, and make changes in the row",
+            Self::AskOperator => "Ask an operator, and collect nothing another way meanwhile",
+            Self::StopCollecting => "Do not collect this debt, under any id",
+            Self::RestartEvents => "Read your open invoices, and start without a cursor",
+        })
+    }
+}
+
+impl Reason {
+    fn usual_step(self) -> NextStep {
+        match self {
+            Self::InvalidRequest | Self::NoPaymentMethod | Self::PaymentRejected => {
+                NextStep::FixRequest
+            }
+            Self::Declined => NextStep::UseOtherMethod,
+            Self::NotFound => NextStep::StateDebt,
+            Self::InvoiceDiffers => NextStep::CorrectDebt,
+            Self::AlreadyPaid | Self::Cancelled => NextStep::StopCollecting,
+            Self::InReview | Self::PaymentReturned | Self::TooManyAttempts | Self::EntryRefused => {
+                NextStep::AskOperator
+            }
+            Self::NotDue | Self::PaymentProcessing => NextStep::CallLater,
+            Self::InvoiceFromTable => NextStep::LeaveToTable,
+            Self::OtherAccount => NextStep::CallOtherWorker,
+            Self::CursorGone => NextStep::RestartEvents,
+            Self::Unresolved | Self::Unavailable => NextStep::RepeatCall,
+        }
+    }
+}
+
 /// A call that has not succeeded.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{detail}")]
 #[non_exhaustive]
 pub struct ApiError {
     pub reason: Reason,
-    /// For people.
+    /// The facts, for people.
     pub detail: String,
+    pub next_step: NextStep,
     /// With [`Reason::Declined`] and [`Reason::PaymentRejected`]: the provider's code.
     pub decline_code: Option<String>,
     /// The invoice as the call has last read it.
@@ -56,9 +130,15 @@ impl ApiError {
         ApiError {
             reason,
             detail: detail.into(),
+            next_step: reason.usual_step(),
             decline_code: None,
             invoice: None,
         }
+    }
+
+    #[must_use]
+    pub(super) fn advise(self, next_step: NextStep) -> ApiError {
+        ApiError { next_step, ..self }
     }
 
     #[must_use]
@@ -99,11 +179,8 @@ impl From<Rejection> for ApiError {
             Rejection::InvalidArgument { field, .. } if field == "source" => {
                 return from_table();
             }
-            Rejection::SubmittedOtherwise {
-                field, recorded, ..
-            } => return differs(field, recorded),
             Rejection::AttemptsUsedUp { .. } => {
-                let why = "the invoice was declined too often: an operator must requeue it";
+                let why = "the invoice was declined too often";
                 return ApiError::new(Reason::TooManyAttempts, why);
             }
             Rejection::InvalidArgument { .. } => Reason::InvalidRequest,
@@ -121,11 +198,13 @@ impl From<Rejection> for ApiError {
     }
 }
 
-pub(super) fn differs(field: &str, recorded: &str) -> ApiError {
-    let field = field.trim_end_matches("_id");
-    let why =
-        format!("this invoice id is in use with {field} {recorded}: a new debt needs a new id");
-    ApiError::new(Reason::InvoiceDiffers, why)
+pub(super) fn already_paid() -> ApiError {
+    ApiError::new(Reason::AlreadyPaid, "the invoice is paid")
+}
+
+pub(super) fn processing() -> ApiError {
+    let why = "a bank debit for the invoice is running";
+    ApiError::new(Reason::PaymentProcessing, why)
 }
 
 pub(super) fn from_table() -> ApiError {

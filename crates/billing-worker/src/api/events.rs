@@ -75,7 +75,7 @@ impl Call {
             match records.try_next().await {
                 Ok(Some(record)) if cursor(&record) == after => {}
                 Ok(_) | Err(Failure::Rejected(Rejection::IndexPurged { .. })) => {
-                    let why = "the ledger has no such record, as after a restore: read your open invoices, and start without a cursor";
+                    let why = "the ledger has no such record, as after a restore";
                     return Err(ApiError::new(Reason::CursorGone, why));
                 }
                 Err(failure) => return Err(failure.into()),

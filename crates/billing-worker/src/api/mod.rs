@@ -1,16 +1,17 @@
-//! What the HTTP API does, without HTTP: charge an invoice, let its customer pay, cancel it, and read.
+//! What the HTTP API does, without HTTP: state a debt, charge it, let its customer pay, and read.
 //! `queue.rs` hands each call to the worker's runtime. docs/internals/orders.md has the design.
 
 mod call;
 mod charge;
+mod debt;
 mod error;
 mod events;
 mod next_step;
 mod pay_now;
 mod queue;
 
-pub use error::{ApiError, Reason};
+pub use error::{ApiError, NextStep, Reason};
 pub use events::{Event, EventKind, EventPage};
-pub use next_step::{ChargeCall, Charged};
+pub use next_step::{ChargeCall, Charged, Debt};
 pub(crate) use queue::CallQueue;
 pub use queue::{Api, CALLS_MAX};

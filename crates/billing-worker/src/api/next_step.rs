@@ -1,13 +1,50 @@
 //! Decides from an invoice's state what a charge call answers, or does next. Pure.
 
-use billing_client::v1::{self, InvoiceStatus};
+use billing_client::v1::{self, InvoiceStatus, Owner};
 use billing_core::{AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, rule};
 use billing_gate::{BadDetail, ChargeDetails, is_obstacle};
 
-use super::error::{ApiError, Reason, differs};
+use super::error::{ApiError, NextStep, Reason, processing};
 
 /// A call waits for an attempt that begins within this time. Otherwise it answers at once.
 const WAIT_FOR_ATTEMPT_MS_MAX: u64 = 15_000;
+
+/// What a customer owes under one invoice id, before payments, transfers and credit notes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Debt {
+    pub invoice: InvoiceId,
+    /// The provider's id of the customer.
+    pub customer: CustomerId,
+    pub amount: AmountMinor,
+    pub currency: Currency,
+}
+
+impl Debt {
+    pub fn new(
+        invoice: InvoiceId,
+        customer: CustomerId,
+        amount: AmountMinor,
+        currency: Currency,
+    ) -> Debt {
+        Debt {
+            invoice,
+            customer,
+            amount,
+            currency,
+        }
+    }
+
+    pub(super) fn to_invoice(&self) -> v1::Invoice {
+        v1::Invoice {
+            invoice_id: self.invoice.to_string(),
+            customer_id: self.customer.to_string(),
+            amount_minor: self.amount.get().cast_signed(),
+            currency: self.currency.to_string(),
+            ..v1::Invoice::default()
+        }
+    }
+}
 
 /// A request to charge an invoice once.
 #[derive(Clone)]
@@ -47,6 +84,11 @@ impl ChargeCall {
         }
     }
 
+    pub(super) fn debt(&self) -> Debt {
+        let (invoice, customer) = (self.invoice.clone(), self.customer.clone());
+        Debt::new(invoice, customer, self.amount, self.currency)
+    }
+
     /// Adds metadata for the provider. The ids that the gate adds itself may be repeated.
     pub fn set_metadata(&mut self, key: &str, value: &str) -> Result<(), BadDetail> {
         let own = [
@@ -66,7 +108,7 @@ impl ChargeCall {
 pub struct Charged {
     /// PAID, or WAITING for a bank debit.
     pub invoice: v1::InvoiceBalance,
-    /// The result is that of an earlier or concurrent call.
+    /// The result is that of an earlier or concurrent call. False in at most one answer.
     pub replayed: bool,
 }
 
@@ -81,9 +123,12 @@ pub struct Progress {
     pub got_no_attempt: bool,
 }
 
+#[derive(Debug)]
 pub enum Step {
     /// The invoice is paid, or its debit is running.
     Answer,
+    /// Money has come before the debt, and may have paid it.
+    StateDebt,
     Request,
     /// The invoice has an order of this account, and needs a worker.
     Charge,
@@ -110,6 +155,15 @@ pub fn ended_attempts(state: &v1::InvoiceBalance) -> u32 {
     })
 }
 
+/// Whether the invoice waits for a running payment whose attempt a restore has lost.
+pub fn is_held(state: &v1::InvoiceBalance) -> bool {
+    let waits = state
+        .invoice
+        .as_ref()
+        .is_some_and(|it| it.next_attempt_in_ms > 0);
+    waits && state.stop_reason() == v1::StopReason::PaymentRunning
+}
+
 /// Fails for an invoice that is cancelled or in review.
 pub fn check_open(state: &v1::InvoiceBalance) -> Result<(), ApiError> {
     match status(state) {
@@ -118,7 +172,7 @@ pub fn check_open(state: &v1::InvoiceBalance) -> Result<(), ApiError> {
         }
         InvoiceStatus::Review => {
             let note = state.invoice.as_ref().map_or("", |read| &read.note);
-            let why = format!("an operator must review the invoice: {note}");
+            let why = format!("the invoice is in review: {note}");
             Err(ApiError::new(Reason::InReview, why))
         }
         _ => Ok(()),
@@ -128,18 +182,23 @@ pub fn check_open(state: &v1::InvoiceBalance) -> Result<(), ApiError> {
 /// `account`: that of this worker. `state` is empty for an unknown invoice.
 pub fn next_step(
     state: &v1::InvoiceBalance,
-    call: &ChargeCall,
+    debt: &Debt,
     account: &v1::ProviderAccount,
     progress: &Progress,
 ) -> Result<Step, ApiError> {
-    check_same(state, call)?;
+    // An answer from a read never reaches the ledger's comparison: a paid 80 is not a paid 85.
+    if let Some(error) = differs(state, debt).filter(|_| rule!(RequestComparedWithInvoice)) {
+        return Err(error);
+    }
     check_mode(state, account)?;
     check_open(state)?;
     let order = state.order.as_ref();
     let is_ours = order.is_some_and(|order| order.account.as_ref() == Some(account));
     let next_in_ms = state.invoice.as_ref().map_or(0, |it| it.next_attempt_in_ms);
     Ok(match status(state) {
+        _ if state.awaits_debt => Step::StateDebt,
         InvoiceStatus::Paid => Step::Answer,
+        InvoiceStatus::Pending if is_held(state) => return Err(processing()),
         InvoiceStatus::Waiting if state.customer_attempt && !state.debit_running => {
             return Err(ApiError::new(
                 Reason::Unresolved,
@@ -166,20 +225,33 @@ pub fn next_step(
     })
 }
 
-fn check_same(state: &v1::InvoiceBalance, call: &ChargeCall) -> Result<(), ApiError> {
-    let Some(known) = submitted(state).filter(|_| rule!(RequestComparedWithInvoice)) else {
-        return Ok(());
-    };
-    let amount = known.amount_minor.to_string();
-    let fields = [
-        ("amount_minor", &amount, call.amount.to_string()),
-        ("currency", &known.currency, call.currency.to_string()),
-        ("customer", &known.customer_id, call.customer.to_string()),
-    ];
-    match fields.iter().find(|(_, known, asked)| *known != asked) {
-        Some((field, known, _)) => Err(differs(field, known)),
-        None => Ok(()),
+/// The refusal of a debt that is not the recorded one. It advises a correction only where one is safe.
+pub fn differs(state: &v1::InvoiceBalance, debt: &Debt) -> Option<ApiError> {
+    let (known, asked) = (submitted(state)?, debt.to_invoice());
+    let other_customer = known.customer_id != asked.customer_id;
+    let only_amount = !other_customer && known.currency == asked.currency;
+    if only_amount && known.amount_minor == asked.amount_minor {
+        return None;
     }
+    let has_entries = state.balance.iter().any(|it| !it.entries.is_empty());
+    let has_gap = state.balance.iter().any(|it| it.gap_minor > 0);
+    let (fact, step) = match (state.owner(), status(state)) {
+        (Owner::Source, _) => ("comes from a table", NextStep::LeaveToTable),
+        // We charged 60 of 80, and a restore has lost the correction to 60.
+        _ if has_gap && only_amount => ("has a gap", NextStep::CorrectDebt),
+        // The 80 are paid and the call says 85. That is a late fee, or a call from before a discount.
+        (_, InvoiceStatus::Paid) => ("is paid", NextStep::AskOperator),
+        (_, InvoiceStatus::Cancelled) => ("is cancelled", NextStep::AskOperator),
+        // Two systems may use the same numbers.
+        (Owner::Operator, _) if other_customer => ("comes from a file", NextStep::AskOperator),
+        _ if has_entries && !only_amount => ("has payments or credits", NextStep::AskOperator),
+        _ => ("is open", NextStep::CorrectDebt),
+    };
+    let why = format!(
+        "the invoice {fact}, and its debt is amount_minor {} in {} of customer {}, revision {}",
+        known.amount_minor, known.currency, known.customer_id, state.revision
+    );
+    Some(ApiError::new(Reason::InvoiceDiffers, why).advise(step))
 }
 
 /// A rehearsal on this ledger must not make a live worker say "paid".
@@ -198,7 +270,8 @@ pub fn check_mode(
         true => Err(ApiError::new(
             Reason::OtherAccount,
             "the invoice was charged in test mode, so no money has moved",
-        )),
+        )
+        .advise(NextStep::AskOperator)),
         false => Ok(()),
     }
 }
@@ -226,4 +299,107 @@ fn after_attempts(order: Option<&v1::Order>, progress: &Progress) -> Result<Step
         decline_code: Some(decline.code.clone()),
         ..ApiError::new(reason, detail.unwrap_or(&decline.code))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A debt of 80.00 with these facts. The call has come after attempt 1.
+    fn given(status: InvoiceStatus, facts: &str, debt: &Debt) -> (v1::InvoiceBalance, Progress) {
+        let (mut state, mut progress) = <(v1::InvoiceBalance, Progress)>::default();
+        let (mut read, mut order) = <(v1::GetInvoiceResponse, v1::Order)>::default();
+        let (mut invoice, mut decline) = (debt.to_invoice(), v1::MethodDecline::default());
+        (progress.method, progress.ended_before) = (MethodId::new("pm").ok(), 1);
+        (decline.payment_method, decline.attempt) = ("pm".into(), 1);
+        order.account = Some(v1::ProviderAccount::default());
+        state.set_owner(Owner::Api);
+        for fact in facts.split_terminator(", ") {
+            match fact {
+                "for 85.00" => invoice.amount_minor = 8500,
+                "of Ben" => invoice.customer_id = "cus_ben".into(),
+                "in USD" => invoice.currency = "USD".into(),
+                "no debt" => (state.awaits_debt, invoice) = (true, v1::Invoice::default()),
+                "file" => state.set_owner(Owner::Operator),
+                "table" => state.set_owner(Owner::Source),
+                "entry" => state.balance.get_or_insert_default().entries = vec![Default::default()],
+                "gap of 5.00" => state.balance.get_or_insert_default().gap_minor = 500,
+                "held" => state.set_stop_reason(v1::StopReason::PaymentRunning),
+                "form" => state.customer_attempt = true,
+                "closing" => state.closing_object = true,
+                "requested" => order.requested = true,
+                "other account" => order.account = None,
+                "declined" => decline.counted = true,
+                "rate limit" => decline.code = "rate_limited".into(),
+                "just now" => decline.attempt = 2,
+                "1 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (1_000, 1_000),
+                "60 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (60_000, 60_000),
+                "got no attempt" => progress.got_no_attempt = true,
+                other => panic!("{other} is no fact"),
+            }
+        }
+        (read.status, read.invoice, order.declines) = (status.into(), Some(invoice), vec![decline]);
+        (state.invoice, state.order) = (Some(read), Some(order));
+        (state, progress)
+    }
+
+    #[test]
+    fn a_call_for_80_euros_of_ana_goes_on_or_says_what_to_do() -> anyhow::Result<()> {
+        use InvoiceStatus::*;
+        let (id, ana) = (InvoiceId::new("inv-1")?, CustomerId::new("cus_ana")?);
+        let debt = Debt::new(id, ana, AmountMinor::new(8000)?, Currency::new("EUR")?);
+        for (status, facts, wanted) in [
+            (Paid, "", "Answer"),
+            (Waiting, "", "Answer"),
+            (Waiting, "no debt, entry", "StateDebt"),
+            (Waiting, "form", "Unresolved: RepeatCall"),
+            (Cancelled, "no debt", "Cancelled: StopCollecting"),
+            (Review, "", "InReview: AskOperator"),
+            (Charging, "", "Wait"),
+            (InDoubt, "", "Charge"),
+            (InDoubt, "other account", "Wait"),
+            (InDoubt, "60 s", "Unresolved: RepeatCall"),
+            (Pending, "requested", "Charge"),
+            (Pending, "requested, closing", "Wait"),
+            (Pending, "held, 60 s", "PaymentProcessing: CallLater"),
+            (Pending, "held", "Request"),
+            (Pending, "declined, 60 s", "Request"),
+            (Pending, "declined, got no attempt", "Request"),
+            (
+                Pending,
+                "declined, 60 s, got no attempt",
+                "Declined: UseOtherMethod",
+            ),
+            (Failed, "declined, just now", "Declined: UseOtherMethod"),
+            (Failed, "just now", "PaymentRejected: FixRequest"),
+            (Pending, "rate limit, just now, 1 s", "Wait"),
+            (
+                Pending,
+                "rate limit, just now, 60 s",
+                "Unavailable: RepeatCall",
+            ),
+            (Pending, "for 85.00, entry", "InvoiceDiffers: CorrectDebt"),
+            (Pending, "for 85.00, file", "InvoiceDiffers: CorrectDebt"),
+            (Pending, "for 85.00, table", "InvoiceDiffers: LeaveToTable"),
+            (
+                Paid,
+                "for 85.00, gap of 5.00",
+                "InvoiceDiffers: CorrectDebt",
+            ),
+            (Paid, "for 85.00", "InvoiceDiffers: AskOperator"),
+            (Cancelled, "for 85.00", "InvoiceDiffers: AskOperator"),
+            (Failed, "of Ben", "InvoiceDiffers: CorrectDebt"),
+            (Failed, "of Ben, file", "InvoiceDiffers: AskOperator"),
+            (Failed, "of Ben, entry", "InvoiceDiffers: AskOperator"),
+            (Failed, "in USD, entry", "InvoiceDiffers: AskOperator"),
+        ] {
+            let (state, progress) = given(status, facts, &debt);
+            let found = match next_step(&state, &debt, &Default::default(), &progress) {
+                Ok(step) => format!("{step:?}"),
+                Err(error) => format!("{:?}: {:?}", error.reason, error.next_step),
+            };
+            assert_eq!(found, wanted, "{status:?}, {facts}");
+        }
+        Ok(())
+    }
 }

@@ -1,14 +1,14 @@
 //! The "pay now" call: opens a customer attempt, and returns the secret of the invoice's own object.
 
-use billing_client::v1::{self, InvoiceStatus};
+use billing_client::v1::{self, InvoiceStatus, Owner};
 use billing_client::{Failure, LeaseGuard, Rejection};
 use billing_core::{Bill, InvoiceId};
 use billing_env::within;
 use billing_gate::{Attempt, Outcome, PayerChoice, PaymentForm, bill_of, is_customer_attempt};
 
-use super::call::{Call, already_paid, due_invoice};
-use super::error::{ApiError, Reason, from_table};
-use super::next_step::{check_open, status};
+use super::call::{Call, due_invoice};
+use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
+use super::next_step::{check_open, is_held, status};
 use crate::charger::end_lease;
 
 impl Call {
@@ -35,14 +35,16 @@ impl Call {
         let table = charger.check.as_ref().map(|check| check.source_name());
         match (status(state), due_invoice(state)) {
             (InvoiceStatus::Paid, _) => Err(already_paid()),
+            (_, None) => Err(ApiError::new(Reason::NotFound, "this id has no debt yet")),
+            _ if is_held(state) => Err(processing()),
             (InvoiceStatus::Waiting, _) if !state.customer_attempt => Err(processing()),
             _ if state.row_closed => Err(from_table()),
             _ if !state.source.is_empty() => match table == Some(&state.source) {
                 true => Ok(()),
-                false => Err(from_table()),
+                false => Err(from_table().advise(NextStep::CallOtherWorker)),
             },
             // An attempt for an unknown payer would only cancel the invoice's object.
-            (_, Some(invoice)) if state.order.is_none() => {
+            (_, Some(invoice)) if state.owner() != Owner::Api => {
                 let customer = charger
                     .gate
                     .provider_customer(&bill_of(&invoice)?, PayerChoice::Configured);
@@ -64,7 +66,7 @@ impl Call {
             Ok(()) => {}
             Err(Failure::Rejected(Rejection::AttemptsUsedUp { .. })) => {
                 let why = "the customer has had five payment forms for this invoice in 24 hours";
-                return Err(ApiError::new(Reason::TooManyAttempts, why));
+                return Err(ApiError::new(Reason::TooManyAttempts, why).advise(NextStep::CallLater));
             }
             Err(Failure::Rejected(
                 Rejection::HeldByOther { .. }
@@ -95,7 +97,7 @@ impl Call {
                 let detail = reason.map_or(code.to_string(), |reason| reason.to_string());
                 Err(ApiError {
                     decline_code: Some(code.to_string()),
-                    ..ApiError::new(Reason::PaymentRejected, detail)
+                    ..ApiError::new(Reason::PaymentRejected, detail).advise(NextStep::AskOperator)
                 })
             }
             Outcome::NotHandled { why, .. } | Outcome::InDoubt { why, .. } => {
@@ -142,24 +144,17 @@ impl Call {
         lease: &LeaseGuard,
     ) -> Option<Result<Option<String>, String>> {
         let charger = &self.worker.charger;
-        let payer = match (&state.order, state.source.is_empty()) {
-            (Some(_), _) => return Some(Ok(Some(bill.customer.to_string()))),
-            (None, true) => PayerChoice::Configured,
-            (None, false) => {
+        let payer = match state.owner() {
+            Owner::Api => return Some(Ok(Some(bill.customer.to_string()))),
+            Owner::Source => {
                 within(self.clock(), self.time_left(), charger.payer(bill, lease)).await??
             }
+            _ => PayerChoice::Configured,
         };
         Some(charger.gate.provider_customer(bill, payer))
     }
 }
 
-fn processing() -> ApiError {
-    ApiError::new(
-        Reason::PaymentProcessing,
-        "a bank debit for the invoice is running",
-    )
-}
-
 fn no_payer(why: String) -> ApiError {
-    ApiError::new(Reason::NoPaymentMethod, why)
+    ApiError::new(Reason::NoPaymentMethod, why).advise(NextStep::AskOperator)
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::call::{ApiWorker, Call};
 use super::error::{ApiError, Reason};
 use super::events::EventPage;
-use super::next_step::{ChargeCall, Charged};
+use super::next_step::{ChargeCall, Charged, Debt};
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::Stopper;
@@ -65,6 +65,17 @@ impl Api {
         self.run(|call| call.charge(charge)).await
     }
 
+    /// States or corrects a debt, and charges nothing. A correction names the revision that it
+    /// replaces; a first statement has 0.
+    pub async fn state_debt(
+        &self,
+        debt: Debt,
+        replaces_revision: u32,
+    ) -> Result<v1::InvoiceBalance, ApiError> {
+        self.run(move |mut call| async move { call.state_debt(&debt, replaces_revision).await })
+            .await
+    }
+
     /// Lets the customer pay the invoice's own PaymentIntent. Retries wait meanwhile.
     pub async fn pay_now(
         &self,
@@ -75,10 +86,18 @@ impl Api {
 
     /// Returns the invoice: CANCELLED, or WAITING for a debit that could not be stopped.
     pub async fn cancel(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(|call| call.cancel(id)).await
+        self.run(|call| call.cancel(id, false)).await
     }
 
-    /// Records a transfer or a credit note, and returns the invoice.
+    /// As [`Api::cancel`]. An unknown id becomes CANCELLED too, so that a late call charges nothing.
+    pub async fn cancel_even_if_unknown(
+        &self,
+        id: InvoiceId,
+    ) -> Result<v1::InvoiceBalance, ApiError> {
+        self.run(|call| call.cancel(id, true)).await
+    }
+
+    /// Records a transfer or a credit note, also before its debt is stated, and returns the invoice.
     pub async fn record(
         &self,
         entry: v1::RecordEntryRequest,

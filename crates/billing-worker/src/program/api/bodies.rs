@@ -30,6 +30,24 @@ pub fn time(unix_ms: u64) -> String {
     time.unwrap_or(Timestamp::MAX).to_string()
 }
 
+/// What the customer owes.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DebtRequest {
+    /// The whole invoice, before payments and credit notes. In the minor unit of `currency`.
+    #[schema(minimum = 1, maximum = 1_000_000_000_000_u64, example = 4900)]
+    pub amount_minor: u64,
+    /// An ISO 4217 code.
+    #[schema(pattern = "^[A-Za-z]{3}$", example = "EUR")]
+    pub currency: String,
+    /// Stripe's id of the customer.
+    #[schema(pattern = "^[!-~]{1,128}$", example = "cus_42")]
+    pub customer: String,
+    /// For a correction: the invoice's present `revision`.
+    #[schema(format = Int64, maximum = 4_294_967_295_u32)]
+    pub replaces_revision: Option<u32>,
+}
+
 /// The amount that the customer owes, and how the worker charges it.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -96,7 +114,7 @@ pub enum CreditKind {
 }
 
 /// `unresolved`: a charge is on its way, or its outcome is not known. `processing`: a bank debit is
-/// running. `failed`: no worker tries again.
+/// running. `failed`: no worker tries again. `awaiting_debt`: money has come, and no debt is stated.
 #[derive(Clone, Copy, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
@@ -108,6 +126,7 @@ pub enum Status {
     Failed,
     Review,
     Cancelled,
+    AwaitingDebt,
 }
 
 /// An invoice with its balance.
@@ -116,9 +135,11 @@ pub struct Invoice {
     invoice_id: String,
     pub status: Status,
     customer: String,
-    /// As it was first requested.
+    /// As it was last stated.
     amount_minor: i64,
     currency: String,
+    /// 1 for the first statement of the debt, and one more for each correction. 0: none is stated.
+    revision: u32,
     /// The number of the newest attempt. 0: there was none.
     attempt: u32,
     /// Stripe's id of the newest payment, or the id of the newest transfer.
@@ -147,6 +168,8 @@ pub struct Balance {
     due_minor: i64,
     /// What the customer has paid too much.
     to_refund_minor: i64,
+    /// The transfers and credit notes that a restore has lost. It is never charged.
+    gap_minor: i64,
     /// What counts, the oldest first.
     pub entries: Vec<Entry>,
 }
@@ -175,6 +198,7 @@ impl Invoice {
             InvoiceStatus::Failed => (Status::Failed, 0),
             InvoiceStatus::Review => (Status::Review, 0),
             InvoiceStatus::Cancelled => (Status::Cancelled, 0),
+            _ if state.awaits_debt => (Status::AwaitingDebt, 0),
             _ if state.customer_attempt && !state.debit_running => {
                 (Status::AwaitingCustomer, state.customer_wait_ms)
             }
@@ -195,6 +219,7 @@ impl Invoice {
             customer: invoice.customer_id,
             amount_minor: invoice.amount_minor,
             currency: invoice.currency,
+            revision: state.revision,
             attempt: read.attempts,
             payment: read.charge_references.last().cloned(),
             payment_intent: text(state.provider_object),
@@ -211,6 +236,7 @@ impl Invoice {
                 refunded_minor: sums.refunded_minor,
                 due_minor: sums.due_minor,
                 to_refund_minor: sums.to_refund_minor,
+                gap_minor: sums.gap_minor,
                 entries: entries.map(Entry::new).collect(),
             },
         }
@@ -235,7 +261,7 @@ impl Entry {
 pub struct ChargeResponse {
     #[serde(flatten)]
     pub invoice: Invoice,
-    /// The result is that of an earlier or concurrent call.
+    /// The result is that of an earlier or concurrent call. False in at most one answer.
     pub replayed: bool,
 }
 

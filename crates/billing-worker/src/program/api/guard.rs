@@ -35,11 +35,13 @@ impl Guard {
             let why = "send a token of this worker as `Authorization: Bearer TOKEN`";
             Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", why)
         })?;
+        // `/v1/invoices/{id}`. A slash within an id is still encoded here.
+        let is_debt = request.uri().path().matches('/').count() == 3;
         let needed: &[Role] = match *request.method() {
             // Stripe's objects have more personal data than the ledger.
             _ if is_for_stripe(request) => &[Role::Application],
             Method::GET | Method::HEAD => &[Role::Application, Role::Accounting, Role::Reader],
-            Method::PUT => &[Role::Accounting],
+            Method::PUT if !is_debt => &[Role::Accounting],
             _ => &[Role::Application],
         };
         match needed.iter().any(|role| caller.roles().contains(role)) {

@@ -9,9 +9,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{Invoice, json};
-use crate::api::{ApiError, Reason};
+use crate::api::{ApiError, NextStep, Reason};
 
-/// Why a call has not succeeded. Programs decide by `status` and `code`.
+/// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
 pub struct Problem {
     /// The name of the status.
@@ -22,6 +22,7 @@ pub struct Problem {
     pub code: &'static str,
     /// For people.
     pub detail: String,
+    pub next_step: NextStep,
     /// With `declined` and `payment_rejected`: Stripe's code.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -33,12 +34,23 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
+    /// For a request that is wrong in itself.
+    pub fn new(status: StatusCode, code: &'static str, why: impl Into<String>) -> Problem {
+        Problem::with_step(status, code, &why.into(), NextStep::FixRequest)
+    }
+
+    fn with_step(
+        status: StatusCode,
+        code: &'static str,
+        why: &str,
+        next_step: NextStep,
+    ) -> Problem {
         Problem {
             title: status.canonical_reason().unwrap_or_default(),
             status: status.as_u16(),
             code,
-            detail: detail.into(),
+            detail: format!("{}. {next_step}", why.trim_end_matches('.')),
+            next_step,
             decline_code: None,
             invoice: None,
         }
@@ -72,16 +84,12 @@ impl Problem {
             Reason::Unresolved => (StatusCode::SERVICE_UNAVAILABLE, "unresolved"),
             Reason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         };
-        let detail = match status {
-            StatusCode::SERVICE_UNAVAILABLE => format!("{}. Repeat this call", error.detail),
-            _ => error.detail,
-        };
         Problem {
             decline_code: error.decline_code,
             invoice: error
                 .invoice
                 .map(|state| Box::new(Invoice::new(*state, now_ms))),
-            ..Problem::new(status, code, detail)
+            ..Problem::with_step(status, code, &error.detail, error.next_step)
         }
     }
 }

@@ -21,7 +21,7 @@ use utoipa_axum::routes;
 use super::bodies::*;
 use super::guard::body_of;
 use super::problem::Problem;
-use crate::api::{Api, ApiError, ChargeCall};
+use crate::api::{Api, ApiError, ChargeCall, Debt};
 
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
@@ -33,15 +33,15 @@ type Id<T = String> = Result<Path<T>, PathRejection>;
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "it only describes the path")]
 struct InvoicePath {
-    /// Your id of the invoice.
-    #[param(pattern = "^[!-~]{1,128}$", example = "inv-7")]
+    /// Your id of the invoice, percent-encoded: 1 to 128 bytes of text.
+    #[param(example = "inv-7")]
     id: String,
 }
 
 pub fn router(api: Api) -> serde_json::Result<Router> {
     let (router, description) = OpenApiRouter::new()
         .routes(routes!(charge))
-        .routes(routes!(invoice))
+        .routes(routes!(invoice, state_debt))
         .routes(routes!(pay_now))
         .routes(routes!(cancel))
         .routes(routes!(credit))
@@ -53,7 +53,7 @@ pub fn router(api: Api) -> serde_json::Result<Router> {
         Problem::new(
             StatusCode::NOT_FOUND,
             "not_found",
-            "/openapi.json lists the routes",
+            "/openapi.json lists the routes. A slash within an id is %2F",
         )
     };
     let wrong_method = async || {
@@ -186,6 +186,28 @@ fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
     Ok(call)
 }
 
+/// States or corrects the debt, and charges nothing.
+///
+/// A correction names the revision that it replaces, so a late request cannot undo a newer one.
+#[utoipa::path(put, path = "/v1/invoices/{id}", params(InvoicePath), request_body = DebtRequest, responses(
+    (status = 200, description = "The invoice has this debt, now or before.", body = Invoice),
+    (status = 409, description = "The invoice has another revision, or cannot be changed.", body = Problem, content_type = "application/problem+json"),
+    (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
+    (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn state_debt(State(api): State<Api>, id: Id, request: Request) -> Result<Response, Problem> {
+    let (id, asked) = (path(id)?, read_json::<DebtRequest>(request).await?);
+    let debt = Debt::new(
+        InvoiceId::new(&id)?,
+        CustomerId::new(&asked.customer)?,
+        AmountMinor::new(asked.amount_minor)?,
+        Currency::new(&asked.currency.to_ascii_uppercase())?,
+    );
+    let stated = api.state_debt(debt, asked.replaces_revision.unwrap_or(0));
+    let state = stated.await.map_err(problem(&api))?;
+    Ok(json(StatusCode::OK, &Invoice::new(state, api.now_ms())))
+}
+
 /// Reads the invoice with its balance.
 #[utoipa::path(get, path = "/v1/invoices/{id}", params(InvoicePath), responses(
     (status = 200, description = "The invoice.", body = Invoice),
@@ -223,14 +245,28 @@ async fn pay_now(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
 }
 
 /// Cancels what is not paid, also at Stripe.
-#[utoipa::path(post, path = "/v1/invoices/{id}/cancel", params(InvoicePath), responses(
+#[utoipa::path(post, path = "/v1/invoices/{id}/cancel", params(
+    InvoicePath,
+    ("even_if_unknown" = Option<bool>, Query, description = "Also cancels an id that no invoice has, so that no later call charges it."),
+), responses(
     (status = 200, description = "The invoice is cancelled.", body = Invoice),
     (status = 202, description = "A bank debit cannot be stopped. If it succeeds, the invoice goes to review.", body = Invoice),
     (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The invoice is paid, or in review.", body = Problem, content_type = "application/problem+json"),
 ))]
-async fn cancel(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
-    let state = api.cancel(InvoiceId::new(&path(id)?)?).await;
+async fn cancel(
+    State(api): State<Api>,
+    id: Id,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Problem> {
+    let (id, query) = (InvoiceId::new(&path(id)?)?, query.unwrap_or_default());
+    let pairs = form_urlencoded::parse(query.as_bytes());
+    let flags = pairs.filter(|(name, _)| name == "even_if_unknown");
+    let state = match Vec::from_iter(flags.map(|(_, value)| value.parse()))[..] {
+        [] | [Ok(false)] => api.cancel(id).await,
+        [Ok(true)] => api.cancel_even_if_unknown(id).await,
+        _ => return Err(Problem::invalid("even_if_unknown must be true or false")),
+    };
     let invoice = Invoice::new(state.map_err(problem(&api))?, api.now_ms());
     Ok(json(status_of(&invoice), &invoice))
 }
@@ -242,8 +278,8 @@ async fn cancel(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
     InvoicePath,
     ("credit" = String, Path, description = "Your id of the transfer or credit note.", min_length = 1, max_length = 128, example = "tr-1"),
 ), responses(
-    (status = 200, description = "It is recorded.", body = Invoice),
-    (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
+    (status = 200, description = "It is recorded. For an unknown id it waits, with the status `awaiting_debt`.", body = Invoice),
+    (status = 404, description = "No invoice has this id, and the upgrade of the cluster is not finished.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The id has other contents, or the credit note exceeds what is due.", body = Problem, content_type = "application/problem+json"),
     (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
     (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),

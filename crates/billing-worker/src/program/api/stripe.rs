@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::bodies::{Invoice, Status, json};
 use super::guard::body_of;
 use super::problem::Problem;
-use crate::api::{Api, ChargeCall};
+use crate::api::{Api, ApiError, ChargeCall, Reason};
 
 const FORWARDED: [&str; 4] = ["customers", "payment_methods", "payment_intents", "charges"];
 /// These would make Stripe act for another account.
@@ -147,16 +147,15 @@ async fn charge(
         ),
     };
     let unresolved = || {
-        let why =
-            "Stripe does not show the payment as succeeded or processing now. Repeat this call";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unresolved", why)
+        let why = "Stripe does not show the payment as succeeded or processing now";
+        Problem::of(ApiError::new(Reason::Unresolved, why), api.now_ms())
     };
     let Some(object) = object else {
         if invoice.status != Status::Paid {
             return Err(unresolved().into());
         }
         let why = "the invoice was paid another way, so there is no PaymentIntent to show";
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "invoice_already_paid", why).into());
+        return Err(Problem::of(ApiError::new(Reason::AlreadyPaid, why), api.now_ms()).into());
     };
     // The money has moved, so a wrong `expand` must not look like a failed charge.
     let mut intent = read(&object, &expand).await;
@@ -287,6 +286,7 @@ fn error_response(Refusal { problem, more }: Refusal) -> Response {
         ),
     };
     let mut error = json!({ "type": kind, "code": code, "message": problem.detail });
+    error["next_step"] = json!(problem.next_step);
     if status == StatusCode::PAYMENT_REQUIRED {
         error["decline_code"] = json!(decline);
     }
