@@ -383,6 +383,19 @@ async fn the_shops_payments_refunds_and_disputes_give_one_balance_in_either_orde
 }
 
 #[tokio::test]
+async fn a_payment_that_lists_two_invoices_is_recorded_once_and_stops_the_other() -> Result<()> {
+    let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
+    test.cluster.submit([invoice("RE 2", "cus_1", 800)]).await?;
+    let both = test
+        .pay_the_shop(5_000, "metadata[invoice_id]=RE+2,+inv-1")
+        .await?;
+    test.check(&both, "200 recorded", Status::Review).await?;
+    test.check(&both, "200 ignored", Status::Review).await?;
+    assert!(test.invoice().await?.charge_references.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_refund_ends_a_review_until_it_fails() -> Result<()> {
     let mut test = TestBed::start("stripe", "pm_card_visa", Status::Paid).await?;
     let second = test
@@ -446,8 +459,16 @@ async fn forged_and_foreign_events_pay_nothing() -> Result<()> {
     ] {
         test.check(&event, answer, Status::Waiting).await?;
     }
-    let lost = test.cluster.client.get_invoice("lost", false).await?;
-    assert_eq!(lost.status(), Status::Review);
+    // From now on the id awaits its debt, so it also gets the shop's payments.
+    let later = test.pay_the_shop(500, "metadata[invoice_id]=lost").await?;
+    test.check(&later, "200 recorded", Status::Waiting).await?;
+    assert!(
+        test.cluster
+            .client
+            .get_balance("lost", false)
+            .await?
+            .awaits_debt
+    );
     assert!(!test.worker.printed().contains("whsec_"));
     Ok(())
 }

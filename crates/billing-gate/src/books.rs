@@ -10,7 +10,7 @@ pub struct ProviderCharge {
     pub object: Option<ObjectId>,
     /// Unix seconds by the provider's clock.
     pub created: u64,
-    /// From the metadata.
+    /// From the metadata. May be a list: see [`crate::listed_ids`].
     pub invoice: Option<InvoiceId>,
     /// From the metadata.
     pub customer: Option<CustomerId>,
@@ -32,6 +32,17 @@ impl ProviderCharge {
     /// Whether `reference` is the id of the charge or of its object. An operator may record either.
     pub fn has_reference(&self, reference: &str) -> bool {
         self.reference() == reference || self.id.as_str() == reference
+    }
+
+    /// The text of `invoice`, or empty.
+    pub(crate) fn named(&self) -> &str {
+        self.invoice.as_ref().map_or("", InvoiceId::as_str)
+    }
+
+    /// Whether it has a ledger's key of its invoice.
+    pub(crate) fn is_by_billingd(&self) -> bool {
+        let key = IdempotencyKey::parse(self.idempotency_key.as_deref().unwrap_or_default());
+        key.is_ok_and(|key| key.invoice.as_str() == self.named())
     }
 
     /// Turns all refunds and disputes of this charge into those that concern its payment, the
@@ -88,6 +99,24 @@ pub struct ProviderReturn {
 }
 
 impl ProviderReturn {
+    pub fn new(
+        id: ObjectId,
+        charge: ObjectId,
+        kind: ReturnKind,
+        created: u64,
+        amount_minor: u64,
+        state: ReturnState,
+    ) -> Self {
+        Self {
+            id,
+            charge,
+            kind,
+            created,
+            amount_minor,
+            state,
+        }
+    }
+
     /// Whether this is of that kind, and the customer has got the money back.
     pub fn is_final(&self, kind: ReturnKind) -> bool {
         self.kind == kind && self.state == ReturnState::Final
@@ -124,6 +153,12 @@ pub struct OpenObject {
     pub invoice: InvoiceId,
     /// The key of the attempt that created it. None: another program or the first release did.
     pub key: Option<IdempotencyKey>,
+}
+
+impl OpenObject {
+    pub fn new(id: ObjectId, invoice: InvoiceId, key: Option<IdempotencyKey>) -> Self {
+        Self { id, invoice, key }
+    }
 }
 
 /// Why the provider's charges could not be read.
@@ -178,6 +213,8 @@ pub enum BooksAnswer {
     Page(BooksPage),
     /// The provider does not accept the query. A repeat would get the same answer.
     Rejected(String),
+    /// A plain error page says that there is no list of all disputes. A proxy may have sent it.
+    NoDisputeList(String),
 }
 
 /// Has the items of one list. Leaves out failed charges, and objects that have ended.

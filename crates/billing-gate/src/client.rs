@@ -7,12 +7,12 @@ use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
     AccountId, AmountMinor, Bill, Detail, EntryKind, Evidence, FencingToken, Fingerprint,
     IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds, Outcome, ProviderId,
-    RecordEntry, Reference, Rejection, SubmitInvoice, Terms, WallTime,
+    RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms, WallTime,
 };
 use billing_proto::{Failure, convert, v1};
 use tonic::Status;
 
-use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
+use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each};
 
 impl LedgerPort for Client {
     async fn begin(
@@ -40,9 +40,31 @@ impl LedgerPort for Client {
         self.get_balance(invoice.as_str(), false).await
     }
 
+    async fn balances(&self, invoices: &[InvoiceId]) -> Result<Vec<v1::InvoiceBalance>, Failure> {
+        let ids = Vec::from_iter(invoices.iter().map(InvoiceId::as_str));
+        match self.get_balances(&ids, false).await {
+            // A node of an older release refuses the whole request for one id with a space.
+            Err(Failure::Rejected(Rejection::InvalidArgument { .. })) => {
+                read_each(self, invoices).await
+            }
+            read => Ok(read?.into_iter().map(Option::unwrap_or_default).collect()),
+        }
+    }
+
     async fn record(&self, entry: RecordEntry) -> Result<InvoiceStatus, Failure> {
         let status = self.record_entry(entry_request(&entry)).await?;
         convert::status_from_wire(status.into()).map_err(unreadable)
+    }
+
+    async fn record_money(&self, money: RecordMoney) -> Result<InvoiceStatus, Failure> {
+        let mut request = entry_request(&money.record);
+        request.awaited = money.awaited.as_ref().map(Into::into);
+        request.other_invoice_ids = money
+            .other_invoices
+            .iter()
+            .map(InvoiceId::to_string)
+            .collect();
+        convert::status_from_wire(self.record_entry(request).await?.into()).map_err(unreadable)
     }
 
     async fn strike(

@@ -5,7 +5,8 @@
 //! with idempotency keys alone. `earlier.rs` looks for payments made outside this ledger,
 //! `settle.rs` reports the outcome to the ledger. `entries.rs` records payments, refunds and
 //! disputes, and `events.rs` webhook events. `closing.rs` ends payments that are no longer wanted.
-//! `orders.rs` charges for applications, and `customer.rs` lets the customer pay.
+//! `orders.rs` charges for applications, and `customer.rs` lets the customer pay. `several.rs`
+//! finds the invoices of a payment that may be meant for more than one.
 
 mod books;
 mod closing;
@@ -19,6 +20,7 @@ mod objects;
 mod orders;
 mod payments_cache;
 mod settle;
+mod several;
 mod shared_search;
 mod waits;
 
@@ -35,6 +37,7 @@ use parking_lot::RwLock;
 
 pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
+pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
 use self::waits::WAIT_MIN;
@@ -42,6 +45,7 @@ use crate::config::{GateConfig, GateError, terms};
 use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
 use crate::metrics::GateMetrics;
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
 use crate::pace::{RequestPace, Slowed};
 use crate::payers::{Payer, PayerChoice, Payers};
@@ -128,46 +132,6 @@ enum Finding {
     /// The attempt stays in doubt.
     Unclear(String),
     LeaseLost,
-}
-
-/// Why the provider did not carry out a request.
-#[derive(Debug)]
-struct Obstacle {
-    /// For programs. [`is_obstacle`] lists them.
-    code: &'static str,
-    why: String,
-    retry_in: Duration,
-}
-
-/// Whether an attempt with this code was held up, so that the same charge may succeed later. Any other
-/// code is a refusal.
-pub fn is_obstacle(code: &str) -> bool {
-    matches!(
-        code,
-        "not_connected"
-            | "rate_limited"
-            | "key_refused"
-            | "earlier_payments"
-            | "amount_changed"
-            | "awaits_customer"
-            | "key_used"
-            | "not_prepared"
-    )
-}
-
-impl Obstacle {
-    /// An obstacle that concerns only this attempt, so the next one may begin at once.
-    fn brief(code: &'static str, why: &str) -> Obstacle {
-        Obstacle {
-            code,
-            why: why.to_owned(),
-            retry_in: Duration::ZERO,
-        }
-    }
-
-    fn key_refused(&self) -> bool {
-        self.code == "key_refused"
-    }
 }
 
 /// One charge of one bill, with its attempt.
@@ -322,7 +286,7 @@ impl Gate {
                 Err(ProviderProblem::KeyRefused(obstacle.why))
             }
             // The provider is reached, and `pace` delays the next request.
-            Err(obstacle) if obstacle.code == "rate_limited" => Ok(()),
+            Err(obstacle) if obstacle.kind == ObstacleKind::RateLimited => Ok(()),
             Err(obstacle) => Err(ProviderProblem::NotReached(obstacle.why)),
         }
     }
@@ -432,9 +396,7 @@ impl Gate {
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
             (Ok(begun), _) => begun,
-            (Err(Outcome::Refused(Rejection::WrongTerms { field, .. })), Some(attempt))
-                if field == "fingerprint" =>
-            {
+            (Err(outcome), Some(attempt)) if outcome.parameters_changed() => {
                 return self
                     .look_up_only(ledger, lease, bill, attempt, NoSend::PayerChanged)
                     .await;

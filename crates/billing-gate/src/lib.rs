@@ -14,14 +14,17 @@ pub mod fuzz;
 mod gate;
 mod http;
 mod https_proxy;
+mod id_list;
 mod local_ledger;
 mod metrics;
+mod obstacle;
 mod outcome;
 mod pace;
 mod payers;
 mod port;
 mod profile;
 mod provider;
+mod recorded;
 mod secret;
 mod tls;
 mod urgent;
@@ -38,16 +41,18 @@ pub use config::{GateConfig, GateError};
 pub use endpoint::{BadUrl, Endpoint};
 pub use gate::events::EventRecorder;
 pub use gate::{
-    Closed, Gate, NoDefaultMethod, PaymentForm, ProviderProblem, is_customer_attempt, is_obstacle,
+    Closed, Gate, NoDefaultMethod, PayerPayments, PaymentForm, ProviderProblem, is_customer_attempt,
 };
 pub use http::{ANSWER_BYTES_MAX, CONNECTIONS_MAX};
+pub use id_list::listed_ids;
 #[doc(hidden)]
 pub use local_ledger::LocalLedger;
 pub use metrics::{GateMetrics, KindCounts};
+pub use obstacle::is_obstacle;
 pub use outcome::Outcome;
 pub use pace::Slowed;
 pub use payers::{Payer, PayerChoice, Payers};
-pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
+pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};
 pub use profile::{Api, Profile, ProfileError, SHIPPED};
 pub use provider::{
     BadDetail, BadSecrets, ChargeDetails, ProviderRead, ReadQuery, amount_from_stripe,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use billing_core::{
     AmountMinor, AttachProviderObject, BeginCharge, BeginPayment, Command, Detail, Evidence,
     FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, ObjectId, Outcome,
-    PostponeInvoice, RecordEntry, Reference, Rejection, Reply, RetryInMs, SettleCharge,
-    StrikePayment, Terms,
+    PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
+    SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
@@ -61,6 +61,10 @@ impl<L: LocalLedger> LedgerPort for L {
 
     async fn record(&self, entry: RecordEntry) -> Result<InvoiceStatus, Failure> {
         new_status(self, Command::RecordEntry(Box::new(entry)))
+    }
+
+    async fn record_money(&self, money: RecordMoney) -> Result<InvoiceStatus, Failure> {
+        new_status(self, Command::RecordMoney(Box::new(money)))
     }
 
     async fn strike(

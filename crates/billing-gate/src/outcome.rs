@@ -63,6 +63,21 @@ impl Outcome {
         }
     }
 
+    /// Whether the ledger has refused the attempt because another amount is due by now.
+    pub fn amount_changed(&self) -> bool {
+        self.has_wrong_term("amount_minor")
+    }
+
+    /// Whether the ledger has refused to continue an attempt that began with other parameters.
+    pub(crate) fn parameters_changed(&self) -> bool {
+        self.has_wrong_term("fingerprint")
+    }
+
+    /// The released `Rejection` names the term only by its field in the gRPC API.
+    fn has_wrong_term(&self, name: &str) -> bool {
+        matches!(self, Outcome::Refused(Rejection::WrongTerms { field, .. }) if field == name)
+    }
+
     /// False: the caller has to release the lease.
     pub fn ended_the_lease(&self) -> bool {
         match self {

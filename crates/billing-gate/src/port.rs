@@ -6,7 +6,7 @@ use std::time::Duration;
 use billing_core::{
     AccountId, AmountMinor, AttemptState, ChargeAttempt, Charged, Detail, EntryKind, Evidence,
     FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, Outcome,
-    ProviderId, RecordEntry, Reference, Terms,
+    ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -58,6 +58,27 @@ impl Account {
             account,
             live,
             by_key: ChargeKind::of(fingerprint) == ChargeKind::ByKey,
+        }
+    }
+}
+
+/// A worker has met a ledger, an attempt or an event of the other mode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ModeConflict {
+    /// A test worker has met real money. Its test payment of 80 must not pay a real debt of 80.
+    TestOnLive,
+    /// A live worker has met a test, which has moved no money.
+    LiveOnTest,
+}
+
+impl ModeConflict {
+    /// None: both have the same mode.
+    pub fn between(worker_live: bool, other_live: bool) -> Option<ModeConflict> {
+        match (worker_live, other_live) {
+            (false, true) => Some(ModeConflict::TestOnLive),
+            (true, false) => Some(ModeConflict::LiveOnTest),
+            (false, false) | (true, true) => None,
         }
     }
 }
@@ -128,6 +149,14 @@ pub trait LedgerPort: Send + Sync {
         async { Ok(v1::InvoiceBalance::default()) }
     }
 
+    /// As `balance`, in the order of `invoices`. The balance of an unknown id is empty.
+    fn balances(
+        &self,
+        invoices: &[InvoiceId],
+    ) -> impl Future<Output = Result<Vec<v1::InvoiceBalance>, Failure>> + Send {
+        read_each(self, invoices)
+    }
+
     /// Records a payment, a refund or a lost dispute.
     fn record(
         &self,
@@ -144,6 +173,14 @@ pub trait LedgerPort: Send + Sync {
             });
             self.settle(&entry.invoice, entry.token, key, charged).await
         }
+    }
+
+    /// As `record`, for a payment that awaits its debt or lists other invoices.
+    fn record_money(
+        &self,
+        money: RecordMoney,
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
+        self.record(money.record)
     }
 
     /// Strikes an entry, so that it no longer counts.
@@ -191,6 +228,31 @@ pub trait LedgerPort: Send + Sync {
         reason: &Detail,
         retry_in: Duration,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
+}
+
+/// The balance is empty if the ledger lacks the invoice, as after a restore.
+pub(crate) async fn read_or_empty(
+    ledger: &(impl LedgerPort + ?Sized),
+    invoice: &InvoiceId,
+) -> Result<v1::InvoiceBalance, Failure> {
+    match ledger.balance(invoice).await {
+        // A node of an older release refuses an id with a space, so it has no such invoice.
+        Err(Failure::Rejected(Rejection::NotFound { .. } | Rejection::InvalidArgument { .. })) => {
+            Ok(v1::InvoiceBalance::default())
+        }
+        read => read,
+    }
+}
+
+pub(crate) async fn read_each(
+    ledger: &(impl LedgerPort + ?Sized),
+    invoices: &[InvoiceId],
+) -> Result<Vec<v1::InvoiceBalance>, Failure> {
+    let mut balances = Vec::with_capacity(invoices.len());
+    for invoice in invoices {
+        balances.push(read_or_empty(ledger, invoice).await?);
+    }
+    Ok(balances)
 }
 
 fn no_balances() -> Failure {

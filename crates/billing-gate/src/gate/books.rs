@@ -13,6 +13,7 @@ use crate::books::{
     BooksAnswer, BooksError, BooksPage, BooksQuery, ChargeState, List, OpenObject, PageQuery,
     ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
+use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
 
@@ -150,12 +151,7 @@ impl Gate {
         mut found: impl FnMut(ProviderReturn),
     ) -> Result<(), BooksError> {
         let each = |page: BooksPage| page.returns.into_iter().for_each(&mut found);
-        let may_lack_list = kind == ReturnKind::Dispute && !self.is_live();
-        match self.list(List::Returns(kind), created, each).await {
-            // localstripe has no disputes, and answers with a plain error page.
-            Err(BooksError::Unavailable(why)) if may_lack_list && why.starts_with("404 ") => Ok(()),
-            listed => listed,
-        }
+        self.list(List::Returns(kind), created, each).await
     }
 
     /// Like [`Gate::list_returns`], for objects. Finds none if the profile charges without them.
@@ -269,12 +265,19 @@ impl Gate {
                     return Err(BooksError::Rejected(printable(&why)));
                 }
                 Ok(ProviderAnswer::Books(BooksAnswer::Page(page))) => return Ok(page),
-                Ok(ProviderAnswer::Unclear(why)) => why,
+                // localstripe has no disputes.
+                Ok(ProviderAnswer::Books(BooksAnswer::NoDisputeList(_))) if !self.is_live() => {
+                    return Ok(BooksPage::default());
+                }
+                Ok(
+                    ProviderAnswer::Books(BooksAnswer::NoDisputeList(why))
+                    | ProviderAnswer::Unclear(why),
+                ) => why,
                 Ok(other) => format!("unexpected answer: {other:?}"),
                 Err(obstacle) if obstacle.key_refused() => {
                     return Err(BooksError::Rejected(printable(&obstacle.why)));
                 }
-                Err(obstacle) if obstacle.code == "rate_limited" => {
+                Err(obstacle) if obstacle.kind == ObstacleKind::RateLimited => {
                     if clock.monotonic() + obstacle.retry_in > deadline {
                         return Err(unavailable(&obstacle.why));
                     }

@@ -8,10 +8,12 @@ use billing_core::{
 };
 use billing_proto::{Failure, convert, v1};
 
+use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;
-use super::{ChargeJob, Finding, Gate, Obstacle};
-use crate::port::{HeldLease, LedgerPort};
-use crate::provider::{CallContext, ChargeParams, Refusal};
+use super::{ChargeJob, Finding, Gate};
+use crate::obstacle::{Obstacle, ObstacleKind};
+use crate::port::{Attempt, HeldLease, LedgerPort};
+use crate::provider::{CallContext, ChargeParams, ReadQuery, Refusal};
 
 /// What became of an object that had to be closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ impl Gate {
         }
         let token = FencingToken::NONE;
         let completed = self.complete_balance(ledger, &key.invoice).await;
-        match self.cancel(&id, CallContext::NO_CHARGE).await {
+        match self.cancel_withdrawn(ledger, &key.invoice, &id).await {
             Finding::Cancelled(object) => {
                 if let Err(why) = completed {
                     return not_yet(&why);
@@ -162,7 +164,7 @@ impl Gate {
 
     /// `outdated`: the amount has changed; otherwise an operator has cancelled the invoice. `sole`:
     /// this job has opened the attempt, so no gate has sent its charge.
-    async fn end_withdrawn<L, H>(
+    async fn end_withdrawn<L: LedgerPort, H>(
         &self,
         job: &ChargeJob<'_, L, H>,
         outdated: bool,
@@ -175,15 +177,99 @@ impl Gate {
             ..job.context()
         };
         let finality = match (self.config.profile.single_use_object, &job.attempt.object) {
-            (true, Some(object)) => return self.cancel(object, context).await,
+            (true, Some(object)) => {
+                return self
+                    .cancel_withdrawn(job.ledger, &job.bill.invoice, object)
+                    .await;
+            }
             (true, None) => Finality::NoObject,
             (false, _) if sole => Finality::SoleSend,
-            (false, _) => return self.look_up_key(job.attempt, context).await,
+            (false, _) => {
+                return match self.find_by_key(job.attempt, context).await {
+                    Finding::Refused(refusal, Finality::None) => {
+                        let recorded = self.record_decline(job.ledger, job.attempt, &refusal).await;
+                        recorded.map_or_else(Finding::Unclear, |()| Finding::NothingFound)
+                    }
+                    finding => finding,
+                };
+            }
         };
         let why = "the amount due has changed, so nothing was charged";
         match outdated {
-            true => Finding::NotHandled(Obstacle::brief("amount_changed", why), finality),
+            true => {
+                Finding::NotHandled(Obstacle::brief(ObstacleKind::AmountChanged, why), finality)
+            }
             false => Finding::Refused(Refusal::withdrawn(), finality),
+        }
+    }
+
+    /// Cancels the object after the ledger has its decline, which the cancellation erases.
+    ///
+    /// A credit note of 10 withdraws a running debit of 80, and the bank then returns the debit as
+    /// not authorized. Without that decline, a worker would present the remaining 70.
+    async fn cancel_withdrawn(
+        &self,
+        ledger: &impl LedgerPort,
+        invoice: &InvoiceId,
+        object: &ObjectId,
+    ) -> Finding {
+        let attempt = match ledger.balance(invoice).await {
+            Ok(recorded) => recorded
+                .invoice
+                .and_then(|read| may_lack_decline(&read, object)),
+            Err(failure) => return Finding::Unclear(format!("cannot read the attempt: {failure}")),
+        };
+        if let Some(attempt) = attempt {
+            match self.look_up_object(object, CallContext::NO_CHARGE).await {
+                Finding::Confirmable(Some(refusal)) => {
+                    if let Err(why) = self.record_decline(ledger, &attempt, &refusal).await {
+                        return Finding::Unclear(why);
+                    }
+                }
+                Finding::Confirmable(None) | Finding::AwaitsCustomer(..) => {}
+                Finding::Processing => {
+                    let cancelled = self.cancel_running(ledger, &attempt, object).await;
+                    return cancelled.unwrap_or_else(Finding::Unclear);
+                }
+                finding => return finding,
+            }
+        }
+        self.cancel(object, CallContext::NO_CHARGE).await
+    }
+
+    /// The bank may refuse the debit just before the cancellation. Only its charge shows that then.
+    async fn cancel_running(
+        &self,
+        ledger: &impl LedgerPort,
+        attempt: &Attempt,
+        object: &ObjectId,
+    ) -> Result<Finding, String> {
+        let finding = self.cancel(object, CallContext::NO_CHARGE).await;
+        if matches!(finding, Finding::Cancelled(_)) {
+            let mut query = ReadQuery::payment_intent(object.as_str());
+            query.path += "?expand[]=latest_charge";
+            let intent = self.read(&query).await?.body;
+            if let Some(code) = intent["latest_charge"]["failure_code"].as_str() {
+                let refusal = Refusal::while_cancelled(code);
+                self.record_decline(ledger, attempt, &refusal).await?;
+            }
+        }
+        Ok(finding)
+    }
+
+    /// Records the decline of a withdrawn attempt. That needs no lease, and does not end the attempt.
+    async fn record_decline(
+        &self,
+        ledger: &impl LedgerPort,
+        attempt: &Attempt,
+        refusal: &Refusal,
+    ) -> Result<(), String> {
+        let (key, token) = (&attempt.key, FencingToken::NONE);
+        let declined = self.not_charged(attempt, refusal, Finality::None);
+        match ledger.settle(&key.invoice, token, key, declined).await {
+            // Rejected: another gate has ended the attempt, or the cluster is not upgraded yet.
+            Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
+            Err(failure) => Err(format!("cannot record the decline: {failure}")),
         }
     }
 
@@ -194,6 +280,19 @@ impl Gate {
         let read = job.ledger.balance(&job.bill.invoice).await;
         read.map_err(|failure| self.try_later(job, format!("cannot read what is due: {failure}")))
     }
+}
+
+/// The withdrawn attempt to which a decline on this object would belong.
+fn may_lack_decline(read: &v1::GetInvoiceResponse, object: &ObjectId) -> Option<Attempt> {
+    let open = read.open_attempt.as_ref()?;
+    // The ledger opens an attempt without a token only to have the object cancelled.
+    let by_worker = open.token != FencingToken::NONE.0 && !is_customer_attempt(open);
+    // Until a retry is confirmed, the object shows the decline of the attempt before.
+    let is_with_opener = !open.taken_over && read.lease.iter().any(|it| it.token == open.token);
+    let may_be_older = is_with_opener && open.number > 1;
+    let attempt = Attempt::try_from(open).ok()?;
+    let has_object = attempt.object.as_ref() == Some(object);
+    (attempt.withdrawn && has_object && by_worker && !may_be_older).then_some(attempt)
 }
 
 /// The ledger's view of the job's attempt. None: it has ended.

@@ -6,7 +6,8 @@ use std::fmt;
 use billing_core::{Bill, CUSTOMER_FINGERPRINT, Finality, Fingerprint, ObjectId, Terms, rule};
 use billing_proto::v1;
 
-use super::{ChargeJob, Finding, Gate, Obstacle};
+use super::{ChargeJob, Finding, Gate};
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
 use crate::payers::{Payer, PayerChoice};
 use crate::port::{Account, Attempt, HeldLease, LedgerPort};
@@ -161,5 +162,8 @@ impl Gate {
 /// For an attempt without a recorded object. No secret was handed out then, so no customer can pay.
 fn without_object() -> Finding {
     let why = "the customer's payment was not prepared in time";
-    Finding::NotHandled(Obstacle::brief("not_prepared", why), Finality::NoObject)
+    Finding::NotHandled(
+        Obstacle::brief(ObstacleKind::NotPrepared, why),
+        Finality::NoObject,
+    )
 }

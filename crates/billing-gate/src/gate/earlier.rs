@@ -10,18 +10,22 @@
 use std::slice;
 use std::time::Duration;
 
-use billing_core::{Charged, Finality, ObjectId, rule};
+use billing_core::{Bill, Charged, FencingToken, Finality, InvoiceId, ObjectId, rule};
 use billing_proto::v1;
 
-use super::entries::{FoundPayment, KNOWN, STRUCK, entries, id_among};
+use super::entries::{FoundPayment, Ignored, id_among};
+use super::several::{Target, meant_for};
 use super::waits::{self, CUSTOMER_PRESENT_S};
-use super::{ChargeJob, Finding, Gate, Obstacle};
+use super::{ChargeJob, Finding, Gate};
 use crate::books::{ChargeState, ReturnKind};
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{
-    CallContext, Payment, PaymentState, PaymentsQuery, ProviderAnswer, SafeCall,
+    CallContext, Payment, PaymentState, PaymentsQuery, ProviderAnswer, Refusal, RetryAdvice,
+    SafeCall,
 };
-use crate::webhooks::{EventError, Receipt};
+use crate::recorded::entries;
+use crate::webhooks::{EventError, try_later};
 
 /// How long before the due date to look. An invoice without a due date is due when it is submitted,
 /// and another ledger may have charged it long before.
@@ -32,7 +36,101 @@ const PAYMENTS_MAX: usize = 20_000;
 /// may have exceeded `ANSWER_BYTES_MAX`.
 const PAGE_SIZES: [u32; 3] = [100, 25, 5];
 
+/// What a look at one customer's payments has shown about an invoice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PayerPayments {
+    /// The ledger lacked no payment, and none is running.
+    Nothing,
+    /// The ledger lacked a payment, and has it now.
+    Recorded,
+    /// This payment may still succeed.
+    Running(ObjectId),
+}
+
+/// Why the gate has no list of a customer's payments.
+#[derive(Debug, thiserror::Error)]
+enum NotListed {
+    #[error("this provider cannot list payments")]
+    Unsupported,
+    #[error("{}", .0.why)]
+    Hindered(Obstacle),
+    #[error("the provider refuses to list payments: {}", .0.code)]
+    Refused(Refusal),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
 impl Gate {
+    /// Records what this customer of the provider or a guest has paid for the bill. Needs no lease.
+    ///
+    /// Call it before the invoice gets another payer. If Ana has just paid 80 in the shop, a charge
+    /// of Ben does not list her payment, and would take the 80 again.
+    pub async fn record_payments_of(
+        &self,
+        ledger: &impl LedgerPort,
+        bill: &Bill,
+        customer: &str,
+    ) -> Result<PayerPayments, EventError> {
+        if !self.config.look_for_earlier_payments {
+            return Ok(PayerPayments::Nothing);
+        }
+        let mut payments = match self.payments_of(customer, bill).await {
+            Err(NotListed::Unsupported) => return Ok(PayerPayments::Nothing),
+            // The provider does not know the customer.
+            Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Vec::new(),
+            listed => listed.map_err(try_later)?,
+        };
+        self.add_found(bill, &mut payments)
+            .await
+            .map_err(try_later)?;
+        self.record_meant(ledger, bill, payments).await
+    }
+
+    /// Records those of a customer's payments that may be for the bill, each on its own invoice.
+    async fn record_meant(
+        &self,
+        ledger: &impl LedgerPort,
+        bill: &Bill,
+        mut payments: Vec<Payment>,
+    ) -> Result<PayerPayments, EventError> {
+        payments.retain(|payment| match payment.state {
+            PaymentState::Charged(_) | PaymentState::Processing => true,
+            // A correction of the invoice closes billingd's own object.
+            PaymentState::AwaitsCustomer => !payment.by_billingd && self.is_recent(payment),
+            PaymentState::Confirmable | PaymentState::Ended => false,
+        });
+        let (mut seen, mut running) = (PayerPayments::Nothing, None);
+        for (payment, target) in meant_for(ledger, bill, &payments).await? {
+            let PaymentState::Charged(charged) = &payment.state else {
+                running = Some(payment.id);
+                continue;
+            };
+            let found = self.look_up_payment(payment.id.as_str()).await;
+            let Some(FoundPayment { charge, returns }) = found.map_err(try_later)? else {
+                continue; // An authorization that was released.
+            };
+            let ignored = self.record_as(ledger, FencingToken::NONE, &target, &charge, &returns);
+            match ignored.await? {
+                None => seen = PayerPayments::Recorded,
+                Some(Ignored::Known | Ignored::Struck) => {}
+                Some(Ignored::Pending) => running = Some(payment.id),
+                Some(ignored) => return Err(try_later(not_recorded(charged, ignored.why()))),
+            }
+        }
+        Ok(running.map_or(seen, PayerPayments::Running))
+    }
+
+    /// Whether the customer may still be at the payment's 3-D Secure page.
+    fn is_recent(&self, payment: &Payment) -> bool {
+        (self.env.clock.wall_ms() / 1_000).saturating_sub(payment.created) < CUSTOMER_PRESENT_S
+    }
+
+    /// The Unix second from which payments of the bill are looked for.
+    fn look_from(&self, bill: &Bill) -> u64 {
+        (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
+    }
+
     /// Records the invoice's other payments. Fails if that changes what is due, or if one is being
     /// processed. `ours` is this attempt's object. With one, cancels the invoice's other
     /// unconfirmed objects if billingd created them.
@@ -49,26 +147,24 @@ impl Gate {
         else {
             return Ok(());
         };
-        let invoice = job.bill.invoice.as_str();
-        let now_s = self.env.clock.wall_ms() / 1_000;
-        let due = now_s.min(job.bill.due_at.0 / 1_000);
-        let wanted = due.saturating_sub(LOOK_BACK_S);
-        let mut others = loop {
-            if !self.list_payments(job, customer, wanted).await? {
-                return Ok(());
-            }
-            // None: another charge has emptied the cache meanwhile.
-            if let Some(payments) = self.payments.of_invoice(customer, invoice, wanted) {
-                break payments;
+        let not_listed = |why| match why {
+            NotListed::Hindered(obstacle) => self.held_back(job, obstacle),
+            NotListed::Refused(refusal) => Finding::Refused(refusal, self.finality_held_back(job)),
+            NotListed::Unsupported | NotListed::Unreadable(_) => {
+                self.try_later(job, why.to_string())
             }
         };
+        let listed = match self.payments_of(customer, job.bill).await {
+            Err(NotListed::Unsupported) => return Ok(()),
+            listed => listed.map_err(not_listed)?,
+        };
+        let names_bill = |payment: &Payment| payment.invoice == job.bill.invoice.as_str();
+        let (mut others, for_several): (Vec<_>, _) = listed.into_iter().partition(names_bill);
         // The check that follows the creation of the object searches, too.
         if ours.is_some() || !self.config.profile.single_use_object {
-            let mut found = self.find_payments(job).await?;
-            found.retain(|found| {
-                found.created >= wanted && others.iter().all(|it| it.id != found.id)
-            });
-            others.extend(found);
+            self.add_found(job.bill, &mut others)
+                .await
+                .map_err(not_listed)?;
         }
         others.retain(|payment| Some(&payment.id) != ours);
         others.sort_by_key(|payment| payment.created);
@@ -84,15 +180,25 @@ impl Gate {
         if new.is_some() {
             self.check_still_due(job, new).await?;
         }
+        if !for_several.is_empty() {
+            match self.record_meant(job.ledger, job.bill, for_several).await {
+                Ok(PayerPayments::Running(id)) => {
+                    return Err(self.other_payment_processing(job, &id));
+                }
+                // The ledger withdraws this attempt if it asks an operator about a payment.
+                Ok(PayerPayments::Nothing | PayerPayments::Recorded) => {
+                    self.check_still_due(job, None).await?
+                }
+                Err(error) => return Err(self.unreadable(job, error.reason())),
+            }
+        }
         for other in others {
             match other.state {
                 PaymentState::Ended | PaymentState::Charged(_) => {}
                 PaymentState::Processing => {
                     return Err(self.other_payment_processing(job, &other.id));
                 }
-                PaymentState::AwaitsCustomer
-                    if now_s.saturating_sub(other.created) < CUSTOMER_PRESENT_S =>
-                {
+                PaymentState::AwaitsCustomer if self.is_recent(&other) => {
                     let why = format!(
                         "the customer is authenticating {}, another payment of this invoice",
                         other.id
@@ -154,14 +260,15 @@ impl Gate {
             };
         }
         let token = job.lease.token();
-        let receipt = self.record_as(job.ledger, token, invoice, &recorded, charge, returns);
-        match receipt.await {
-            Ok(Receipt::Recorded) => {
+        let target = Target::new(invoice, recorded, invoice.as_str());
+        let ignored = self.record_as(job.ledger, token, &target, charge, returns);
+        match ignored.await {
+            Ok(None) => {
                 tracing::warn!(%invoice, reference = %id, "recorded another payment of the invoice");
                 Ok(true)
             }
-            Ok(KNOWN | STRUCK) => Ok(false),
-            Ok(Receipt::Ignored(why)) => Err(self.try_later(job, not_recorded(charged, why))),
+            Ok(Some(Ignored::Known | Ignored::Struck)) => Ok(false),
+            Ok(Some(ignored)) => Err(self.try_later(job, not_recorded(charged, ignored.why()))),
             Err(EventError::Unusable(why)) => Err(self.try_later(job, not_recorded(charged, &why))),
             // The payment may be recorded without its dispute. The attempt stays open, so that the
             // next holder completes the balance before the ledger decides the status.
@@ -244,34 +351,34 @@ impl Gate {
         }
     }
 
-    /// The payments that name the invoice, whichever customer of the provider has made them.
-    async fn find_payments<L, H>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> Result<Vec<Payment>, Finding> {
-        let (invoice, customer) = (&job.bill.invoice, job.bill.customer.as_str());
+    /// Adds the payments that name the invoice, whichever customer of the provider has made them.
+    async fn add_found(&self, bill: &Bill, listed: &mut Vec<Payment>) -> Result<(), NotListed> {
+        let (invoice, customer) = (&bill.invoice, bill.customer.as_str());
         let mut found = match self.search_with_others(invoice).await {
             Some(found) => found,
-            None => self.search_alone(job).await?,
+            None => self.search_alone(invoice).await?,
         };
         // A search ignores case, and another program may use the same invoice ids.
         found.retain(|payment| {
             let named = payment.customer.as_ref();
             payment.invoice == invoice.as_str() && named.is_none_or(|named| named == customer)
         });
-        Ok(found)
+        let wanted = self.look_from(bill);
+        found.retain(|found| found.created >= wanted && listed.iter().all(|it| it.id != found.id));
+        listed.extend(found);
+        Ok(())
     }
 
-    async fn search_alone<L, H>(&self, job: &ChargeJob<'_, L, H>) -> Result<Vec<Payment>, Finding> {
+    async fn search_alone(&self, invoice: &InvoiceId) -> Result<Vec<Payment>, NotListed> {
         let mut why = String::new();
         for size in PAGE_SIZES {
-            let call = SafeCall::FindPayments(slice::from_ref(&job.bill.invoice), size);
-            let reply = self.send_without_lease(call, job.context()).await;
+            let call = SafeCall::FindPayments(slice::from_ref(invoice), size);
+            let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let answer = match reply {
                 Ok(reply) => reply.answer,
                 // The provider has just listed payments, so the key only lacks the right to search.
                 Err(obstacle) if obstacle.key_refused() => ProviderAnswer::NothingFound,
-                Err(obstacle) => return Err(self.held_back(job, obstacle)),
+                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
             };
             match answer {
                 ProviderAnswer::Payments(page) => return Ok(page.payments),
@@ -279,19 +386,32 @@ impl Gate {
                 other => why = format!("the search has failed: {other:?}"),
             }
         }
-        Err(self.unreadable(job, why))
+        Err(NotListed::Unreadable(format!(
+            "cannot check another payment: {why}"
+        )))
     }
 
-    /// Brings the cache up to date. False: this provider cannot list payments.
-    async fn list_payments<L: LedgerPort, H: HeldLease>(
+    /// The customer's payments that name the bill, or may list or cover it.
+    async fn payments_of(&self, customer: &str, bill: &Bill) -> Result<Vec<Payment>, NotListed> {
+        let wanted = self.look_from(bill);
+        loop {
+            self.list_payments(customer, bill, wanted).await?;
+            // None: another charge has emptied the cache meanwhile.
+            if let Some(payments) = self.payments.of_bill(customer, bill, wanted) {
+                return Ok(payments);
+            }
+        }
+    }
+
+    /// Brings the cache up to date.
+    async fn list_payments(
         &self,
-        job: &ChargeJob<'_, L, H>,
         customer: &str,
+        bill: &Bill,
         wanted: u64,
-    ) -> Result<bool, Finding> {
-        let invoice = job.bill.invoice.as_str();
+    ) -> Result<(), NotListed> {
         let now = self.env.clock.boottime();
-        let from = self.payments.list_from(customer, invoice, wanted, now);
+        let from = self.payments.list_from(customer, bill, wanted, now);
         let mut query = PaymentsQuery {
             customer: customer.to_owned(),
             created_from: from,
@@ -301,17 +421,17 @@ impl Gate {
         let mut listed = Vec::new();
         while listed.len() < PAYMENTS_MAX {
             let call = SafeCall::ListPayments(&query);
-            let page = match self.send_without_lease(call, job.context()).await {
+            let page = match self.send_without_lease(call, CallContext::NO_CHARGE).await {
                 Ok(reply) => reply.answer,
-                Err(obstacle) => return Err(self.held_back(job, obstacle)),
+                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
             };
             let page = match page {
                 ProviderAnswer::Payments(page) => page,
                 ProviderAnswer::Unclear(_) if !self.provider_has(call) => {
-                    return Ok(false);
+                    return Err(NotListed::Unsupported);
                 }
                 ProviderAnswer::Refused(refusal) => {
-                    return Err(Finding::Refused(refusal, self.finality_held_back(job)));
+                    return Err(NotListed::Refused(refusal));
                 }
                 other => {
                     if let Some(smaller) = PAGE_SIZES.into_iter().find(|size| *size < query.size) {
@@ -319,20 +439,20 @@ impl Gate {
                         continue;
                     }
                     let why = format!("the customer's earlier payments cannot be read: {other:?}");
-                    return Err(self.try_later(job, why));
+                    return Err(NotListed::Unreadable(why));
                 }
             };
             listed.extend(page.payments);
             query.after = page.more_after;
             if query.after.is_none() {
                 self.payments.add(customer, from, listed, now);
-                return Ok(true);
+                return Ok(());
             }
         }
         let why = format!(
             "customer {customer} has more than {PAYMENTS_MAX} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them"
         );
-        Err(self.try_later(job, why))
+        Err(NotListed::Unreadable(why))
     }
 }
 
@@ -343,7 +463,7 @@ fn not_recorded(other: &Charged, why: &str) -> String {
 
 fn obstacle(why: String, retry_in: Duration) -> Obstacle {
     Obstacle {
-        code: "earlier_payments",
+        kind: ObstacleKind::EarlierPayments,
         why,
         retry_in,
     }

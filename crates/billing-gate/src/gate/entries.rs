@@ -2,24 +2,50 @@
 //! search before a charge and reconciliation all use this file. It sends no charge, and each step
 //! can be repeated. The ledger decides what the entries mean.
 
+use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
-    AmountMinor, Charged, EntryKind, Evidence, FencingToken, IdempotencyKey, InvoiceId,
-    InvoiceStatus, LostDispute, ObjectId, Outcome as Settlement, RecordEntry, Reference, Rejection,
-    WallTime,
+    AmountMinor, Awaited, Charged, EntryKind, Evidence, FencingToken, IdempotencyKey, InvoiceId,
+    InvoiceStatus, LostDispute, ObjectId, Outcome as Settlement, RecordEntry, RecordMoney,
+    Reference, Rejection, WallTime,
 };
 use billing_proto::{Failure, v1};
 
 use super::Gate;
+use super::several::{Target, target_of};
 use crate::books::{
     BooksError, ChargeState, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
-use crate::port::LedgerPort;
+use crate::port::{LedgerPort, ModeConflict, read_or_empty};
+use crate::recorded::{debt, entries, is_known};
 use crate::webhooks::{EventError, Receipt, try_later, unusable};
 
-pub(super) const NOT_OURS: Receipt = Receipt::Ignored("the payment does not belong to this ledger");
-pub(super) const KNOWN: Receipt = Receipt::Ignored("the ledger has recorded this already");
-pub(super) const STRUCK: Receipt = Receipt::Ignored("the payment was struck");
-pub(super) const LIVE: Receipt = Receipt::Ignored("the invoice is charged in live mode");
+/// Why a payment or an event has changed nothing in the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ignored {
+    NotOurs,
+    Known,
+    Struck,
+    Live,
+    Pending,
+    UnclearUnit,
+}
+
+impl Ignored {
+    pub fn why(self) -> &'static str {
+        match self {
+            Ignored::NotOurs => "the payment does not belong to this ledger",
+            Ignored::Known => "the ledger has recorded this already",
+            Ignored::Struck => "the payment was struck",
+            Ignored::Live => "the invoice is charged in live mode",
+            Ignored::Pending => "the payment has not succeeded yet",
+            Ignored::UnclearUnit => "the provider's unit of this currency is unclear",
+        }
+    }
+
+    pub fn receipt(self) -> Receipt {
+        Receipt::Ignored(self.why())
+    }
+}
 
 /// A payment as the provider shows it now.
 pub(super) struct FoundPayment {
@@ -56,7 +82,7 @@ pub(super) struct OwnPayment<'a> {
 
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
-    /// the invoice that its metadata names. Ignores it if the metadata names another customer.
+    /// the invoice that [`Gate::invoice_of`] finds. Ignores it if the metadata names another customer.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
@@ -65,26 +91,20 @@ impl Gate {
         let Some(charge) = self.find_charge(payment).await.map_err(try_later)? else {
             return Ok(Receipt::Ignored("the provider shows no such payment"));
         };
-        let Some(invoice) = &charge.invoice else {
-            return Ok(NOT_OURS);
+        let Some(target) = target_of(ledger, &charge).await? else {
+            return Ok(Ignored::NotOurs.receipt());
         };
-        let recorded = read_or_empty(ledger, invoice).await?;
-        if recorded
-            .invoice
-            .as_ref()
-            .is_some_and(|read| is_of_other_customer(&charge, read))
-        {
+        if is_of_other_customer(&charge, &target.recorded) {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
         let returns = self.returns_of(&charge).await.map_err(try_later)?;
-        let token = FencingToken::NONE;
-        self.record_as(ledger, token, invoice, &recorded, &charge, &returns)
+        self.record_without_lease(ledger, &target, &charge, &returns)
             .await
     }
 
     /// Records the payment with its date, refunds and lost disputes, and strikes a recorded refund
     /// that has failed since. An invoice that the ledger lacks gets only a payment with this
-    /// ledger's key.
+    /// ledger's key, and then awaits its debt.
     ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
@@ -96,40 +116,53 @@ impl Gate {
         returns: &[ProviderReturn],
     ) -> Result<Receipt, EventError> {
         let recorded = read_or_empty(ledger, invoice).await?;
-        let token = FencingToken::NONE;
-        self.record_as(ledger, token, invoice, &recorded, charge, returns)
+        let target = Target::new(invoice, recorded, charge.named());
+        self.record_without_lease(ledger, &target, charge, returns)
             .await
     }
 
+    async fn record_without_lease(
+        &self,
+        ledger: &impl LedgerPort,
+        target: &Target,
+        charge: &ProviderCharge,
+        returns: &[ProviderReturn],
+    ) -> Result<Receipt, EventError> {
+        let ignored = self.record_as(ledger, FencingToken::NONE, target, charge, returns);
+        Ok(ignored.await?.map_or(Receipt::Recorded, Ignored::receipt))
+    }
+
     /// As [`Gate::record_charge`], for a caller that has read the invoice and may hold its lease.
+    /// None: something new is recorded.
     pub(super) async fn record_as(
         &self,
         ledger: &impl LedgerPort,
         token: FencingToken,
-        invoice: &InvoiceId,
-        recorded: &v1::InvoiceBalance,
+        target: &Target,
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
-    ) -> Result<Receipt, EventError> {
+    ) -> Result<Option<Ignored>, EventError> {
+        let (invoice, recorded) = (&target.invoice, &target.recorded);
         let unknown = v1::GetInvoiceResponse::default();
         let read = recorded.invoice.as_ref().unwrap_or(&unknown);
         if self.is_other_mode(read) {
-            return Ok(LIVE);
+            return Ok(Some(Ignored::Live));
         }
         if charge.state == ChargeState::Pending {
-            return Ok(Receipt::Ignored("the payment has not succeeded yet"));
+            return Ok(Some(Ignored::Pending));
         }
         if !charge.has_certain_unit() {
-            return Ok(Receipt::Ignored(
-                "the provider's unit of this currency is unclear",
-            ));
+            return Ok(Some(Ignored::UnclearUnit));
         }
         let known = id_among(&read.charge_references, charge);
         if known.is_none() && id_among(&read.struck_references, charge).is_some() {
-            return Ok(STRUCK);
+            return Ok(Some(Ignored::Struck));
         }
         let id = Reference::new(known.unwrap_or(charge.reference())).map_err(unusable)?;
-        if known.is_none() {
+        // 130 for "a,b" are recorded on a, and b is stated afterwards. A repeat stops b's charge.
+        let is_payment =
+            |it: &v1::Entry| it.entry_id == id.as_str() && it.kind() == v1::EntryKind::Payment;
+        if known.is_none() || (!target.others.is_empty() && entries(recorded).any(is_payment)) {
             let charged = Charged {
                 reference: id.clone(),
                 amount: Some(AmountMinor::new(charge.amount_minor).map_err(unusable)?),
@@ -147,17 +180,14 @@ impl Gate {
                 dispute: lost_dispute(returns).filter(|_| !keeps_attempt),
                 ..self.payment_entry(invoice, &charged, Some(charge))
             };
-            if let ignored @ Receipt::Ignored(_) = record_new(ledger, entry, read).await? {
-                return Ok(ignored);
+            if !record_new(ledger, entry, target, charge).await? {
+                return Ok(Some(Ignored::NotOurs));
             }
         }
         let changed = self
             .record_returns(ledger, invoice, recorded, &id, charge, returns)
             .await?;
-        Ok(match (known, changed) {
-            (Some(_), None) => KNOWN,
-            (None, _) | (_, Some(_)) => Receipt::Recorded,
-        })
+        Ok((known.is_some() && changed.is_none()).then_some(Ignored::Known))
     }
 
     /// Records a payment that was made under the key. Safe to repeat.
@@ -235,7 +265,8 @@ impl Gate {
 
     /// Whether this is a test gate, and the invoice is charged with real money.
     pub(super) fn is_other_mode(&self, read: &v1::GetInvoiceResponse) -> bool {
-        !self.is_live() && read.last_terms.as_ref().is_some_and(|terms| terms.live)
+        let is_live = read.last_terms.as_ref().is_some_and(|terms| terms.live);
+        ModeConflict::between(self.is_live(), is_live) == Some(ModeConflict::TestOnLive)
     }
 
     fn payment_entry(
@@ -330,21 +361,27 @@ impl Gate {
 }
 
 /// Records a payment that the ledger lacks. With another ledger's key it is an outside payment.
+/// False: it is an outside payment of an unknown invoice.
 async fn record_new(
     ledger: &impl LedgerPort,
     mut entry: RecordEntry,
-    read: &v1::GetInvoiceResponse,
-) -> Result<Receipt, EventError> {
+    target: &Target,
+    charge: &ProviderCharge,
+) -> Result<bool, EventError> {
+    let awaited = debt(&target.recorded).is_none().then(|| Awaited {
+        owner: None,
+        customer: charge.customer.clone(),
+    });
     loop {
-        if entry.key.is_none() && !is_known(read) {
-            return Ok(NOT_OURS);
+        if entry.key.is_none() && !is_known(&target.recorded) {
+            return Ok(false);
         }
-        match ledger.record(entry.clone()).await {
+        match send_entry(ledger, &entry, awaited.as_ref(), &target.others).await {
             Ok(status) => {
                 if status == InvoiceStatus::Review {
                     tracing::warn!(invoice = %entry.invoice, payment = %entry.id, "the invoice is in REVIEW");
                 }
-                return Ok(Receipt::Recorded);
+                return Ok(true);
             }
             Err(Failure::Rejected(Rejection::ForeignKey { .. })) if entry.key.is_some() => {
                 entry.key = None;
@@ -355,6 +392,31 @@ async fn record_new(
             Err(failure) => return Err(failure.into()),
         }
     }
+}
+
+/// Uses the command of older releases if that says all. A long list takes several commands.
+async fn send_entry(
+    ledger: &impl LedgerPort,
+    entry: &RecordEntry,
+    awaited: Option<&Awaited>,
+    others: &[InvoiceId],
+) -> Result<InvoiceStatus, Failure> {
+    if awaited.is_none() && others.is_empty() {
+        return ledger.record(entry.clone()).await;
+    }
+    let money = |others: &[InvoiceId]| RecordMoney {
+        record: entry.clone(),
+        awaited: awaited.cloned(),
+        other_invoices: others.to_vec(),
+    };
+    let mut lists = others.chunks(LISTED_INVOICES_MAX);
+    let mut status = ledger
+        .record_money(money(lists.next().unwrap_or_default()))
+        .await?;
+    for list in lists {
+        status = ledger.record_money(money(list)).await?;
+    }
+    Ok(status)
 }
 
 /// The first lost dispute. A payment rarely has more, and those follow as entries of their own.
@@ -383,41 +445,17 @@ fn key_of(
 }
 
 /// Two programs on one account may use the same invoice ids.
-fn is_of_other_customer(charge: &ProviderCharge, read: &v1::GetInvoiceResponse) -> bool {
-    let customers = charge.customer.as_ref().zip(read.invoice.as_ref());
-    let differ = customers
-        .is_some_and(|(named, bill)| bill.amount_minor > 0 && named.as_str() != bill.customer_id);
-    differ && id_among(&read.charge_references, charge).is_none()
-}
-
-/// Whether the invoice was submitted or has a payment. An id that is only leased is no invoice.
-pub(super) fn is_known(read: &v1::GetInvoiceResponse) -> bool {
-    let submitted = read
-        .invoice
-        .as_ref()
-        .is_some_and(|bill| bill.amount_minor > 0);
-    submitted || !read.charge_references.is_empty()
+fn is_of_other_customer(charge: &ProviderCharge, recorded: &v1::InvoiceBalance) -> bool {
+    let customers = charge.customer.as_ref().zip(debt(recorded));
+    let differ = customers.is_some_and(|(named, debt)| named.as_str() != debt.customer_id);
+    let mut read = recorded.invoice.iter();
+    differ && read.all(|read| id_among(&read.charge_references, charge).is_none())
 }
 
 /// The id under which `references` has the payment: that of its object, or that of its charge.
 pub(super) fn id_among<'a>(references: &'a [String], charge: &ProviderCharge) -> Option<&'a str> {
     let mut ids = references.iter().map(String::as_str);
     ids.find(|id| charge.has_reference(id))
-}
-
-pub(super) fn entries(recorded: &v1::InvoiceBalance) -> impl Iterator<Item = &v1::Entry> {
-    recorded.balance.iter().flat_map(|balance| &balance.entries)
-}
-
-/// A restore may have lost the invoice.
-pub(super) async fn read_or_empty(
-    ledger: &impl LedgerPort,
-    invoice: &InvoiceId,
-) -> Result<v1::InvoiceBalance, Failure> {
-    match ledger.balance(invoice).await {
-        Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(v1::InvoiceBalance::default()),
-        read => read,
-    }
 }
 
 fn date(unix_s: u64) -> WallTime {

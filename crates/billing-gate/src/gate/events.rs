@@ -9,10 +9,11 @@ use billing_core::{FencingToken, Outcome as Settlement, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 
-use super::entries::{KNOWN, LIVE, NOT_OURS, STRUCK, is_known};
+use super::entries::Ignored;
+use super::several::KnownInvoices;
 use super::{ChargeJob, Finding, Gate, is_customer_attempt};
 use crate::client::bill_of;
-use crate::port::{Account, Attempt};
+use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
 use crate::provider::ChargeParams;
 use crate::webhooks::{
     Event, EventError, PaymentChange, Receipt, ReportedPayment, WebhookSecrets, try_later,
@@ -47,7 +48,7 @@ impl EventRecorder {
             live,
             change,
         } = format.read(body).map_err(EventError::Unusable)?;
-        if live != self.gate.is_live() {
+        if ModeConflict::between(self.gate.is_live(), live).is_some() {
             let mode = if live { "live" } else { "test" };
             let why = format!("it is in {mode} mode, and the worker is not");
             return Err(EventError::Unusable(why));
@@ -82,15 +83,12 @@ impl EventRecorder {
         change: &PaymentChange,
         payment: &ReportedPayment,
     ) -> Result<Receipt, EventError> {
-        let id = payment.invoice.as_str();
-        let invoice = match self.client.get_invoice(id, false).await {
-            // A restore may have lost the invoice. The ledger still records a payment with its key.
-            Err(Failure::Rejected(Rejection::NotFound { .. })) => GetInvoiceResponse::default(),
-            read => read?,
-        };
+        // A restore may have lost the invoice. The ledger still records a payment with its key.
+        let recorded = read_or_empty(&self.client, &payment.invoice).await?;
+        let invoice = recorded.invoice.unwrap_or_default();
         match change {
-            _ if self.gate.is_other_mode(&invoice) => Ok(LIVE),
-            _ if lists(&invoice.struck_references, payment) => Ok(STRUCK),
+            _ if self.gate.is_other_mode(&invoice) => Ok(Ignored::Live.receipt()),
+            _ if lists(&invoice.struck_references, payment) => Ok(Ignored::Struck.receipt()),
             PaymentChange::Failed(_) => self.failed(payment, &invoice).await,
             PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await,
             PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
@@ -107,10 +105,13 @@ impl EventRecorder {
     ) -> Result<Receipt, EventError> {
         // Most events are of this kind, and cost no request. Refunds and disputes have their own.
         if lists(&invoice.charge_references, payment) {
-            return Ok(KNOWN);
+            return Ok(Ignored::Known.receipt());
         }
-        if payment.key.is_none() && !(is_known(invoice) && rule!(OutsidePaymentsRecorded)) {
-            return Ok(NOT_OURS);
+        let named = payment.invoice.as_str();
+        let known = KnownInvoices::read(&self.client, &[named]).await?;
+        let is_known = known.target(named, payment.id.as_str(), None).is_some();
+        if payment.key.is_none() && !(is_known && rule!(OutsidePaymentsRecorded)) {
+            return Ok(Ignored::NotOurs.receipt());
         }
         let recorded = self.gate.record_payment(&self.client, payment.id.as_str());
         recorded.await
@@ -205,7 +206,7 @@ impl EventRecorder {
                 open.idempotency_key.clone()
             }
             (_, Some(key)) => key.to_string(),
-            (_, None) => return Ok(NOT_OURS),
+            (_, None) => return Ok(Ignored::NotOurs.receipt()),
         };
         let (id, token) = (payment.invoice.as_str(), FencingToken::NONE);
         match self
@@ -215,7 +216,7 @@ impl EventRecorder {
         {
             Ok(_) => Ok(Receipt::Recorded),
             Err(Failure::Rejected(Rejection::ForeignKey { .. } | Rejection::NotFound { .. })) => {
-                Ok(NOT_OURS)
+                Ok(Ignored::NotOurs.receipt())
             }
             Err(Failure::Rejected(
                 Rejection::OtherObject { .. } | Rejection::ChargeRecorded { .. },

@@ -7,8 +7,9 @@ use std::time::Duration;
 use billing_core::rule;
 use http::StatusCode;
 
-use super::{ChargeJob, Gate, Obstacle};
+use super::{ChargeJob, Gate};
 use crate::http::{HttpRequest, HttpResponse, NoResponse};
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::pace::{PacedRequest, WINDOW};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{
@@ -142,7 +143,7 @@ impl Gate {
             clock.sleep(WINDOW).await;
         };
         if let Some(obstacle) = self.turned_away(&response, &hints) {
-            self.metrics.answers.count(obstacle.code);
+            self.metrics.answers.count(obstacle.kind.code());
             return Err(E::from(obstacle));
         }
         match response
@@ -177,10 +178,10 @@ impl Gate {
             Err(error) => {
                 let why = error.to_string();
                 let retry_in = self.pace.pause(None, CONNECT_PAUSE_MAX, &why);
-                let code = "not_connected";
-                metrics.answers.count(code);
+                let kind = ObstacleKind::NotConnected;
+                metrics.answers.count(kind.code());
                 return Err(E::from(Obstacle {
-                    code,
+                    kind,
                     why,
                     retry_in,
                 }));
@@ -239,7 +240,7 @@ impl Gate {
         let error = self.provider.error_text(response);
         match response.status {
             StatusCode::TOO_MANY_REQUESTS if hints.object_locked => Some(Obstacle {
-                code: "rate_limited",
+                kind: ObstacleKind::RateLimited,
                 why: format!("another request holds a lock at the provider: {error}"),
                 retry_in: WINDOW,
             }),
@@ -250,15 +251,15 @@ impl Gate {
                     .map_or(String::new(), |limit| format!(" ({limit})"));
                 let why = format!("the provider limits the rate{limit}: {error}");
                 let retry_in = self.pace.pause(response.retry_after(), Duration::MAX, &why);
-                let code = "rate_limited";
+                let kind = ObstacleKind::RateLimited;
                 Some(Obstacle {
-                    code,
+                    kind,
                     why,
                     retry_in,
                 })
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Some(Obstacle {
-                code: "key_refused",
+                kind: ObstacleKind::KeyRefused,
                 why: format!("the provider refuses the key: {error}"),
                 retry_in: Duration::from_secs(60),
             }),

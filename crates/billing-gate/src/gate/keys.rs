@@ -106,7 +106,9 @@ impl Gate {
                 ProviderAnswer::Processing(id) if reply.replayed => {
                     let call = SafeCall::Retrieve(&id);
                     return match self.send_without_lease(call, job.context()).await {
-                        Ok(reply) => self.finding_of_key(job.attempt, reply.answer),
+                        Ok(reply) => {
+                            without_unproven_decline(self.finding_of_key(job.attempt, reply.answer))
+                        }
                         Err(obstacle) => Finding::Unclear(obstacle.why),
                     };
                 }
@@ -140,6 +142,11 @@ impl Gate {
 
     /// Looks for charges made with the attempt's key.
     pub(super) async fn look_up_key(&self, attempt: &Attempt, context: CallContext<'_>) -> Finding {
+        without_unproven_decline(self.find_by_key(attempt, context).await)
+    }
+
+    /// As `look_up_key`, but also returns a decline that proves nothing.
+    pub(super) async fn find_by_key(&self, attempt: &Attempt, context: CallContext<'_>) -> Finding {
         if !self.config.profile.look_up {
             return Finding::Unclear("the provider cannot look up a key".to_owned());
         }
@@ -162,12 +169,19 @@ impl Gate {
             ProviderAnswer::Refused(refusal) if self.keeps_declines(attempt) => {
                 Finding::Refused(refusal, Finality::Sticky)
             }
-            // If the provider does not store declines, a request after the declined one may still
-            // have succeeded.
-            ProviderAnswer::Refused(_) | ProviderAnswer::NothingFound => Finding::NothingFound,
+            ProviderAnswer::Refused(refusal) => Finding::Refused(refusal, Finality::None),
+            ProviderAnswer::NothingFound => Finding::NothingFound,
             ProviderAnswer::Unclear(why) => Finding::Unclear(format!("look-up: {why}")),
             other => Finding::Unclear(format!("look-up: unexpected answer {other:?}")),
         }
+    }
+}
+
+/// If the provider does not store declines, a request after the declined one may still succeed.
+fn without_unproven_decline(finding: Finding) -> Finding {
+    match finding {
+        Finding::Refused(_, Finality::None) => Finding::NothingFound,
+        finding => finding,
     }
 }
 

@@ -6,7 +6,8 @@ use billing_core::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 use billing_proto::Failure;
 
 use super::exchange::NotCarriedOut;
-use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, Obstacle, SENDS_MAX, ledger_back_off};
+use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{Attempt, HeldLease, LedgerPort};
 use crate::provider::{
     CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall, bounded_detail,
@@ -173,7 +174,7 @@ impl Gate {
                 }
                 ProviderAnswer::OtherParameters if params.create == params.released_create => {
                     self.check_no_other_payment(job, None).await?;
-                    let obstacle = Obstacle::brief("key_used", KEY_USED);
+                    let obstacle = Obstacle::brief(ObstacleKind::KeyUsed, KEY_USED);
                     return Err(Finding::NotHandled(obstacle, Finality::NoObject));
                 }
                 // A gate of an earlier release has created the object, and did not record it.
@@ -322,7 +323,7 @@ impl Gate {
                 ProviderAnswer::Charged(charged) => return Finding::JustCharged(charged),
                 // The next attempt confirms the same object with a new key.
                 ProviderAnswer::OtherParameters => {
-                    let obstacle = Obstacle::brief("key_used", KEY_USED);
+                    let obstacle = Obstacle::brief(ObstacleKind::KeyUsed, KEY_USED);
                     return Finding::NotHandled(obstacle, Finality::Object);
                 }
                 // A stored answer shows the payment as it was at the first send.
@@ -354,7 +355,11 @@ impl Gate {
         }
     }
 
-    async fn look_up_object(&self, object: &ObjectId, context: CallContext<'_>) -> Finding {
+    pub(super) async fn look_up_object(
+        &self,
+        object: &ObjectId,
+        context: CallContext<'_>,
+    ) -> Finding {
         match self.retrieve(object, context).await {
             Ok(answer) => finding_of_object(answer),
             Err(finding) => finding,

@@ -1,10 +1,10 @@
 //! Caches the payments that the provider has listed. Without it, a customer's payments would be
 //! listed from the start for each invoice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use billing_core::ObjectId;
+use billing_core::{Bill, ObjectId};
 use billing_env::BootTime;
 use parking_lot::Mutex;
 
@@ -38,12 +38,36 @@ struct CustomerPayments {
     newest: u64,
     kept_until: BootTime,
     by_invoice: BTreeMap<String, BTreeMap<ObjectId, Payment>>,
+    /// The keys of `by_invoice` with a payment of another program.
+    paid_outside: BTreeSet<String>,
+}
+
+impl CustomerPayments {
+    /// The payments that name the bill, and those of other programs that may list or cover it.
+    fn of_bill(&self, bill: &Bill) -> Vec<&Payment> {
+        let invoice = bill.invoice.as_str();
+        let naming = |text: &str| {
+            self.by_invoice
+                .get(text)
+                .into_iter()
+                .flat_map(BTreeMap::values)
+        };
+        let mut payments = Vec::from_iter(naming(invoice));
+        for text in self.paid_outside.iter().filter(|text| *text != invoice) {
+            let outside = naming(text).filter(|payment| !payment.by_billingd);
+            let amounts = outside.clone().map(|payment| payment.amount_minor);
+            if text.contains(invoice) || amounts.fold(0, u64::saturating_add) >= bill.amount.get() {
+                payments.extend(outside);
+            }
+        }
+        payments
+    }
 }
 
 impl PaymentsCache {
     /// Where the next listing must begin, so that the cache then holds the current state of all the
     /// invoice's payments since `wanted`. All times are Unix seconds by the provider's clock.
-    pub fn list_from(&self, customer: &str, invoice: &str, wanted: u64, now: BootTime) -> u64 {
+    pub fn list_from(&self, customer: &str, bill: &Bill, wanted: u64, now: BootTime) -> u64 {
         let mut entries = self.0.lock();
         let outdated = |cached: &CustomerPayments| cached.kept_until <= now;
         if entries.customers.get(customer).is_some_and(outdated) {
@@ -53,11 +77,17 @@ impl PaymentsCache {
         let Some(cached) = cached.filter(|cached| cached.complete_from <= wanted) else {
             return wanted;
         };
-        let of_invoice = cached.by_invoice.get(invoice).into_iter().flatten();
         // An ended payment never changes. The gate reads refunds and disputes without this cache.
-        of_invoice
-            .filter(|(_, payment)| payment.state != PaymentState::Ended)
-            .map(|(_, payment)| payment.created)
+        let may_change = |payment: &&Payment| match payment.state {
+            PaymentState::Ended => false,
+            PaymentState::Charged(_) => payment.invoice == bill.invoice.as_str(),
+            PaymentState::Processing | PaymentState::AwaitsCustomer | PaymentState::Confirmable => {
+                true
+            }
+        };
+        let changing = cached.of_bill(bill).into_iter().filter(may_change);
+        changing
+            .map(|payment| payment.created)
             .chain([cached.newest.saturating_sub(OVERLAP_S).max(wanted)])
             .min()
             .unwrap_or(wanted)
@@ -77,12 +107,16 @@ impl PaymentsCache {
                 newest: from,
                 kept_until: now + KEPT_FOR,
                 by_invoice: BTreeMap::new(),
+                paid_outside: BTreeSet::new(),
             }
         });
         cached.complete_from = cached.complete_from.min(from);
         for payment in listed {
             cached.newest = cached.newest.max(payment.created);
             if !payment.invoice.is_empty() {
+                if !payment.by_billingd {
+                    cached.paid_outside.insert(payment.invoice.clone());
+                }
                 let of_invoice = cached
                     .by_invoice
                     .entry(payment.invoice.clone())
@@ -94,13 +128,12 @@ impl PaymentsCache {
         }
     }
 
-    /// The invoice's payments. None: the cache does not hold everything since `wanted`.
-    pub fn of_invoice(&self, customer: &str, invoice: &str, wanted: u64) -> Option<Vec<Payment>> {
+    /// The payments that may be for the bill. None: the cache lacks some since `wanted`.
+    pub fn of_bill(&self, customer: &str, bill: &Bill, wanted: u64) -> Option<Vec<Payment>> {
         let entries = self.0.lock();
         let cached = entries.customers.get(customer);
         let cached = cached.filter(|cached| cached.complete_from <= wanted)?;
-        let of_invoice = cached.by_invoice.get(invoice).into_iter();
-        Some(of_invoice.flat_map(BTreeMap::values).cloned().collect())
+        Some(cached.of_bill(bill).into_iter().cloned().collect())
     }
 }
 
@@ -114,8 +147,8 @@ mod tests {
         for number in 0..10_000 {
             let customer = format!("cus-{number}");
             cache.add(&customer, 0, Vec::new(), BootTime::default());
-            assert!(cache.of_invoice(&customer, "inv-1", 0).is_some());
+            assert!(cache.0.lock().customers.contains_key(&customer));
         }
-        assert!(cache.of_invoice("cus-0", "inv-1", 0).is_none());
+        assert!(!cache.0.lock().customers.contains_key("cus-0"));
     }
 }

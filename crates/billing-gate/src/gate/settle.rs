@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
     AttemptNumber, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged, ObjectId,
     Outcome as Settlement, Rejection, Retry, RetryWaits, WallTime, rule,
@@ -12,16 +13,15 @@ use billing_proto::{Failure, convert};
 
 use super::entries::{FoundPayment, OwnPayment};
 use super::waits::{self, CUSTOMER_PRESENT_S};
-use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, Obstacle, ledger_back_off};
+use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
 use crate::books::BooksError;
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
-use crate::port::{HeldLease, LedgerPort};
+use crate::port::{Attempt, HeldLease, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
-/// How often a returned bank debit is presented again. Stripe's own retries have the same limit.
-const DEBIT_REPEATS_MAX: usize = 2;
 /// This many rejections in a row for an unknown reason count as an error of the account.
 const REJECTIONS_IN_A_ROW_MAX: u32 = 10;
 
@@ -74,7 +74,7 @@ impl Gate {
         }
         let at = convert::timestamp(WallTime(deadline * 1_000));
         let obstacle = Obstacle {
-            code: "awaits_customer",
+            kind: ObstacleKind::AwaitsCustomer,
             why: format!(
                 "the customer has not completed 3-D Secure for {object}; a worker cancels it at {at}"
             ),
@@ -148,7 +148,7 @@ impl Gate {
             Finding::NotHandled(obstacle, finality) => {
                 let key_refused = obstacle.key_refused();
                 let settlement = Settlement::NotCharged(Box::new(NotCharged {
-                    code: decline_code(obstacle.code),
+                    code: decline_code(obstacle.kind.code()),
                     reason: bounded_detail(&obstacle.why),
                     finality,
                     retry: Retry::Uncounted(waits::bounded(obstacle.retry_in)),
@@ -207,6 +207,7 @@ impl Gate {
         refusal: Refusal,
         finality: Finality,
     ) -> Outcome {
+        let settlement = self.not_charged(job.attempt, &refusal, finality);
         let Refusal {
             code,
             message,
@@ -223,28 +224,6 @@ impl Gate {
             }
             advice => advice == RetryAdvice::CorrectAccount,
         };
-        let schedule = self.config.profile.retries.after(code.as_str());
-        let retry = match retry {
-            RetryAdvice::Stop => Retry::Never,
-            RetryAdvice::TryLater => Retry::After(schedule),
-            RetryAdvice::RepeatDebit => {
-                let mut schedule = Vec::from(schedule);
-                schedule.truncate(DEBIT_REPEATS_MAX);
-                RetryWaits::new(schedule).map_or(Retry::Never, Retry::After)
-            }
-            RetryAdvice::CorrectPayer
-            | RetryAdvice::CorrectAccount
-            | RetryAdvice::ReplaceObject
-            | RetryAdvice::Unexplained => {
-                Retry::Uncounted(waits::bounded(waits::after_uncounted(job.attempt)))
-            }
-        };
-        let settlement = Settlement::NotCharged(Box::new(NotCharged {
-            code: code.clone(),
-            reason: message.clone(),
-            finality,
-            retry,
-        }));
         self.report(job, settlement, |status| match account_refused {
             true => Outcome::NotHandled {
                 why: format!(
@@ -260,6 +239,37 @@ impl Gate {
             },
         })
         .await
+    }
+
+    /// The report of a refusal, with the schedule of further attempts.
+    pub(super) fn not_charged(
+        &self,
+        attempt: &Attempt,
+        refusal: &Refusal,
+        finality: Finality,
+    ) -> Settlement {
+        let schedule = self.config.profile.retries.after(refusal.code.as_str());
+        let retry = match refusal.retry {
+            RetryAdvice::Stop => Retry::Never,
+            RetryAdvice::TryLater => Retry::After(schedule),
+            RetryAdvice::RepeatDebit => {
+                let mut schedule = Vec::from(schedule);
+                schedule.truncate(DEBIT_REPEATS_MAX);
+                RetryWaits::new(schedule).map_or(Retry::Never, Retry::After)
+            }
+            RetryAdvice::CorrectPayer
+            | RetryAdvice::CorrectAccount
+            | RetryAdvice::ReplaceObject
+            | RetryAdvice::Unexplained => {
+                Retry::Uncounted(waits::bounded(waits::after_uncounted(attempt)))
+            }
+        };
+        Settlement::NotCharged(Box::new(NotCharged {
+            code: refusal.code.clone(),
+            reason: refusal.message.clone(),
+            finality,
+            retry,
+        }))
     }
 
     async fn settle_unclear<L: LedgerPort, H: HeldLease>(

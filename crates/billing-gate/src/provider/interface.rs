@@ -324,6 +324,11 @@ impl Refusal {
         }
     }
 
+    /// A debit failed while the gate cancelled it, which has erased the bank's advice on retries.
+    pub fn while_cancelled(code: &str) -> Refusal {
+        Refusal::by_gate(code, RetryAdvice::Stop)
+    }
+
     fn by_gate(code: &str, retry: RetryAdvice) -> Refusal {
         Refusal {
             code: decline_code(code),
@@ -375,7 +380,8 @@ pub struct Payment {
     pub customer: Option<String>,
     /// Made by a billingd cluster: this one, or another on the same account.
     pub by_billingd: bool,
-
+    /// What was asked for, in ISO 4217's minor unit. 0: unreadable.
+    pub amount_minor: u64,
     pub state: PaymentState,
 }
 

@@ -280,7 +280,7 @@ async fn an_unknown_invoice_gets_only_a_payment_with_this_ledgers_key() {
         .await;
         record(&world, &paid).await;
         let status = world.desk.view(&id("inv-1")).map(|view| view.status);
-        assert_eq!(status, known.then_some(Status::Review), "{key}");
+        assert_eq!(status, known.then_some(Status::Waiting), "{key}");
     }
 }
 

@@ -86,6 +86,38 @@ async fn a_debit_of_the_old_amount_that_succeeds_leaves_the_excess_to_refund() {
 }
 
 #[tokio::test]
+async fn a_withdrawn_debit_that_the_bank_refuses_is_not_presented_again() {
+    let fails_after_look_up = Script::Edit(|answer| {
+        if answer["status"] == "requires_payment_method" && answer["latest_charge"].is_string() {
+            answer["status"] = "processing".into();
+        }
+    });
+    for (profile, by_closer, script) in [
+        ("stripe", false, Script::Forward),
+        ("stripe", true, Script::Forward),
+        ("stripe", false, fails_after_look_up),
+        ("stripe-charges", false, Script::Forward),
+    ] {
+        let (world, customer, _) = invoiced(false).await;
+        let proxy = Proxy::start(&world, script).await;
+        let gate = proxy.gate(
+            &world,
+            profile,
+            &customer,
+            "pm_usBankAccount_debitNotAuthorized",
+        );
+        world.check(&gate, "inv-1", "pending: WAITING").await;
+        world.transfer("t-1", 500);
+        world.clock.advance(Duration::from_secs(3_600));
+        if by_closer {
+            assert_eq!(close(&world, &gate).await, Closed::Cancelled);
+        }
+        assert_eq!(collect(&world, &gate).await, (Status::Failed, vec![]));
+        assert_eq!(world.total("charges"), 1, "{profile}");
+    }
+}
+
+#[tokio::test]
 async fn the_object_of_a_paid_invoice_is_cancelled_or_its_payment_is_recorded() {
     for (completed, closed, status) in [
         (false, Closed::Cancelled, Status::Paid),

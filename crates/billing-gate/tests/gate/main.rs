@@ -17,6 +17,7 @@ mod races;
 mod refusals;
 mod released;
 mod searches;
+mod several;
 mod stripe_types;
 mod tls;
 mod waits;

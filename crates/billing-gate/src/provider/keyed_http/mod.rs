@@ -291,11 +291,11 @@ impl Provider for KeyedHttp {
             Money(MoneyCall::ChargeByKey) => {
                 let key = context.key?.to_string();
                 let in_json = Value::from(key.as_str()).to_string();
-                // In JSON the placeholder is written as an escape.
-                let body = context
-                    .charge
-                    .confirm
-                    .replace("\\u0001", in_json.trim_matches('"'));
+                let unquoted = in_json.strip_prefix('"')?.strip_suffix('"')?;
+                // In JSON the placeholder is an escape. After an escaped backslash it is users' text.
+                let parts = context.charge.confirm.split(r"\\");
+                let parts = parts.map(|part| part.replace(r"\u0001", unquoted));
+                let body = Vec::from_iter(parts).join(r"\\");
                 let mut headers = HeaderMap::new();
                 let value = HeaderValue::from_str(&key).ok()?;
                 headers.insert(self.idempotency_header.clone(), value);
@@ -472,8 +472,8 @@ pub(crate) mod tests {
             "key = \"{idempotency_key}\"",
         );
         let acme = described_by(&table);
-        let key = IdempotencyKey::parse(r#"main.1.a","amount":"1\"#).expect("a key");
-        let charge = charge_by(&acme, "inv-1");
+        let key = IdempotencyKey::parse(r#"main.1.a","amount":"1\""#).expect("a key");
+        let charge = charge_by(&acme, r"Nº \u0001");
         let context = CallContext {
             charge: &charge,
             key: Some(&key),
@@ -483,6 +483,7 @@ pub(crate) mod tests {
             .expect("it charges");
         let body: Value = serde_json::from_slice(&request.body).expect("JSON");
         assert_eq!(body["key"], key.to_string());
+        assert_eq!(body["order"], r"Nº \u0001");
         assert_eq!(body["amount"], 1500);
     }
 

@@ -16,6 +16,7 @@ use crate::books::{
     ProviderReturn, ReturnKind, ReturnState,
 };
 use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::id_list::as_one_id;
 use crate::provider::interface::ProviderAnswer;
 
 const INTENT_PREFIX: &str = "pi_";
@@ -139,6 +140,11 @@ pub(super) fn interpret(query: &BooksQuery, response: &HttpResponse) -> Provider
             if query.list == List::Returns(ReturnKind::Dispute) && by_stripe() =>
         {
             Ok(BooksAnswer::Page(BooksPage::default()))
+        }
+        (StatusCode::NOT_FOUND, BooksQuery::Page(query))
+            if query.list == List::Returns(ReturnKind::Dispute) && query.charge.is_none() =>
+        {
+            Ok(BooksAnswer::NoDisputeList(error_text(response)))
         }
         (StatusCode::BAD_REQUEST, _) => Ok(BooksAnswer::Rejected(error_text(response))),
         _ => Err(error_text(response)),
@@ -295,7 +301,7 @@ fn charge(raw: &RawCharge, intent: Option<&RawIntent>) -> Result<Option<Provider
     Ok(Some(ProviderCharge {
         object: intent.map(|intent| object_id(&intent.id)).transpose()?,
         created: raw.created,
-        invoice: metadata("invoice_id").and_then(|text| text.parse().ok()),
+        invoice: metadata("invoice_id").and_then(as_one_id),
         customer: metadata("customer_id").and_then(|text| text.parse().ok()),
         idempotency_key: metadata(KEY_IN_METADATA).map(Box::from),
         amount_minor: minor(amount)?,

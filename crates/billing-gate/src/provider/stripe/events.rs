@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{IdempotencyKey, InvoiceId};
+use billing_core::IdempotencyKey;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{KEY_IN_METADATA, invoice_of, object_id};
 use super::signature;
+use crate::id_list::as_one_id;
 use crate::webhooks::{
     BadSignature, Event, PaymentChange, ReportedPayment, WebhookFormat, WebhookSecrets,
     WebhookSender,
@@ -114,7 +115,7 @@ fn returned(charge: &Value) -> Result<Option<PaymentChange>, String> {
 /// None: the payment names no invoice.
 fn reported_payment(object: &Value) -> Result<Option<ReportedPayment>, String> {
     let raw = RawPayment::deserialize(object).map_err(|error| error.to_string())?;
-    let Ok(invoice) = InvoiceId::new(&invoice_of(&raw.metadata).0) else {
+    let Some(invoice) = as_one_id(&invoice_of(&raw.metadata).0) else {
         return Ok(None);
     };
     let key = raw.metadata.get(KEY_IN_METADATA);

@@ -10,6 +10,7 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use serde::Deserialize;
 
+use super::amount::from_stripe;
 use super::api::{
     self, charged, default_method, form, interpret_found, interpret_payments, interpret_ping,
     interpret_refusal, invoice_of, object_id, payments_path, post, search_path, stripe_amount,
@@ -220,6 +221,7 @@ impl RawIntent {
             invoice,
             customer: self.metadata.get("customer_id").cloned(),
             by_billingd,
+            amount_minor: from_stripe(self.amount, &self.currency.to_uppercase()).unwrap_or(0),
             state,
         })
     }

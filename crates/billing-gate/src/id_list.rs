@@ -1,0 +1,39 @@
+//! Reads the invoice ids that a payment lists in its `metadata[invoice_id]`. An id may contain any
+//! separator, so only the ledger can tell whether such a text is a list.
+
+use billing_core::InvoiceId;
+
+/// Stripe's 500 characters of a metadata value hold no more ids. Further ones are ignored.
+const LISTED_MAX: usize = 250;
+const PUNCTUATION: [char; 4] = [',', ';', '|', '\n'];
+
+/// The ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. Empty if it has fewer than
+/// two.
+pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
+    let text = text.replace(" and ", ",").replace(" + ", ",");
+    let separators: &[char] = match is_punctuated(&text) {
+        true => &PUNCTUATION,
+        false => &[' ', '+', '&'],
+    };
+    let mut ids = Vec::new();
+    for part in text.split(separators).take(LISTED_MAX) {
+        let id = InvoiceId::new(part.trim().trim_matches(['[', ']', '"', '\'']));
+        ids.extend(id.ok().filter(|id| !ids.contains(id)));
+    }
+    if ids.len() > 1 { ids } else { Vec::new() }
+}
+
+/// Whether the text has a separator that is rare in a single id, unlike the space in `RE 17`.
+pub(crate) fn is_punctuated(text: &str) -> bool {
+    text.contains(PUNCTUATION)
+}
+
+/// The text in the form of one id. A list that is too long for that loses its last ids.
+pub(crate) fn as_one_id(text: &str) -> Option<InvoiceId> {
+    InvoiceId::new(text).ok().or_else(|| {
+        let ids = listed_ids(text);
+        let ids = Vec::from_iter(ids.iter().map(InvoiceId::as_str));
+        let mut longest_first = (2..=ids.len()).rev();
+        longest_first.find_map(|count| InvoiceId::new(&ids[..count].join(",")).ok())
+    })
+}

@@ -1,0 +1,71 @@
+//! The reasons for which a charge is held up, although no bank has declined it.
+
+use std::time::Duration;
+
+/// Why the provider did not carry out a request.
+#[derive(Debug)]
+pub(crate) struct Obstacle {
+    pub kind: ObstacleKind,
+    pub why: String,
+    pub retry_in: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ObstacleKind {
+    NotConnected,
+    RateLimited,
+    KeyRefused,
+    EarlierPayments,
+    AmountChanged,
+    AwaitsCustomer,
+    KeyUsed,
+    NotPrepared,
+}
+
+impl ObstacleKind {
+    const ALL: [Self; 8] = [
+        Self::NotConnected,
+        Self::RateLimited,
+        Self::KeyRefused,
+        Self::EarlierPayments,
+        Self::AmountChanged,
+        Self::AwaitsCustomer,
+        Self::KeyUsed,
+        Self::NotPrepared,
+    ];
+
+    /// The code that the ledger stores with the attempt.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::NotConnected => "not_connected",
+            Self::RateLimited => "rate_limited",
+            Self::KeyRefused => "key_refused",
+            Self::EarlierPayments => "earlier_payments",
+            Self::AmountChanged => "amount_changed",
+            Self::AwaitsCustomer => "awaits_customer",
+            Self::KeyUsed => "key_used",
+            Self::NotPrepared => "not_prepared",
+        }
+    }
+}
+
+/// Whether an attempt with this code was held up, so that the same charge may succeed later. Any other
+/// code is a refusal.
+pub fn is_obstacle(code: &str) -> bool {
+    ObstacleKind::ALL.iter().any(|kind| kind.code() == code)
+}
+
+impl Obstacle {
+    /// An obstacle that concerns only this attempt, so the next one may begin at once.
+    pub fn brief(kind: ObstacleKind, why: &str) -> Obstacle {
+        Obstacle {
+            kind,
+            why: why.to_owned(),
+            retry_in: Duration::ZERO,
+        }
+    }
+
+    pub fn key_refused(&self) -> bool {
+        self.kind == ObstacleKind::KeyRefused
+    }
+}

@@ -1,0 +1,118 @@
+//! Payments whose metadata is more than a plain id: any text, a list, or one invoice out of two.
+
+use billing_core::InvoiceStatus as Status;
+use billing_gate::{PayerPayments, Receipt};
+
+use crate::earlier::{BY_CARD, invoiced};
+use crate::proxy::{Proxy, Script};
+use crate::world::{VISA, World};
+
+const BY_DEBIT: &str = "confirm=true&payment_method=pm_usBankAccount_processing";
+
+async fn pay(world: &World, customer: &str, named: &str, amount: u64, how: &str) -> String {
+    let named = String::from_iter(form_urlencoded::byte_serialize(named.as_bytes()));
+    let form = format!("amount={amount}&currency=eur&customer={customer}&{how}");
+    let form = format!("{form}&metadata[invoice_id]={named}");
+    world.create("/v1/payment_intents", &form).await
+}
+
+#[tokio::test]
+async fn an_id_of_any_text_is_charged_and_found_as_typed() {
+    for profile in ["stripe", "stripe-charges"] {
+        let (world, customer, _) = invoiced(false).await;
+        let proxy = Proxy::start(&world, Script::Forward).await;
+        let gate = proxy.gate(&world, profile, &customer, VISA);
+        // Only the search finds the payments of this customer.
+        let former = world.customer("").await;
+        for open in ["RE 2026/17", "Nº 17", r#"a" OR "b\ &+%20"#, "inv-1, 2"] {
+            let paid = format!("{open} b");
+            world.submit(open);
+            world.submit(&paid);
+            pay(&world, &former, &paid, 1500, BY_CARD).await;
+            world.check_paid_once(&gate, open).await;
+            world.check(&gate, &paid, "charged earlier: PAID").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_payment_for_two_invoices_stops_both_charges_in_either_order() {
+    let too_long = format!("inv-1,{},RE 2", "x".repeat(120));
+    for (named, amount) in [
+        ("inv-1", 2000),
+        ("inv-1,RE 2", 2000),
+        ("unknown; inv-1; RE 2", 1500),
+        (r#"["inv-1", "RE 2"]"#, 2000),
+        (&too_long, 1500),
+    ] {
+        for order in [["inv-1", "RE 2"], ["RE 2", "inv-1"]] {
+            let (world, customer, gate) = invoiced(false).await;
+            world.submit_amount("RE 2", 500, "EUR");
+            pay(&world, &customer, named, amount, BY_CARD).await;
+            for invoice in order {
+                if world.status(invoice) == Status::Pending {
+                    world.run(&gate, invoice).await;
+                }
+            }
+            let paid = world.view("inv-1").balance.paid;
+            let seen = (world.total("charges"), paid, world.status("RE 2"));
+            assert_eq!(seen, (1, amount, Status::Review), "{named} {order:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_listed_invoice_that_is_stated_later_is_not_charged() {
+    let (world, customer, gate) = invoiced(false).await;
+    pay(&world, &customer, "inv-0,inv-1", 3000, BY_CARD).await;
+    world.run(&gate, "inv-1").await;
+    world.submit("inv-0");
+    world.run(&gate, "inv-0").await;
+    world.assert_charged("inv-0", Status::Review, 0);
+    let paid = ["inv-0", "inv-1"].map(|id| world.view(id).balance.paid);
+    assert_eq!(paid, [0, 3000]);
+}
+
+#[tokio::test]
+async fn a_running_debit_for_two_invoices_holds_back_the_second() {
+    for named in ["inv-1", "inv-1 inv-2"] {
+        let (world, customer, gate) = invoiced(false).await;
+        world.submit("inv-2");
+        pay(&world, &customer, named, 3000, BY_DEBIT).await;
+        world.check(&gate, "inv-2", "not handled").await;
+    }
+}
+
+#[tokio::test]
+async fn payments_of_other_invoices_cost_no_request_and_stop_no_charge() {
+    let (world, customer, _) = invoiced(false).await;
+    world.submit("17");
+    pay(&world, &customer, "inv-1", 1500, BY_CARD).await;
+    let unknown = pay(&world, &customer, "RE 17", 9000, BY_CARD).await;
+    let proxy = Proxy::start(&world, Script::Forward).await;
+    let gate = proxy.gate(&world, "stripe", &customer, VISA);
+    world.check_paid_once(&gate, "17").await;
+    assert_eq!(proxy.requests().len(), 4, "create, list, search, confirm");
+    let receipt = gate.record_payment(&world.desk, &unknown).await;
+    assert!(matches!(receipt, Ok(Receipt::Ignored(_))), "{receipt:?}");
+}
+
+#[tokio::test]
+async fn the_last_look_at_a_payer_records_payments_and_names_a_running_one() {
+    let (world, customer, gate) = invoiced(true).await;
+    let bill = world.view("inv-1").bill.expect("submitted");
+    let look = async |customer| {
+        let seen = gate.record_payments_of(&world.desk, &bill, customer).await;
+        seen.expect("listed")
+    };
+    assert_eq!(look("cus_unknown").await, PayerPayments::Nothing);
+    assert_eq!(look(&customer).await, PayerPayments::Nothing);
+    let guest = world.customer("").await;
+    pay(&world, &guest, "inv-1", 100, BY_CARD).await;
+    pay(&world, &customer, "inv-1", 300, BY_CARD).await;
+    assert_eq!(look(&customer).await, PayerPayments::Recorded);
+    assert_eq!(world.view("inv-1").balance.due, 1100);
+    let debit = pay(&world, &customer, "inv-1", 1100, BY_DEBIT).await;
+    let running = PayerPayments::Running(debit.parse().expect("an id"));
+    assert_eq!(look(&customer).await, running);
+}
