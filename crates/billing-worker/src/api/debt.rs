@@ -41,6 +41,10 @@ impl Call {
         }
         let mut state = self.state(&debt.invoice).await?;
         check_mode(&state, &self.worker.charger.gate.provider_account())?;
+        // A table's customer need not be one of the provider.
+        if state.owner() == Owner::Source {
+            return Err(from_table().about(&state));
+        }
         if state.owner() != Owner::Api || former_payer(&state, debt).is_some() {
             self.default_method(&debt.customer).await?;
         }

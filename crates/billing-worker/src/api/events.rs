@@ -4,7 +4,7 @@
 use std::pin::pin;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditRecord, EntryKind, WallTime, What};
+use billing_core::{AuditRecord, EntryKind, FencingToken, Finality, WallTime, What};
 use futures::TryStreamExt;
 
 use super::call::Call;
@@ -121,6 +121,15 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
             proven: true,
             ..
         } => (EventKind::Declined, Some(code.as_str())),
+        // A withdrawn attempt is never sent again, but stays open until its object is cancelled.
+        What::NotCharged {
+            code,
+            counted: true,
+            finality,
+            ..
+        } if record.token == FencingToken::NONE || *finality == Finality::Object => {
+            (EventKind::Declined, Some(code.as_str()))
+        }
         What::Charged { reference } => (EventKind::Payment, Some(reference.as_str())),
         What::MarkedPaid { reference } => (EventKind::Transfer, Some(reference.as_str())),
         What::PaymentStruck { reference, .. } => (EventKind::Struck, Some(reference.as_str())),

@@ -4,7 +4,7 @@ use billing_client::v1::{self, InvoiceStatus, Owner};
 use billing_core::{AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, rule};
 use billing_gate::{BadDetail, ChargeDetails, is_obstacle};
 
-use super::error::{ApiError, NextStep, Reason, processing};
+use super::error::{ApiError, NextStep, Reason, from_table, processing};
 
 /// A call waits for an attempt that begins within this time. Otherwise it answers at once.
 const WAIT_FOR_ATTEMPT_MS_MAX: u64 = 15_000;
@@ -198,6 +198,9 @@ pub fn next_step(
     Ok(match status(state) {
         _ if state.awaits_debt => Step::StateDebt,
         InvoiceStatus::Paid => Step::Answer,
+        InvoiceStatus::Pending | InvoiceStatus::Failed if state.owner() == Owner::Source => {
+            return Err(from_table());
+        }
         InvoiceStatus::Pending if is_held(state) => return Err(processing()),
         InvoiceStatus::Waiting if state.customer_attempt && !state.debit_running => {
             return Err(ApiError::new(
@@ -362,6 +365,7 @@ mod tests {
             (Pending, "requested", "Charge"),
             (Pending, "requested, closing", "Wait"),
             (Pending, "held, 60 s", "PaymentProcessing: CallLater"),
+            (Pending, "table", "InvoiceFromTable: LeaveToTable"),
             (Pending, "held", "Request"),
             (Pending, "declined, 60 s", "Request"),
             (Pending, "declined, got no attempt", "Request"),
