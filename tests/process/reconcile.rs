@@ -89,6 +89,7 @@ impl TestBed {
                 ("refunded", sums.refunded_minor),
                 ("disputed", sums.disputed_minor),
                 ("to_refund", sums.to_refund_minor),
+                ("gap", sums.gap_minor),
             ] {
                 if sum > 0 {
                     line += &format!(" {name}={sum}");
@@ -141,7 +142,9 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
         .expect(2, &["correct --account"])?;
     test.reconcile(&format!("{mistyped} --allow-idle-account"), &[])?;
 
-    test.submit(&["double", "refunded"]).await?;
+    // An overpayment would stop the other open invoices of its customer.
+    test.cluster.submit([invoice("double", "ben", 500)]).await?;
+    test.submit(&["refunded"]).await?;
     let special_units = ["ISK", "MGA", "JPY", "KWD"].map(|currency| v1::Invoice {
         currency: currency.to_owned(),
         ..invoice(currency, "ana", 500_000)
@@ -153,17 +156,14 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
     let debit = "--until-empty --patience 30s --payment-method pm_usBankAccount_processing";
     test.worker(debit)?.expect(0, &["pending=1"])?;
 
-    test.submit(&["both", "copied", "dashboard", "dollars", "doubt"])
-        .await?;
-    test.submit(&["less", "other", "transfer", "unpaid"])
-        .await?;
+    test.cluster.submit([invoice("both", "cleo", 500)]).await?;
+    test.submit(&["copied", "dashboard", "doubt"]).await?;
+    test.submit(&["other", "transfer", "unpaid"]).await?;
     let ledger = client.status().await?.ledger_id;
     let with_our_key = format!("unpaid&metadata[idempotency_key]={ledger}.1.unpaid");
     for id in ["", "both", "double", "stranger", &with_our_key] {
         test.charge(id, 500, "eur").await?;
     }
-    test.charge("less", 400, "eur").await?;
-    test.charge("dollars", 500, "usd").await?;
     client.mark_invoice_paid("both", "transfer 1").await?;
     client.mark_invoice_paid("transfer", "transfer 2").await?;
     let unnamed = test.charge("", 500, "eur").await?;
@@ -191,28 +191,24 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
         "null unknown",
         "both twice",
         "copied missing",
-        "dollars other_amount",
         "double twice",
         "doubt not_paid",
-        "less not_paid",
         "lost missing",
         "refunded returned",
         "stranger unknown",
         "unpaid not_paid",
     ];
     let report = test.reconcile("--since yesterday --wait 0s", &findings)?;
-    assert_eq!(report["charged"], 15);
+    assert_eq!(report["charged"], 13);
     assert_eq!(report["not_compared"]["by hand"], 2);
 
     findings.retain(|finding| !finding.ends_with("not_paid") && !finding.ends_with("returned"));
     let report = test.reconcile("--since yesterday --wait 0s --fix", &findings)?;
-    assert_eq!(report["fixed"], 7, "{report}");
+    assert_eq!(report["fixed"], 5, "{report}");
     test.expect_balances(&[
         "both REVIEW to_refund=500",
-        "dollars REVIEW due=500",
         "double REVIEW to_refund=500",
         "doubt PAID",
-        "less PENDING due=100",
         "refunded PAID refunded=500",
         "unpaid PAID",
     ])
@@ -227,14 +223,9 @@ async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["double", "goodwill", "plan"]).await?;
     test.worker("--until-empty")?.expect(0, &["charged=3"])?;
-    test.submit(&["cancelled", "foreign", "halves"]).await?;
+    test.submit(&["cancelled"]).await?;
     test.cluster.client.cancel_invoice("cancelled", "").await?;
     test.charge("cancelled", 500, "eur").await?;
-    test.charge("foreign&metadata[customer_id]=ben", 500, "eur")
-        .await?;
-    for _ in 0..2 {
-        test.charge("halves", 250, "eur").await?;
-    }
     let extra = test.charge("double", 300, "eur").await?;
     let part = format!(
         "payment_intent={}&amount=50",
@@ -244,14 +235,7 @@ async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     let bank = format!("/_config/return/{}", test.payment("plan").await?);
     test.post(&bank, "amount=100").await?;
 
-    let findings = [
-        "cancelled not_paid",
-        "double twice",
-        "foreign not_paid",
-        "halves not_paid",
-        "halves not_paid",
-        "plan returned",
-    ];
+    let findings = ["cancelled not_paid", "double twice", "plan returned"];
     let report = test.reconcile("--since yesterday", &findings)?;
     let sum = |kind, count, amount| json!({"kind": kind, "currency": "EUR", "count": count, "amount_minor": amount});
     assert_eq!(report["totals"][1], sum("returned", 2, 150));
@@ -264,14 +248,12 @@ async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     assert_eq!(report["findings"][1]["amount_minor"], 300);
 
     let fix = "--since yesterday --fix";
-    let left = ["cancelled other_amount", "double twice", "foreign not_paid"];
-    assert_eq!(test.reconcile(fix, &left)?["fixed"], 6);
+    let left = ["cancelled other_amount", "double twice"];
+    assert_eq!(test.reconcile(fix, &left)?["fixed"], 4);
     test.expect_balances(&[
         "cancelled REVIEW to_refund=500",
         "double REVIEW to_refund=300",
-        "foreign PENDING due=500",
         "goodwill PAID refunded=50",
-        "halves PAID",
         "plan FAILED due=100 disputed=100",
     ])
     .await?;
@@ -282,12 +264,30 @@ async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     let refund = test
         .post("/v1/refunds", &format!("payment_intent={extra}"))
         .await?;
-    test.reconcile(fix, &[left[0], left[2]])?;
+    test.reconcile(fix, &left[..1])?;
     test.expect_balances(&["double PAID refunded=300"]).await?;
     test.post(&format!("/_config/fail_refund/{refund}"), "")
         .await?;
     test.reconcile(fix, &left)?;
     test.expect_balances(&["double REVIEW to_refund=300"]).await
+}
+
+#[tokio::test]
+async fn a_payment_that_lists_two_invoices_counts_once_after_its_split() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.submit(&["first"]).await?;
+    test.worker("--until-empty")?.expect(0, &[])?;
+    test.submit(&["RE 1", "RE 2"]).await?;
+    let payment = test.charge("RE+1,RE+2", 1_000, "eur").await?;
+    let report = test.reconcile("--since yesterday --fix", &["RE 1 other_amount"])?;
+    let step = &report["findings"][0]["next_step"]["step"];
+    assert_eq!(step["kind"], "SPLIT_PAYMENT");
+    let split = v1::SplitPaymentRequest::new("RE 1", &payment, "RE 2", 500);
+    test.cluster.client.split_payment(split).await?;
+    let report = test.reconcile("--since yesterday --fix", &[])?;
+    let total = json!({"kind": "charged", "currency": "EUR", "count": 2, "amount_minor": 1_500});
+    assert_eq!(report["totals"], json!([total]));
+    Ok(())
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::common::{TestBed, billingctl, one_node};
 use crate::reconcile::POOR;
+use crate::source::shop::Shop;
 
 const CHARGE: &str = "--until-empty --patience 30s --session-ttl 5s --skip-earlier-payments";
 const DEBIT: &str = "--payment-method pm_usBankAccount_processing";
@@ -48,12 +49,22 @@ impl TestBed {
         Ok(serde_json::from_str(&finished.expect(code, &[])?)?)
     }
 
+    async fn transfer(&self, id: &str, amount_minor: i64) -> Result<()> {
+        let mut transfer = v1::RecordEntryRequest::new(id, "bank-1", v1::EntryKind::Transfer);
+        transfer.amount_minor = amount_minor;
+        Ok(self.cluster.client.record_entry(transfer).await.map(drop)?)
+    }
+
     /// Charges a new invoice, which shows that workers are at work again.
     async fn charge_again(&self) -> Result<()> {
         self.submit(&["fresh"]).await?;
         self.worker(CHARGE)?.expect(0, &[])?;
         self.expect_balances(&["fresh PAID"]).await
     }
+}
+
+fn source_flag(shop: &Shop) -> String {
+    format!("--source {}/billing.toml", shop.folder.path().display())
 }
 
 /// `repair` takes the steps between the restore and the first charges.
@@ -63,9 +74,7 @@ async fn a_day_is_lost(repair: impl AsyncFn(&TestBed) -> Result<()>) -> Result<(
     test.worker(CHARGE)?.expect(0, &["charged=1"])?;
     test.submit(&["goodwill", "returned", "short"]).await?;
     test.back_up().await?;
-    let mut transfer = v1::RecordEntryRequest::new("short", "bank-1", v1::EntryKind::Transfer);
-    transfer.amount_minor = 200;
-    test.cluster.client.record_entry(transfer).await?;
+    test.transfer("short", 200).await?;
     test.submit(&["new", "other"]).await?;
     test.worker(CHARGE)?.expect(0, &["charged=5"])?;
     test.refund("goodwill").await?;
@@ -85,19 +94,15 @@ async fn a_day_is_lost(repair: impl AsyncFn(&TestBed) -> Result<()>) -> Result<(
     assert_eq!(test.intents("canceled").await?, ["declined"]);
     test.submit(&["debit", "declined", "link", "new"]).await?;
     let other_debt = [invoice("other", "ben", 500)];
-    let answer = test
-        .cluster
-        .client
-        .submit_invoices(other_debt, |_| {})
-        .await?;
-    assert_eq!(answer.refused.len(), 1);
+    test.cluster.submit(other_debt).await?;
     test.charge_again().await?;
     test.expect_balances(&[
         "debit PENDING due=500",
         "declined PAID",
         "goodwill PAID refunded=500",
-        "link REVIEW",
+        "link PAID",
         "new PAID",
+        "other REVIEW",
         "returned FAILED due=500 disputed=500",
         "short REVIEW due=200",
     ])
@@ -131,10 +136,7 @@ async fn after_recover_no_payment_of_the_lost_day_is_charged_again() -> Result<(
 #[tokio::test]
 async fn the_steps_of_earlier_manuals_are_as_safe() -> Result<()> {
     a_day_is_lost(async |test| {
-        test.reconcile(
-            "--since yesterday --fix",
-            &["link unknown", "short not_paid"],
-        )?;
+        test.reconcile("--since yesterday --fix", &["short not_paid"])?;
         Ok(test.cluster.client.allow_charges("reconciled").await?)
     })
     .await
@@ -190,28 +192,50 @@ async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<
 }
 
 #[tokio::test]
-async fn recover_asks_for_a_lost_invoice_whose_debit_may_be_a_part_of_it() -> Result<()> {
+async fn a_lost_invoice_waits_for_its_debt_and_no_owed_money_is_refunded() -> Result<()> {
     let mut test = TestBed::restorable().await?;
+    // None of the invoices has a row in this table.
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let source = source_flag(&shop);
     test.back_up().await?;
     let ledger = test.cluster.client.status().await?.ledger_id;
-    let debit = "currency=eur&payment_method=pm_usBankAccount_processing&confirm=true&metadata[invoice_id]=lost&metadata[customer_id]=ana";
-    let on_page = format!("amount=200&{debit}");
-    let by_billingd = format!("amount=300&{debit}&metadata[idempotency_key]={ledger}.1.lost");
-    for form in [on_page, by_billingd] {
+    test.charge("deposit", 200, "eur").await?;
+    let ids = ["debit", "deposit", "transfer"];
+    for (id, method) in ids
+        .iter()
+        .zip(["usBankAccount_processing", "card_visa", "card_visa"])
+    {
+        let form = format!(
+            "amount=300&currency=eur&payment_method=pm_{method}&confirm=true&metadata[invoice_id]={id}&metadata[customer_id]=ana&metadata[idempotency_key]={ledger}.1.{id}"
+        );
         test.post("/v1/payment_intents", &form).await?;
     }
 
     test.restore().await?;
-    let words = ["submit the invoice again", "Do not allow charges yet"];
-    test.worker("recover --allow-charges")?.expect(1, &words)?;
-    test.submit(&["lost"]).await?;
-    test.recover("--allow-charges", 0)?;
-    let lost = test.cluster.client.get_invoice("lost", false).await?;
-    assert!(lost.next_attempt_in_ms > 30 * 86_400_000);
-    test.expect_balances(&["lost PENDING due=500"]).await
+    test.recover(&format!("{source} --allow-charges"), 0)?;
+    let notices = || {
+        let report = test.reconcile(&format!("--since yesterday {source}"), &[])?;
+        let notices = report["notices"].as_array().context("no notices")?;
+        anyhow::Ok(Vec::from_iter(notices.iter().map(|it| it["kind"].clone())))
+    };
+    assert_eq!(notices()?, ["awaits_debt"; 3]);
+    for id in ids {
+        let debt = v1::DebtStatement::new(invoice(id, "ana", 500), v1::Owner::Api);
+        test.cluster.client.state_debt(debt).await?;
+    }
+    test.expect_balances(&[
+        "debit PENDING due=500",
+        "deposit PAID",
+        "transfer PAID gap=200",
+    ])
+    .await?;
+    assert_eq!(notices()?, ["gap"]);
+    test.transfer("transfer", 200).await?;
+    assert_eq!(notices()?, [""; 0]);
+    Ok(())
 }
 
-/// Only here is the gate's search on. It covers an invoice that `recover` cannot postpone.
+/// Only here is the gate's search on. It protects a ledger on which `recover` did not run.
 #[tokio::test]
 async fn the_gate_waits_for_a_lost_debit_of_an_invoice_that_is_submitted_later() -> Result<()> {
     let mut test = TestBed::restorable().await?;
@@ -256,13 +280,8 @@ async fn charges_stay_forbidden_while_the_provider_may_hide_one() -> Result<()> 
 #[tokio::test]
 async fn a_row_is_paid_only_by_the_payment_that_was_made_for_it() -> Result<()> {
     let mut test = TestBed::restorable().await?;
-    let shop = crate::source::shop::Shop::sqlite()?
-        .with_invoices(2)
-        .await?;
-    let source = format!(
-        "--source {}",
-        shop.folder.path().join("billing.toml").display()
-    );
+    let shop = Shop::sqlite()?.with_invoices(2).await?;
+    let source = source_flag(&shop);
     test.back_up().await?;
     test.worker(&format!("{CHARGE} {source} --yes"))?
         .expect(0, &["charged=2"])?;

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::reconcile::audit::{Restore, earliest_since};
-use crate::reconcile::{self, Period, Report, Steps, now, reconcile};
+use crate::reconcile::{self, NextStep, Period, Report, Steps, now, reconcile};
 
 /// The period begins this long before the backup. The payments that the ledger recorded in that
 /// time show whether the key belongs to the right account.
@@ -22,9 +22,10 @@ const OVERLAP_S: i64 = 86_400;
 
 /// What leaves no trace at the provider.
 const CANNOT_KNOW: &[&str] = &[
-    "transfers and credit notes that were recorded by hand: record them again, or these amounts are charged. An invoice that this command has submitted as paid needs none",
-    "invoices that were cancelled, corrected or decided by hand, and pauses: repeat that",
-    "invoices that were submitted and not charged: submit them again",
+    "corrections of an amount or a customer: repeat them first",
+    "transfers and credit notes that were recorded by hand or over HTTP: record all of them again, or these amounts may be charged",
+    "cancellations, splits of payments, decisions about a REVIEW, and pauses: repeat them",
+    "the debts that calls and files have stated, also the paid ones: repeat them at any time, with the same ids and amounts",
     "payments through other accounts, and live payments if this was a test key: run this command for each of them",
     "payments that your own programs made through other providers: record them with `billingctl invoice paid`",
 ];
@@ -53,6 +54,8 @@ pub struct Recovery {
     pub charges_allowed: bool,
     /// Why the ledger is not ready.
     pub obstacles: Vec<String>,
+    /// One for each obstacle.
+    pub next_steps: Vec<NextStep>,
     /// Set while a request of an old worker can still charge unseen: run it again after this time.
     pub again_in_s: Option<u64>,
     /// What an operator must repeat or check, for people.
@@ -111,7 +114,10 @@ pub async fn recover(
     let report = reconcile(client, gate, comparison, steps).await?;
 
     let again_in_s = (!wait.is_zero()).then(|| wait.as_secs() + 1);
-    let obstacles = obstacles(&report, again_in_s);
+    let (obstacles, next_steps): (Vec<_>, _) = obstacles(&report, again_in_s)
+        .into_iter()
+        .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
+        .unzip();
     let ready = obstacles.is_empty();
     let allow = ready && options.allow_charges;
     if allow {
@@ -131,28 +137,27 @@ pub async fn recover(
         ready,
         charges_allowed: allow || ledger.charges_allowed,
         obstacles,
+        next_steps,
         again_in_s,
         cannot_know: CANNOT_KNOW,
         report,
     })
 }
 
-fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<String> {
+fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, NextStep)> {
     let mut obstacles = Vec::new();
-    if let Some(seconds) = again_in_s {
-        let wait = humantime::format_duration(Duration::from_secs(seconds));
-        obstacles.push(format!(
-            "a request of an old worker can still succeed: run this command again in {wait}"
-        ));
+    if let Some(in_s) = again_in_s {
+        let why = "a request of an old worker can still succeed";
+        obstacles.push((why.to_owned(), NextStep::RecoverAgain { in_s }));
     }
     if report.unrepaired > 0 {
-        obstacles.push(format!(
-            "invoices that could not be repaired: {}. The findings or the log say why; then run this command again",
-            grouped(report.unrepaired)
-        ));
+        let count = grouped(report.unrepaired);
+        let why = format!("{count} of the invoices could not be repaired");
+        obstacles.push((why, NextStep::FollowFindings));
     }
     if report.summary.suggests_another_account() {
-        obstacles.push("the provider shows none of the ledger's payments: check that the key belongs to the workers' account".to_owned());
+        let why = "the provider shows none of the ledger's payments";
+        obstacles.push((why.to_owned(), NextStep::CheckKey));
     }
     obstacles
 }

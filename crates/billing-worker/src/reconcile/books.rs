@@ -5,7 +5,8 @@ use std::pin::pin;
 
 use billing_client::Client;
 use billing_core::{InvoiceId, ObjectId};
-use billing_gate::{Gate, OpenObject, ProviderCharge, ProviderReturn, ReturnKind};
+use billing_gate::{Gate, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, listed_ids};
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::RecordedPayments;
@@ -15,13 +16,13 @@ use super::steps::Steps;
 const DAY_S: u64 = 86_400;
 /// A dispute has the date of its start, and may be decided months later.
 const DISPUTE_LASTS_S: u64 = 180 * DAY_S;
-/// Older charges that are looked up concurrently.
+/// Charges that are looked up concurrently.
 const LOOK_UPS_MAX: usize = 16;
 
 /// What the provider showed while the lists were read.
 pub struct Books {
-    /// In order of invoice, then of time.
-    charges: Vec<ProviderCharge>,
+    /// Each with the invoice to which it belongs. In order of that invoice, then of time.
+    charges: Vec<(Option<InvoiceId>, ProviderCharge)>,
     /// In order of charge.
     returns: Vec<ProviderReturn>,
     /// In order of invoice.
@@ -63,7 +64,7 @@ impl Books {
             charge.invoice = recorded.invoice_of(&charge);
             let is_wanted = !scope.ignore_unnamed && period.contains(&charge.created);
             if charge.invoice.is_some() || is_wanted {
-                charges.push(charge);
+                charges.push((charge.invoice.clone(), charge));
             } else if charge.refunded_minor > 0 {
                 // Saves its look-up below.
                 unnamed.insert(charge.id);
@@ -98,7 +99,7 @@ impl Books {
         for listed in books
             .charges
             .iter()
-            .map(|charge| &charge.id)
+            .map(|(_, charge)| &charge.id)
             .chain(&unnamed)
         {
             older.remove(listed);
@@ -110,8 +111,18 @@ impl Books {
         });
         let found: Vec<_> = found.buffered(LOOK_UPS_MAX).try_collect().await?;
         for (charge, returns) in found.into_iter().flatten() {
-            books.charges.push(charge);
+            books.charges.push((charge.invoice.clone(), charge));
             books.returns.extend(returns);
+        }
+        for charges in books.charges.chunks_mut(LOOK_UPS_MAX) {
+            let mut look_ups = Vec::new();
+            for (invoice, charge) in charges {
+                look_ups.push(async move {
+                    *invoice = invoice_of((client, gate), charge, recorded).await?;
+                    anyhow::Ok(())
+                });
+            }
+            try_join_all(look_ups).await?;
         }
         books.sort();
         Ok(books)
@@ -123,8 +134,8 @@ impl Books {
             returns,
             objects,
         } = self;
-        charges.sort_by(|a, b| (&a.invoice, a.created, &a.id).cmp(&(&b.invoice, b.created, &b.id)));
-        charges.dedup_by(|a, b| a.id == b.id);
+        charges.sort_by(|a, b| (&a.0, a.1.created, &a.1.id).cmp(&(&b.0, b.1.created, &b.1.id)));
+        charges.dedup_by(|a, b| a.1.id == b.1.id);
         returns.sort_by(|a, b| (&a.charge, &a.id).cmp(&(&b.charge, &b.id)));
         returns.dedup_by(|a, b| a.id == b.id);
         objects.sort_by(|a, b| (&a.invoice, &a.id).cmp(&(&b.invoice, &b.id)));
@@ -163,13 +174,14 @@ impl Books {
 
     /// With repeats.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
-        let charged = self.charges.iter().flat_map(|charge| &charge.invoice);
+        let charged = self.charges.iter().flat_map(|(invoice, _)| invoice);
         charged.chain(self.objects.iter().map(|object| &object.invoice))
     }
 
     /// The oldest first. None: the charges without an invoice.
-    pub fn charges_of(&self, id: Option<&InvoiceId>) -> &[ProviderCharge] {
-        equal_range(&self.charges, |charge| charge.invoice.as_ref().cmp(&id))
+    pub fn charges_of(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = &ProviderCharge> {
+        let charges = equal_range(&self.charges, |(invoice, _)| invoice.as_ref().cmp(&id));
+        charges.iter().map(|(_, charge)| charge)
     }
 
     pub fn returns_of(&self, charge: &ProviderCharge) -> Vec<ProviderReturn> {
@@ -180,6 +192,19 @@ impl Books {
     pub fn objects_of(&self, id: &InvoiceId) -> &[OpenObject] {
         equal_range(&self.objects, |object| object.invoice.cmp(id))
     }
+}
+
+/// The invoice to which a charge belongs. If it lists several, the gate chooses one of them.
+pub async fn invoice_of(
+    (client, gate): (&Client, &Gate),
+    charge: &ProviderCharge,
+    recorded: &RecordedPayments,
+) -> anyhow::Result<Option<InvoiceId>> {
+    let named = charge.invoice.as_ref().map_or("", InvoiceId::as_str);
+    if listed_ids(named).is_empty() {
+        return Ok(recorded.invoice_of(charge));
+    }
+    Ok(gate.invoice_of(client, charge).await?)
 }
 
 fn equal_range<T>(sorted: &[T], order: impl Fn(&T) -> std::cmp::Ordering) -> &[T] {

@@ -9,6 +9,7 @@ use billing_gate::{
 use billing_source::Row;
 use jiff::Timestamp;
 
+use super::next_step::NextStep;
 use super::report::{Finding, FindingKind, Payment, PaymentState};
 
 /// References in one finding. The finding's text has the full count.
@@ -42,10 +43,21 @@ pub struct LedgerSide {
     pub closing_object: bool,
     /// The ledger knows what the invoice's table counts.
     pub has_source: bool,
+    /// Entries or a hold wait for the first statement of the debt.
+    pub awaits_debt: bool,
+    pub stop_reason: v1::StopReason,
+    pub next_step: Option<v1::NextStep>,
+    /// `next_step` in words, with the details that only the whole invoice has.
+    sentence: String,
 }
 
 impl From<v1::InvoiceBalance> for LedgerSide {
     fn from(read: v1::InvoiceBalance) -> LedgerSide {
+        let stop_reason = read.stop_reason();
+        let sentence = match read.next_step {
+            Some(_) => billing_explain::advice_for(&read.clone().into()),
+            None => String::new(),
+        };
         let mut invoice = read.invoice.unwrap_or_default();
         // A node of the first release names only the first payment.
         if invoice.charge_references.is_empty() && !invoice.charge_reference.is_empty() {
@@ -63,6 +75,10 @@ impl From<v1::InvoiceBalance> for LedgerSide {
             object,
             closing_object: read.closing_object,
             has_source: !read.source.is_empty(),
+            awaits_debt: read.awaits_debt,
+            stop_reason,
+            next_step: read.next_step,
+            sentence,
         }
     }
 }
@@ -74,9 +90,10 @@ impl LedgerSide {
 
     /// Such as `PAID`.
     pub fn status_name(&self) -> &'static str {
-        self.status()
-            .as_str_name()
-            .trim_start_matches("INVOICE_STATUS_")
+        match self.status() {
+            InvoiceStatus::Unspecified => "nothing",
+            status => status.as_str_name().trim_start_matches("INVOICE_STATUS_"),
+        }
     }
 
     /// None: the invoice was never submitted.
@@ -91,6 +108,35 @@ impl LedgerSide {
         matches!(self.status(), Paid | Cancelled | Review) && self.invoice.open_attempt.is_none()
     }
 
+    /// Whether only an operator starts another charge. The ledger would refuse a hold.
+    pub fn waits_for_operator(&self) -> bool {
+        self.status() == InvoiceStatus::Failed
+            || (self.status() == InvoiceStatus::Review && self.invoice.open_attempt.is_none())
+    }
+
+    /// Whether a worker may charge the invoice, now or once its debt is stated.
+    pub fn may_be_charged(&self) -> bool {
+        !self.is_closed() && !self.waits_for_operator()
+    }
+
+    /// A node without balances does not say which object an open invoice has.
+    pub fn shows_object(&self) -> bool {
+        self.balance.is_some() || self.bill().is_none() || self.is_closed()
+    }
+
+    /// None: the invoice needs no decision, or the node is too old to name one.
+    pub fn advice(&self) -> Option<NextStep> {
+        let currency = self.bill().map(|bill| bill.currency.clone());
+        let (step, currency) = (self.next_step.clone()?, currency.unwrap_or_default());
+        Some(NextStep::Ledger { step, currency })
+    }
+
+    /// A sum in the invoice's currency. None: it is zero, or the debt is not stated.
+    pub fn money(&self, minor: u64) -> Option<Money> {
+        let currency = Currency::new(&self.bill()?.currency).ok()?;
+        (minor > 0).then(|| Money::new(minor, currency))
+    }
+
     pub fn entries(&self) -> &[v1::Entry] {
         self.balance
             .as_ref()
@@ -101,18 +147,37 @@ impl LedgerSide {
         self.entries().iter().find(|entry| entry.entry_id == id)
     }
 
+    /// The id under which the ledger counts the charge: its own, or that of its object.
+    pub fn id_of(&self, charge: &ProviderCharge) -> Option<&str> {
+        let mut ids = self.invoice.charge_references.iter().map(String::as_str);
+        ids.find(|id| charge.has_reference(id))
+    }
+
     pub fn counts(&self, charge: &ProviderCharge) -> bool {
-        names(&self.invoice.charge_references, charge)
+        self.id_of(charge).is_some()
     }
 
     pub fn has_struck(&self, charge: &ProviderCharge) -> bool {
         !self.counts(charge) && names(&self.invoice.struck_references, charge)
     }
 
-    /// The refunds and disputes that count against the payment with this id.
-    pub fn returns_of<'a>(&'a self, payment: &'a str) -> impl Iterator<Item = &'a v1::Entry> {
+    /// A recorded payment less its recorded refunds and disputes.
+    fn kept_of(&self, payment: &str) -> u64 {
         let entries = self.entries().iter();
-        entries.filter(move |entry| entry.payment_id == payment && !entry.struck)
+        let returns = entries.filter(|entry| entry.payment_id == payment && !entry.struck);
+        let returned = returns.map(|entry| entry.amount_minor.unsigned_abs());
+        self.amount_of(payment).saturating_sub(returned.sum())
+    }
+
+    /// The part of a payment that an operator has given to other invoices.
+    pub fn moved_from(&self, payment: &str) -> u64 {
+        let entry = self.entry(payment);
+        entry.map_or(0, |entry| entry.moved_minor.unsigned_abs())
+    }
+
+    /// Whether the entry is a part of another invoice's payment.
+    pub fn is_share(&self, id: &str) -> bool {
+        self.entry(id).is_some_and(|it| !it.split_from.is_empty())
     }
 
     /// The amount of a recorded payment. Without a balance that is the amount of the invoice.
@@ -170,6 +235,12 @@ impl Charge {
         Money::new(amount_minor, self.charge.currency)
     }
 
+    /// Whether its metadata names this customer, or none.
+    pub fn may_be_of(&self, customer: &str) -> bool {
+        let mut named = self.charge.customer.iter();
+        named.all(|named| named.as_str() == customer)
+    }
+
     /// Whether its metadata has a key of this ledger for this invoice.
     pub fn is_of_ledger(&self, ledger_id: &str) -> bool {
         let key = self.charge.idempotency_key.as_deref();
@@ -185,9 +256,17 @@ impl Charge {
 pub enum Unmatched {
     /// The customer paid by hand or through another account. The text says which.
     Elsewhere(String),
+    /// A part of another invoice's payment, which is compared there.
+    Share,
     NotFound,
     /// The charge belongs to this other invoice.
     OfInvoice(InvoiceId),
+}
+
+impl Unmatched {
+    fn is_missing(&self) -> bool {
+        matches!(self, Unmatched::NotFound | Unmatched::OfInvoice(_))
+    }
 }
 
 impl Case {
@@ -211,56 +290,98 @@ impl Case {
         }
     }
 
+    /// Whether the ledger knows the attempt or the object that has made this charge.
+    pub fn is_expected(&self, charge: &ProviderCharge) -> bool {
+        self.is_of_open_attempt(charge) || charge.has_reference(&self.ledger.object)
+    }
+
     /// Whether a charge with this id has succeeded or is being processed.
     pub fn has_charge(&self, reference: &str) -> bool {
         let mut charges = self.charges.iter();
         charges.any(|known| known.charge.has_reference(reference))
     }
 
-    /// The payments in the invoice's currency of which the merchant has a part, with that part.
-    pub fn standing_payments(&self) -> Vec<(&str, u64)> {
-        let currency = self.ledger.bill().map(|bill| bill.currency.as_str());
-        let charges = self.charges.iter();
-        let charges = charges.filter(|known| Some(known.charge.currency.as_str()) == currency);
-        let mut payments: Vec<_> = charges
-            .map(|known| (known.charge.reference(), known.kept()))
-            .collect();
-        for (reference, why) in &self.unmatched {
-            if let Unmatched::Elsewhere(_) = why {
-                let returns = self.ledger.returns_of(reference);
-                let kept = returns.fold(self.ledger.amount_of(reference), |kept, entry| {
-                    kept.saturating_sub(entry.amount_minor.unsigned_abs())
-                });
-                payments.push((reference, kept));
+    /// The refunds and lost disputes of a charge that the ledger lacks.
+    pub fn unrecorded_returns<'a>(
+        &self,
+        known: &'a Charge,
+    ) -> impl Iterator<Item = &'a ProviderReturn> {
+        known.returns.iter().filter(|returned| {
+            let mut struck = self.ledger.invoice.struck_references.iter();
+            returned.state == ReturnState::Final
+                && self.ledger.entry(returned.id.as_str()).is_none()
+                && !struck.any(|id| id == returned.id.as_str())
+        })
+    }
+
+    /// The recorded refunds and disputes of a charge for which no money has gone back after all.
+    pub fn void_returns(&self, known: &Charge) -> impl Iterator<Item = &v1::Entry> {
+        self.ledger.entries().iter().filter(|entry| {
+            let mut returns = known.returns.iter();
+            let is_void = match returns.find(|it| it.id.as_str() == entry.entry_id) {
+                Some(returned) => returned.state == ReturnState::Void,
+                // A charge shows no trace of a failed refund or of a won dispute.
+                None => known.kept() == known.charge.amount_minor,
+            };
+            is_void && !entry.struck && known.charge.has_reference(&entry.payment_id)
+        })
+    }
+
+    /// The payments in the invoice's currency, each with the part that remains for this invoice. Of
+    /// 130, a refund of 10 and a share of 50 for another invoice leave 70.
+    pub fn kept_payments(&self) -> Vec<(&str, u64)> {
+        let (ledger, mut payments) = (&self.ledger, Vec::new());
+        let currency = ledger.bill().map(|bill| bill.currency.as_str());
+        for known @ Charge { charge, .. } in &self.charges {
+            if Some(charge.currency.as_str()) == currency {
+                let moved = ledger.id_of(charge).map_or(0, |id| ledger.moved_from(id));
+                payments.push((charge.reference(), known.kept().saturating_sub(moved)));
             }
+        }
+        for (id, _) in self.unmatched.iter().filter(|(_, why)| !why.is_missing()) {
+            payments.push((id, ledger.kept_of(id).saturating_sub(ledger.moved_from(id))));
         }
         payments.retain(|(_, kept)| *kept > 0);
         payments
     }
 
-    /// What the customer has paid too much by the provider's books, once all debits have arrived.
+    /// Whether the ledger and the provider show the same money for each payment.
+    pub fn has_equal_sides(&self) -> bool {
+        let is_equal = |known: &Charge| {
+            let id = self.ledger.id_of(&known.charge);
+            known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
+        };
+        self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, it)| it.is_missing())
+    }
+
+    /// What the customer has paid too much, once all debits have arrived. The provider's books give
+    /// an upper bound: 30 and 50 for a row of 50 look like 30 too much. The ledger knows whether the
+    /// row may have subtracted the 30, so its sum holds if it has all payments or asks about one.
     pub fn excess(&self) -> Option<Money> {
-        let currency = Currency::new(&self.ledger.bill()?.currency).ok()?;
-        // If an open row counts a doubtful payment, that payment was owed.
-        let has_open_row = self.ledger.has_source && self.ledger.owed() > 0;
-        let is_doubtful = |id: &str| self.ledger.entry(id).is_some_and(|entry| entry.doubtful);
-        let payments = self.standing_payments().into_iter();
-        let payments = payments.filter(|(id, _)| !(has_open_row && is_doubtful(id)));
+        let payments = self.kept_payments().into_iter();
         let paid = payments.fold(0, |sum, (_, kept)| kept.saturating_add(sum));
-        let excess = paid.saturating_sub(self.ledger.owed());
-        (excess > 0).then(|| Money::new(excess, currency))
+        let mut excess = paid.saturating_sub(self.ledger.owed());
+        if let Some(balance) = &self.ledger.balance
+            && (self.has_equal_sides() || balance.entries.iter().any(|entry| entry.doubtful))
+        {
+            excess = excess.min(balance.to_refund_minor.unsigned_abs());
+        }
+        self.ledger.money(excess)
+    }
+
+    /// As [`Finding::advise`]. The invoice's own step gets the words of `billingctl invoice get`.
+    pub fn advise(&self, finding: Finding, step: NextStep) -> Finding {
+        let mut finding = finding.advise(step);
+        if finding.next_step == self.ledger.advice() {
+            finding.advice = Some(self.ledger.sentence.clone());
+        }
+        finding
     }
 
     pub fn finding(&self, kind: FindingKind, references: &[&str], detail: String) -> Finding {
         let references = references.iter().take(REFERENCES_MAX);
-        Finding {
-            kind,
-            invoice_id: self.id.clone(),
-            references: references.map(ToString::to_string).collect(),
-            detail,
-            amount_minor: None,
-            currency: None,
-        }
+        let references = references.map(ToString::to_string).collect();
+        Finding::new(kind, self.id.clone(), references, detail)
     }
 }
 
@@ -271,16 +392,17 @@ pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
 }
 
 impl Payment {
-    /// A payment that only the ledger knows.
-    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Payment {
+    /// A payment that only the ledger knows. None: it counts in the totals of another invoice.
+    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Option<Payment> {
         let (state, paid) = match why {
+            Unmatched::Share => return None,
             Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
             Unmatched::NotFound | Unmatched::OfInvoice(_) => (PaymentState::Missing, None),
         };
-        Payment {
+        Some(Payment {
             paid,
             ..Payment::new(case, reference, state)
-        }
+        })
     }
 
     pub fn of_charge(case: &Case, known: &Charge) -> anyhow::Result<Payment> {

@@ -15,7 +15,7 @@ use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};
-use super::books::Books;
+use super::books::{Books, invoice_of};
 use super::case::{Case, Charge, LedgerSide, Unmatched, names};
 use super::judge::{Action, Judge};
 use super::repair::Repairer;
@@ -181,7 +181,7 @@ struct Comparison<'a> {
 
 impl Comparison<'_> {
     fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = Charge> {
-        self.books.charges_of(id).iter().map(|charge| Charge {
+        self.books.charges_of(id).map(|charge| Charge {
             charge: charge.clone(),
             returns: self.books.returns_of(charge),
         })
@@ -199,7 +199,7 @@ impl Comparison<'_> {
             .join(id, ledger, charges.collect(), objects.to_vec())
             .await?;
         let is_relevant = |case: &Case| {
-            anyhow::Ok(self.describe(case)?.is_in_period() || self.judge.lacks_outcome(case))
+            anyhow::Ok(self.describe(case)?.is_in_period() || self.judge.needs_attention(case))
         };
         if !is_relevant(&case)? {
             return Ok(None);
@@ -266,20 +266,15 @@ impl Comparison<'_> {
             id,
             case,
         };
-        let is_idle = matches!(
-            case.ledger.invoice,
-            v1::GetInvoiceResponse {
-                lease: None,
-                open_attempt: None,
-                ..
-            }
-        );
+        let invoice = &case.ledger.invoice;
+        let is_idle = invoice.lease.is_none() && invoice.open_attempt.is_none();
         let mut repairs = judge.repairs(case);
         let is_record = |action: &Action<'_>| matches!(action, Action::Record(_));
         if !*is_fresh {
             repairs.retain(|repair| is_idle && is_record(&repair.action));
         }
-        let has_tried = !repairs.is_empty();
+        let row_may_state_debt = case.ledger.awaits_debt && case.row.is_some();
+        let has_tried = !repairs.is_empty() || row_may_state_debt;
         let mut changes = repairs.iter().flat_map(|repair| &repair.changes);
         let has_new_payment = changes.any(|change| change.kind == FindingKind::NotPaid);
         for repair in repairs {
@@ -291,7 +286,7 @@ impl Comparison<'_> {
                 }
             }
         }
-        if has_new_payment {
+        if has_new_payment || row_may_state_debt {
             repairer.report_row().await?;
         }
         Ok(has_tried)
@@ -347,6 +342,9 @@ impl Comparison<'_> {
     }
 
     async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<LedgerSide> {
+        if !self.judge.accepts_id(id) {
+            return Ok(LedgerSide::default());
+        }
         match self.client.get_balance(id.as_str(), false).await {
             Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(LedgerSide::default()),
             read => Ok(read
@@ -386,6 +384,12 @@ impl Comparison<'_> {
                 .unwrap_or_default();
             charges.retain(|known| !(is_outside(known) && names(&counted, &known.charge)));
         }
+        let is_share = |it: &Charge| {
+            ledger
+                .id_of(&it.charge)
+                .is_some_and(|id| ledger.is_share(id))
+        };
+        charges.retain(|known| !is_share(known));
         let mut unmatched = Vec::new();
         for reference in &ledger.invoice.charge_references {
             if charges
@@ -394,11 +398,15 @@ impl Comparison<'_> {
             {
                 continue;
             }
-            let why = if let Some(how) = self.paid_elsewhere(id, &ledger, reference) {
+            let why = if ledger.is_share(reference) {
+                Unmatched::Share
+            } else if let Some(how) = self.paid_elsewhere(id, &ledger, reference) {
                 Unmatched::Elsewhere(how)
             } else if let Some(charge) = self.gate.find_charge(reference).await? {
-                match self.recorded.invoice_of(&charge) {
-                    Some(other) if other != *id => Unmatched::OfInvoice(other),
+                // The audit log names a split payment under each invoice that has a share.
+                let is_split_here = charge.invoice.is_none() && ledger.moved_from(reference) > 0;
+                match invoice_of((self.client, self.gate), &charge, self.recorded).await? {
+                    Some(other) if other != *id && !is_split_here => Unmatched::OfInvoice(other),
                     Some(_) | None => {
                         charges.push(self.with_returns(charge).await?);
                         continue;
@@ -488,16 +496,18 @@ impl Comparison<'_> {
             });
         }
         for (reference, why) in &case.unmatched {
-            payments.push(Payment {
+            let payment = Payment::of_ledger(case, reference, why);
+            payments.extend(payment.map(|payment| Payment {
                 recorded_in_period: recorded_in_period(reference),
-                ..Payment::of_ledger(case, reference, why)
-            });
+                ..payment
+            }));
         }
         sums.extend(case.excess().map(|excess| (SumKind::ToRefund, excess)));
         Ok(Compared {
             payments,
             sums,
             findings: self.judge.findings(case),
+            notice: self.judge.notice(case),
             in_flight: case.is_in_flight(),
             ..Compared::default()
         })

@@ -6,6 +6,7 @@ mod books;
 mod case;
 mod compare;
 mod judge;
+mod next_step;
 mod period;
 mod repair;
 pub(crate) mod report;
@@ -26,10 +27,11 @@ use jiff::Timestamp;
 use self::audit::AuditAnchor;
 pub use self::compare::CompareOptions;
 use self::compare::compare;
+pub use self::next_step::NextStep;
 pub use self::period::Period;
 use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};
-use self::rows::{close_objects_without_row, compare_rows, report_closed_rows};
+use self::rows::{compare_rows, fix_rows};
 pub use self::steps::Steps;
 use crate::statement::{self, SigningKey, StatementWriter};
 
@@ -95,6 +97,9 @@ pub async fn reconcile(
         Some(config) => Some(Source::open(config).await?),
         None => None,
     };
+    if let Some(source) = &source {
+        crate::source::registration::check(client, source, options.compare.fix).await?;
+    }
     let account = gate.account();
     let scope = Scope {
         ledger_id: status.ledger_id,
@@ -146,8 +151,7 @@ pub async fn reconcile(
         let findings =
             compare_rows((client, gate, source), paid, options.compare.wait, steps).await?;
         if options.compare.fix {
-            report_closed_rows((client, gate, source), &findings).await?;
-            close_objects_without_row((client, gate, source), &scope.ledger_id, &findings).await?;
+            fix_rows((client, gate, source), &findings).await?;
         }
         add(Compared {
             findings,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{InvoiceId, rule};
-use billing_gate::{Closed, EventError, Gate, ProviderCharge, ProviderReturn};
+use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, rule};
+use billing_gate::{Closed, EventError, Gate, ProviderCharge};
 use billing_source::{Debt, RowState, Source};
 
 use super::case::{Case, Charge};
@@ -71,18 +71,22 @@ impl Repairer<'_> {
                 .await?;
             return Ok(());
         }
-        if let Some(invoice) = self.judge.lost_invoice(self.case, known) {
-            self.adopt(invoice, charge).await?;
-        } else if self.case.ledger.bill().is_none()
-            && !known.is_of_ledger(&self.judge.ledger.ledger_id)
-            && !self.submit_row(charge).await?
-        {
-            self.record_without_invoice(charge).await?;
+        let ledger = &self.case.ledger;
+        if ledger.bill().is_none() && !self.case.is_of_open_attempt(charge) {
+            // Only a debt that is stated after our payment gets a gap in place of a rest to charge.
+            let mut charges = self.case.charges.iter();
+            let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
+            if was_charged || !self.submit_row(charge).await? {
+                self.record_before_debt(known).await?;
+            }
         }
-        self.record_charge(charge, &known.returns).await
+        let (gate, client) = (self.gate, self.client);
+        gate.record_charge(client, self.id, charge, &known.returns)
+            .await?;
+        Ok(())
     }
 
-    /// Tells the ledger which of the new payments the table counts.
+    /// Tells the ledger what the row asks for, and which of the new payments it counts.
     pub async fn report_row(&self) -> anyhow::Result<()> {
         let Some(source) = self.source.filter(|_| self.judge.has_balances()) else {
             return Ok(());
@@ -107,49 +111,21 @@ impl Repairer<'_> {
         Ok(!rows::submit(self.client, source, rows).await?.is_empty())
     }
 
-    async fn record_charge(
-        &self,
-        charge: &ProviderCharge,
-        returns: &[ProviderReturn],
-    ) -> anyhow::Result<()> {
-        let (gate, client) = (self.gate, self.client);
-        gate.record_charge(client, self.id, charge, returns).await?;
-        Ok(())
-    }
-
-    /// The payment comes first, so the invoice is in REVIEW until the last step.
-    async fn adopt(&self, invoice: v1::Invoice, charge: &ProviderCharge) -> anyhow::Result<()> {
-        self.record_charge(charge, &[]).await?;
-        let charged = v1::resolve_charge_request::Charged {
-            reference: charge.reference().to_owned(),
-            amount_minor: invoice.amount_minor,
-            currency: invoice.currency.clone(),
-        };
-        let recorded = self.client.get_invoice(self.id.as_str(), false).await?;
-        if recorded.charge_references != [charge.reference()] || !self.submit(invoice).await? {
-            return Ok(());
+    /// Records a payment that waits for the statement of its debt.
+    async fn record_before_debt(&self, known: &Charge) -> anyhow::Result<()> {
+        let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
+        let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
+        let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
+        let mut awaited = awaited(charge);
+        if self.judge.is_ours(known) {
+            entry.idempotency_key = charge.idempotency_key.as_deref().unwrap_or("").to_owned();
+            // We charged 80, and an open row of 80 has no trace of that. A restored database may
+            // have given the id to the next debt, so a statement by that row must be a REVIEW.
+            if self.case.row.iter().any(|it| it.owed && it.fence.is_none()) {
+                awaited.set_owner(v1::Owner::Api);
+            }
         }
-        let key = charge.idempotency_key.as_deref().unwrap_or_default();
-        let evidence = format!(
-            "this ledger made {} for an invoice that its backup lacks",
-            charge.id
-        );
-        self.client
-            .resolve_charge(self.id.as_str(), key, Some(charged), &evidence)
-            .await?;
-        Ok(())
-    }
-
-    /// False: another client was faster, and its invoice may be another debt.
-    async fn submit(&self, invoice: v1::Invoice) -> Result<bool, Failure> {
-        let answer = self.client.submit_invoices([invoice], |_| {}).await?;
-        Ok(answer.submitted == 1)
-    }
-
-    /// The gate records no payment of another program for an id that the ledger does not know.
-    async fn record_without_invoice(&self, charge: &ProviderCharge) -> anyhow::Result<()> {
-        let (id, kind) = (self.id.as_str(), v1::EntryKind::Payment);
-        let mut entry = v1::RecordEntryRequest::new(id, charge.reference(), kind);
+        entry.awaited = Some(awaited);
         entry.amount_minor = charge.amount_minor.try_into()?;
         entry.currency = charge.currency.to_string();
         entry.at.get_or_insert_default().seconds = charge.created.try_into()?;
@@ -158,14 +134,31 @@ impl Repairer<'_> {
         Ok(())
     }
 
+    /// Cancels the object that the ledger has recorded.
     async fn close_object(&self) -> anyhow::Result<()> {
-        let (ledger, id) = (&self.case.ledger, self.id.as_str());
-        let attempt = (&*self.judge.ledger.ledger_id, ledger.invoice.attempts);
-        close_object((self.client, self.gate), id, attempt, &ledger.object).await
+        let (ledger, invoice) = (&self.case.ledger, self.id);
+        let last_key = IdempotencyKey {
+            ledger: self.judge.ledger.ledger_id.parse()?,
+            number: AttemptNumber::new(ledger.invoice.attempts.max(1).into())?,
+            invoice: invoice.clone(),
+        };
+        // The last number may be that of another program's payment.
+        let mut records = history(self.client, invoice.as_str()).await?.into_iter();
+        let attached =
+            records.rfind(|it| it.what == "object attached" && it.detail == ledger.object);
+        let mut object = v1::ObjectToClose::default();
+        object.invoice_id = invoice.to_string();
+        object.provider_object.clone_from(&ledger.object);
+        object.idempotency_key = attached.map_or(last_key.to_string(), |it| it.idempotency_key);
+        object.account = Some(self.gate.provider_account());
+        if let Closed::NotYet(why) = self.gate.close_object(self.client, &object).await? {
+            tracing::warn!(%invoice, "not fixed: {why}");
+        }
+        Ok(())
     }
 
     /// Gives the running payment to the open attempt, whose next holder looks it up. Without one,
-    /// postpones the invoice.
+    /// holds the invoice, also if its debt is not stated.
     async fn hold(&self, known: &Charge) -> anyhow::Result<()> {
         let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
         let lease = self.acquire().await?;
@@ -176,18 +169,19 @@ impl Repairer<'_> {
                     .await?;
             }
         } else {
-            if let Some(invoice) = self.judge.lost_invoice(self.case, known) {
-                self.submit(invoice).await?;
-            } else if self.case.ledger.bill().is_none() {
-                // Only a submitted invoice can wait.
+            if self.case.ledger.bill().is_none() {
                 self.submit_row(&known.charge).await?;
             }
-            let reason = format!(
+            let mut hold = v1::HoldInvoiceRequest::default();
+            let postpone = hold.postpone.get_or_insert_default();
+            (postpone.invoice_id, postpone.token) = (id.to_owned(), lease.token().0);
+            postpone.retry_in_ms = HOLD_FOR.as_millis().try_into()?;
+            postpone.reason = format!(
                 "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix` records its outcome"
             );
-            client
-                .postpone_invoice(id, lease.token(), &reason, HOLD_FOR)
-                .await?;
+            hold.set_stop_reason(v1::StopReason::PaymentRunning);
+            hold.awaited = Some(awaited(&known.charge));
+            client.hold_invoice(hold).await?;
         }
         lease.release().await?;
         Ok(())
@@ -218,27 +212,10 @@ impl Repairer<'_> {
     }
 }
 
-/// Cancels the object that the ledger has recorded. `attempt`: the ledger's id, and the number of the
-/// invoice's last attempt.
-pub async fn close_object(
-    (client, gate): (&Client, &Gate),
-    invoice: &str,
-    (ledger_id, number): (&str, u32),
-    id: &str,
-) -> anyhow::Result<()> {
-    let mut object = v1::ObjectToClose::default();
-    object.invoice_id = invoice.to_owned();
-    object.provider_object = id.to_owned();
-    // The last number may be that of another program's payment.
-    let mut records = history(client, invoice).await?.into_iter();
-    let attached = records.rfind(|it| it.what == "object attached" && it.detail == id);
-    let last_key = || format!("{ledger_id}.{}.{invoice}", number.max(1));
-    object.idempotency_key = attached.map_or_else(last_key, |it| it.idempotency_key);
-    object.account = Some(gate.provider_account());
-    if let Closed::NotYet(why) = gate.close_object(client, &object).await? {
-        tracing::warn!(%invoice, "not fixed: {why}");
-    }
-    Ok(())
+/// A debt of the customer whom the charge names, from any owner.
+fn awaited(charge: &ProviderCharge) -> v1::Awaited {
+    let customer = charge.customer.as_ref().map_or("", CustomerId::as_str);
+    v1::Awaited::new(v1::Owner::Unspecified, customer)
 }
 
 /// Whether the error may concern only this invoice, so that the others are still repaired.

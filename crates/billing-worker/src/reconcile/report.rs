@@ -11,6 +11,7 @@ use billing_sheets::Totals;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::next_step::NextStep;
 use super::period::Period;
 
 /// The scope of a comparison.
@@ -77,9 +78,39 @@ pub struct Finding {
     pub amount_minor: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub currency: Option<Currency>,
+    /// None: this describes a change by `--fix`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_step: Option<NextStep>,
+    /// The next step in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
 }
 
 impl Finding {
+    pub(super) fn new(
+        kind: FindingKind,
+        invoice_id: Option<InvoiceId>,
+        references: Vec<String>,
+        detail: String,
+    ) -> Finding {
+        Finding {
+            kind,
+            invoice_id,
+            references,
+            detail,
+            amount_minor: None,
+            currency: None,
+            next_step: None,
+            advice: None,
+        }
+    }
+
+    pub(super) fn advise(mut self, step: NextStep) -> Finding {
+        self.advice = Some(step.advice(self.invoice_id.as_ref().map_or("ID", InvoiceId::as_str)));
+        self.next_step = Some(step);
+        self
+    }
+
     pub(super) fn about(self, sum: Money) -> Finding {
         Finding {
             amount_minor: sum.minor.try_into().ok(),
@@ -116,51 +147,35 @@ pub enum FindingKind {
     Returned,
     Payable,
     Running,
-    /// This and the following kinds need `--source`.
+    /// This and the next three kinds need `--source`.
     RowLost,
     ReusedId,
     NotBooked,
     BookedOnly,
+    /// This and the next kind occur only in [`Report::notices`].
+    AwaitsDebt,
+    Gap,
 }
 
 impl FindingKind {
-    /// Says what the operator can do.
     fn heading(self) -> &'static str {
         match self {
-            FindingKind::Twice => {
-                "Charged twice. Refund the excess, or cancel a running payment; --fix records both"
-            }
-            FindingKind::Missing => {
-                "PAID but not charged. Check the provider's key; `billingctl charge strike` removes a payment"
-            }
-            FindingKind::OtherAmount => {
-                "Another amount or currency. Refund the excess, or the whole charge"
-            }
-            FindingKind::NotPaid => {
-                "Charged but not recorded as paid. --fix records proved charges; `billingctl invoice get` explains the rest"
-            }
+            FindingKind::Twice => "Charged twice",
+            FindingKind::Missing => "PAID but not charged",
+            FindingKind::OtherAmount => "Another amount or currency",
+            FindingKind::NotPaid => "Charged but not recorded as paid",
             FindingKind::Unknown => {
                 "Unknown to the ledger. --ignore-unnamed leaves out charges that name no invoice"
             }
-            FindingKind::Returned => {
-                "Refunded or returned. --fix records refunds and lost disputes"
-            }
-            FindingKind::Payable => "A customer can still complete this payment. --fix cancels it",
-            FindingKind::Running => {
-                "Running since before a restore. --fix makes the invoice wait for it"
-            }
-            FindingKind::RowLost => {
-                "Paid, and missing in the database. Restore the row with its id, or refund the payment"
-            }
-            FindingKind::ReusedId => {
-                "The row is not the invoice that was charged. Change it back, or bill what is still owed under a new id"
-            }
-            FindingKind::NotBooked => {
-                "Paid, and not booked in the database. Run a worker with --source and read its log"
-            }
-            FindingKind::BookedOnly => {
-                "Booked in the database without a payment in the ledger. Try --fix; `billingctl invoice paid` records a transfer; else open the row again"
-            }
+            FindingKind::Returned => "Refunded or returned",
+            FindingKind::Payable => "A customer can still complete this payment",
+            FindingKind::Running => "Running since before a restore",
+            FindingKind::RowLost => "Missing in the database",
+            FindingKind::ReusedId => "The row is not the invoice that was charged",
+            FindingKind::NotBooked => "Paid, and not booked in the database",
+            FindingKind::BookedOnly => "Booked in the database without a payment in the ledger",
+            FindingKind::AwaitsDebt => "Waiting for their debts. Nothing is charged until then",
+            FindingKind::Gap => "Gaps after a restore. They are never charged",
         }
     }
 }
@@ -224,6 +239,7 @@ impl Payment {
 pub struct Compared {
     pub payments: Vec<Payment>,
     pub findings: Vec<Finding>,
+    pub notice: Option<Finding>,
     pub sums: Vec<(SumKind, Money)>,
     /// What `--fix` has changed.
     pub fixed: Vec<Finding>,
@@ -382,6 +398,8 @@ pub struct Report {
     #[serde(flatten)]
     pub summary: Summary,
     pub findings: Vec<Finding>,
+    /// Awaited debts and gaps. They are no differences.
+    pub notices: Vec<Finding>,
     /// What `--fix` has changed, each with the kind of difference that it has removed.
     pub fixes: Vec<Finding>,
     pub statement_hash: Option<String>,
@@ -400,6 +418,7 @@ impl Report {
             scope,
             summary: Summary::default(),
             findings: Vec::new(),
+            notices: Vec::new(),
             fixes: Vec::new(),
             statement_hash: None,
             totals: BTreeMap::new(),
@@ -453,11 +472,13 @@ impl Report {
                 | FindingKind::ReusedId
                 | FindingKind::NotBooked
                 | FindingKind::BookedOnly => summary.rows_differ.get_or_insert_default(),
+                FindingKind::AwaitsDebt | FindingKind::Gap => continue,
             } += 1;
         }
         summary.fixed += compared.fixed.len() as u64;
         summary.in_flight += u64::from(compared.in_flight);
         self.findings.extend(compared.findings);
+        self.notices.extend(compared.notice);
         self.fixes.extend(compared.fixed);
     }
 
@@ -472,11 +493,12 @@ impl Report {
 
 impl Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kinds: BTreeSet<_> = self.findings.iter().map(|finding| finding.kind).collect();
-        for kind in kinds {
+        let listed = || self.findings.iter().chain(&self.notices);
+        for kind in BTreeSet::from_iter(listed().map(|finding| finding.kind)) {
             writeln!(f, "{}:", kind.heading())?;
-            for finding in self.findings.iter().filter(|finding| finding.kind == kind) {
-                writeln!(f, "  {finding}")?;
+            for finding in listed().filter(|finding| finding.kind == kind) {
+                let advice = finding.advice.as_deref().unwrap_or_default();
+                writeln!(f, "  {finding}\n    next: {advice}")?;
             }
             writeln!(f)?;
         }

@@ -1,0 +1,240 @@
+//! Decides what `--fix` changes about one invoice. Does no I/O, and derives no debt from a payment.
+
+use std::time::Duration;
+
+use billing_client::v1::{EntryKind, InvoiceStatus, StopReason};
+use billing_core::{CustomerId, ObjectId, rule};
+use billing_gate::{ChargeState, ReturnKind, listed_ids};
+use billing_source::RowState;
+
+use super::Judge;
+use crate::reconcile::case::{Case, Charge};
+use crate::reconcile::report::{Finding, FindingKind};
+
+/// Begins the reason of a hold. Release 3 has stored these words and no [`StopReason`].
+pub const HOLD_REASON: &str = "a payment from before the restore is still running";
+/// The longest wait that the ledger accepts. A run in its second half renews it.
+pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
+
+/// One step of `--fix`.
+pub enum Action<'a> {
+    /// Records the payment with its refunds and lost disputes.
+    Record(&'a Charge),
+    /// Cancels the object that the ledger has recorded.
+    CloseObject,
+    CancelStray(&'a ObjectId),
+    /// Keeps workers from charging the invoice while this payment runs.
+    Hold(&'a Charge),
+    EndHold,
+}
+
+/// A step, and each thing that it changes.
+pub struct Repair<'a> {
+    pub action: Action<'a>,
+    pub changes: Vec<Finding>,
+}
+
+impl Judge {
+    /// All that `--fix` has to do, in order.
+    pub fn repairs<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
+        use FindingKind::{Payable, Running};
+        let mut repairs = self.payments_to_record(case);
+        let mut add = |action, kind, references: &[&str], what: &str| {
+            let changes = vec![case.finding(kind, references, what.to_owned())];
+            repairs.push(Repair { action, changes });
+        };
+        if let Some(id) = self.outdated_object(case) {
+            add(Action::CloseObject, Payable, &[id], "cancelled its object");
+        }
+        for id in self.stray_objects(case) {
+            let what = "cancelled an object that the ledger had not recorded";
+            add(Action::CancelStray(id), Payable, &[id.as_str()], what);
+        }
+        if let Some(debit) = self.debit_to_hold(case) {
+            let (id, what) = (debit.charge.reference(), "it waits for a running payment");
+            add(Action::Hold(debit), Running, &[id], what);
+        }
+        if self.is_held_for_nothing(case) {
+            let what = "ended its wait, because the running payment has failed";
+            add(Action::EndHold, Running, &[], what);
+        }
+        repairs
+    }
+
+    pub(super) fn payments_to_record<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
+        let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
+        if case.ledger.bill().is_none() {
+            // A deposit of 30, then our 50. If 80 is stated between the two, 50 must not be due.
+            payments.sort_by_key(|known| !self.is_ours(known));
+        }
+        let repairs = payments.into_iter().map(|known| Repair {
+            action: Action::Record(known),
+            changes: self.entries_to_change(case, known),
+        });
+        repairs.filter(|it| !it.changes.is_empty()).collect()
+    }
+
+    /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
+    fn pays(&self, case: &Case, known: &Charge) -> bool {
+        let (charge, ledger) = (&known.charge, &case.ledger);
+        if known.is_pending() || ledger.has_struck(charge) || !charge.has_certain_unit() {
+            return false;
+        }
+        let fits_invoice = match ledger.bill() {
+            Some(bill) => known.may_be_of(&bill.customer_id),
+            None => self.pays_unstated_debt(case, known) && rule!(RestoreAdoptsUnknownInvoices),
+        };
+        let fits = fits_invoice && self.fits_mode(case, known);
+        if self.has_balances() {
+            fits || ledger.counts(charge)
+        } else {
+            fits && is_whole_payment(case, known)
+        }
+    }
+
+    /// A rehearsal leaves a test charge of 80 with the invoice's id. It must not pay the real 80.
+    fn fits_mode(&self, case: &Case, known: &Charge) -> bool {
+        let has_ours = case.charges.iter().any(|it| self.is_ours(it));
+        let is_test_invoice = match &case.ledger.invoice.last_terms {
+            Some(terms) => !terms.live,
+            None => !self.ledger.live && (has_ours || self.ledger.has_test_attempts),
+        };
+        let is_of_other_ledger = !self.is_ours(known) && known.charge.idempotency_key.is_some();
+        self.live || (is_test_invoice && !is_of_other_ledger)
+    }
+
+    /// Whether to keep a payment for an invoice that the ledger lacks. The account may also have
+    /// sales that never become invoices of this ledger.
+    fn pays_unstated_debt(&self, case: &Case, known: &Charge) -> bool {
+        let Some(id) = case.id.as_ref().filter(|id| self.accepts_id(id)) else {
+            return false;
+        };
+        // Our charge of 50 proves the invoice, so the customer's deposit of 30 belongs to it too.
+        if let Some(ours) = case.charges.iter().find(|it| self.is_ours(it)) {
+            let payer = ours.charge.customer.as_ref().map(CustomerId::as_str);
+            return self.is_ours(known) || payer.is_none_or(|payer| known.may_be_of(payer));
+        }
+        let may_be_stated = match &case.row {
+            Some(row) => row.owed || row.state == RowState::Missing,
+            // If 130 waited for an invoice `a,b`, both `a` and `b` would be charged again.
+            None => listed_ids(id.as_str()).is_empty(),
+        };
+        let may_be_lost = self.lost_since.is_some_and(|it| it <= known.charge.created);
+        case.ledger.awaits_debt || (may_be_lost && may_be_stated)
+    }
+
+    /// What recording the charge would add to the ledger, or strike.
+    fn entries_to_change(&self, case: &Case, known: &Charge) -> Vec<Finding> {
+        use FindingKind::{NotPaid, Returned};
+        let mut changes = Vec::new();
+        let mut add = |kind, id: &str, what: &str, amount| {
+            let money = known.money(amount);
+            let change = case.finding(kind, &[id], format!("{what} of {money}"));
+            changes.push(change.about(money));
+        };
+        let (charge, ledger) = (&known.charge, &case.ledger);
+        // An older worker has recorded our payment as an unexpected one, which is a REVIEW.
+        let must_await_debt = self.can_await_debts()
+            && self.is_ours(known)
+            && ledger.is_closed()
+            && !(ledger.bill().is_some() || ledger.awaits_debt);
+        if !ledger.counts(charge) || must_await_debt {
+            let what = "recorded a payment";
+            add(NotPaid, charge.reference(), what, charge.amount_minor);
+        }
+        for returned in case.unrecorded_returns(known) {
+            let what = match returned.kind {
+                ReturnKind::Refund => "recorded a refund",
+                _ => "recorded a lost dispute",
+            };
+            add(Returned, returned.id.as_str(), what, returned.amount_minor);
+        }
+        for entry in case.void_returns(known) {
+            let (id, amount) = (&entry.entry_id, entry.amount_minor.unsigned_abs());
+            if entry.kind() == EntryKind::Refund {
+                add(Returned, id, "struck a failed refund", amount);
+            } else if known.returns.iter().any(|it| it.id.as_str() == id) {
+                add(Returned, id, "struck a won dispute", amount);
+            }
+        }
+        changes
+    }
+
+    /// The recorded object, if it is unpaid and must not be paid any more.
+    pub(super) fn outdated_object<'a>(&self, case: &'a Case) -> Option<&'a str> {
+        let (ledger, id) = (&case.ledger, case.ledger.object.as_str());
+        let is_payable = case.objects.iter().any(|open| open.id.as_str() == id);
+        // The lost log has gone on with another object, whose debit is running.
+        let is_replaced =
+            ledger.invoice.open_attempt.is_some() && self.debit_to_hold(case).is_some();
+        let is_outdated =
+            ledger.closing_object || (ledger.is_closed() && is_payable) || is_replaced;
+        let mut terms = ledger.invoice.last_terms.iter();
+        let is_in_mode = terms.all(|terms| terms.live == self.live);
+        (is_outdated && is_in_mode && !id.is_empty() && !case.has_charge(id)).then_some(id)
+    }
+
+    /// The unpaid objects with this ledger's key that it has not recorded.
+    pub(super) fn stray_objects<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a ObjectId> {
+        let (ledger, invoice) = (&case.ledger, &case.ledger.invoice);
+        // A worker may be about to record the object of its attempt.
+        let is_busy = invoice.lease.is_some()
+            || (invoice.open_attempt.is_some() && self.ledger.charges_allowed);
+        (case.objects.iter())
+            .filter(move |open| open.key.is_some() && !is_busy && ledger.shows_object())
+            .map(|open| &open.id)
+            .filter(move |id| id.as_str() != ledger.object && !case.has_charge(id.as_str()))
+    }
+
+    /// A running debit that this ledger has begun, and that a restore has lost.
+    fn lost_debit<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
+        let mut running = case.charges.iter().filter(|it| it.is_pending());
+        running.find(|it| self.is_ours(it) && !case.is_expected(&it.charge))
+    }
+
+    /// A lost debit of 80 is running. Without a hold, a worker would take another 80.
+    pub(super) fn debit_to_hold<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
+        let ledger = &case.ledger;
+        // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
+        let can_be_held =
+            self.can_await_debts() || ledger.bill().is_some() || case.row.iter().all(|it| it.owed);
+        let needs_hold = ledger.may_be_charged() && hold_left(case) <= HOLD_FOR / 2;
+        self.lost_debit(case)
+            .filter(|_| needs_hold && can_be_held && ledger.shows_object())
+    }
+
+    /// Whether the debit has failed, and no other payment has taken its place.
+    fn is_held_for_nothing(&self, case: &Case) -> bool {
+        let is_unrecorded = |it: &Charge| it.kept() > 0 && !case.ledger.counts(&it.charge);
+        !hold_left(case).is_zero()
+            && case.ledger.may_be_charged()
+            && self.lost_debit(case).is_none()
+            && !case.charges.iter().any(is_unrecorded)
+    }
+}
+
+/// Zero: the invoice is not held for a running payment.
+fn hold_left(case: &Case) -> Duration {
+    let invoice = &case.ledger.invoice;
+    let is_held = match case.ledger.stop_reason {
+        StopReason::Unspecified => invoice.reason.starts_with(HOLD_REASON),
+        reason => reason == StopReason::PaymentRunning,
+    };
+    let left_ms = is_held.then_some(invoice.next_attempt_in_ms);
+    Duration::from_millis(left_ms.unwrap_or(0))
+}
+
+/// A ledger without balances can record only one payment of 80 for an open invoice of 80.
+fn is_whole_payment(case: &Case, known: &Charge) -> bool {
+    let (charge, ledger) = (&known.charge, &case.ledger);
+    let pays = ledger.bill().is_some_and(|bill| {
+        (bill.amount_minor.unsigned_abs(), bill.currency.as_str())
+            == (charge.amount_minor, charge.currency.as_str())
+    });
+    pays && known.returns.is_empty()
+        && charge.state == ChargeState::Succeeded
+        && case.kept_payments().len() == 1
+        && ledger.invoice.charge_references.is_empty()
+        && ledger.status() != InvoiceStatus::Cancelled
+        && (ledger.invoice.open_attempt.is_none() || case.is_of_open_attempt(charge))
+}

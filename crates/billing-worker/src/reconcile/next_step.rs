@@ -1,0 +1,89 @@
+//! What an operator does about a finding or an obstacle. Every sentence of advice is made here.
+
+use std::time::Duration;
+
+use billing_client::v1;
+use billing_explain::json::Json;
+use billing_explain::text::quoted;
+use serde::{Serialize, Serializer};
+
+/// What to do next. In JSON, `action` names the variant.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum NextStep {
+    /// The invoice's own step. Only this one can ask for a refund.
+    Ledger {
+        #[serde(serialize_with = "ledger_step")]
+        step: v1::NextStep,
+        /// Empty: the debt is not stated.
+        currency: String,
+    },
+    /// Run `reconcile --fix`.
+    Fix,
+    /// Change nothing until a running payment or an open dispute has ended.
+    Wait,
+    /// Strike an entry that the provider does not show.
+    Strike { entry_id: String },
+    /// Find out which debt this payment is for.
+    IdentifyPayment { payment: String },
+    /// Repeat the changes of the invoice that a restore has lost.
+    RepeatCorrection,
+    /// Compare the invoice's entries with the provider's records.
+    Explain,
+    /// Bring back the row that the database has lost.
+    RestoreRow,
+    /// Make the row show the invoice that was charged.
+    CorrectRow,
+    /// Let a worker write the result to the row.
+    RunWorker,
+    /// Book the payment in the application.
+    BookPayment,
+    /// Open the row again, unless other money has paid it.
+    ReopenRow,
+    /// Cancel the invoice, if its row was deleted on purpose.
+    CancelInvoice,
+    /// Run `recover` again after this many seconds.
+    RecoverAgain { in_s: u64 },
+    /// Take the steps of the findings, then run `recover` again.
+    FollowFindings,
+    /// Check that the provider's key is that of the workers.
+    CheckKey,
+}
+
+impl NextStep {
+    /// The step in words. The steps of obstacles ignore `invoice_id`.
+    pub fn advice(&self, invoice_id: &str) -> String {
+        let id = quoted(invoice_id);
+        match self {
+            NextStep::Ledger { step, currency } => billing_explain::advice(invoice_id, currency, step),
+            NextStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
+            NextStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
+            NextStep::Strike { entry_id } => format!(
+                "check that the key belongs to the right account. If it does: billingctl charge strike {id} --reference {} --evidence TEXT",
+                quoted(entry_id)
+            ),
+            NextStep::IdentifyPayment { payment } => format!(
+                "find out which debt {payment} pays. If billingd collects that debt, record the payment with `billingctl invoice paid` before it is charged"
+            ),
+            NextStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
+            NextStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
+            NextStep::RestoreRow => "restore the row with its id".to_owned(),
+            NextStep::CorrectRow => "change the row back to the invoice that was charged".to_owned(),
+            NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
+            NextStep::BookPayment => "book the payment in the application".to_owned(),
+            NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
+            NextStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
+            NextStep::RecoverAgain { in_s } => {
+                let wait = humantime::format_duration(Duration::from_secs(*in_s));
+                format!("run this command again in {wait}")
+            }
+            NextStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
+            NextStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
+        }
+    }
+}
+
+fn ledger_step<S: Serializer>(step: &v1::NextStep, serializer: S) -> Result<S::Ok, S::Error> {
+    Json::from(step.clone()).serialize(serializer)
+}
