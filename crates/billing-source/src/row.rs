@@ -209,6 +209,19 @@ impl Row {
         }
     }
 
+    /// Stands for an id that `Source::rows` has left out.
+    pub fn missing(id: &str) -> Row {
+        Row {
+            state: RowState::Missing,
+            ..Row::not_owed(id.to_owned())
+        }
+    }
+
+    /// Whether neither the application nor billingd's tables have the id.
+    pub fn has_no_trace(&self) -> bool {
+        self.state == RowState::Missing && self.fence.is_none()
+    }
+
     /// Whether the debt may still stand although the row does not ask for it, as after `on_failed`
     /// or with a broken join.
     pub fn is_hidden(&self) -> bool {
@@ -290,6 +303,11 @@ pub(crate) fn amount_text(minor: u64, unit: Unit, currency: Currency) -> String 
 }
 
 impl Debt {
+    /// The amount, in the type of the ledger's sums.
+    pub fn minor(&self) -> i64 {
+        self.amount.get().cast_signed()
+    }
+
     /// Whether only the amounts may differ.
     pub fn is_like(&self, other: &Debt) -> bool {
         self.customer == other.customer && self.currency == other.currency

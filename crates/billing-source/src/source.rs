@@ -5,10 +5,10 @@ use std::path::Path;
 use billing_core::FencingToken;
 
 use crate::columns::ResultColumns;
-use crate::config::Config;
+use crate::config::{Config, Location};
 use crate::doubts::Reviewer;
 use crate::error::Error;
-use crate::layout::{Layout, Written};
+use crate::layout::{Layout, Written, json};
 use crate::queries::Queries;
 use crate::result::InvoiceResult;
 use crate::row::Row;
@@ -72,6 +72,23 @@ impl Source {
     /// the ids. It depends on no path, host or database, so it outlasts a move and a restore.
     pub fn source_name(&self) -> &str {
         &self.source_name
+    }
+
+    /// Where the database is.
+    pub fn place(&self) -> String {
+        match self.config.location() {
+            // The folder differs between two runs of one seed.
+            Location::Simulated(path, _) => format!("{:?}", path.file_name()),
+            _ => self.layout.database().identity(),
+        }
+    }
+
+    /// A text that differs between two files which take other rows from one database.
+    pub fn selection(&self) -> String {
+        match &self.config {
+            Config::Columns(it) => json(&(&it.schema, &it.table, &it.status.open)),
+            Config::Queries(it) => Vec::from_iter(it.owed.split_whitespace()).join(" "),
+        }
     }
 
     /// A text that changes with the database, and with all that decides what is charged or written.

@@ -15,3 +15,11 @@ VALUES
   ('S-5', 'Alder', 1, 'Return', -40, -50, -50, 'Oak Works'),
   ('S-6', 'Alder', 2, 'Cancelled', 480, 600, 600, 'Oak Works'),
   ('S-7', 'Alder', 1, 'Unpaid', 560, 700, 700, 'Elm Trading');
+
+CREATE TABLE `tabPayment Entry` (name varchar(140) PRIMARY KEY, docstatus smallint,
+  reference_no varchar(140));
+CREATE TABLE `tabPayment Entry Reference` (parent varchar(140), reference_doctype varchar(140),
+  reference_name varchar(140));
+INSERT INTO `tabPayment Entry` VALUES ('P-1', 1, 'pi_deposit'), ('P-2', 2, 'pi_cancelled');
+INSERT INTO `tabPayment Entry Reference` VALUES
+  ('P-1', 'Sales Invoice', 'S-2'), ('P-2', 'Sales Invoice', 'S-2');

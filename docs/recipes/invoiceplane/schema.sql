@@ -26,7 +26,8 @@ INSERT INTO ip_invoice_amounts
 VALUES
   (1, '1', 100, 0, 100), (2, '1', 200, 150, 50), (3, '1', 300, 0, 300), (4, '1', 400, 400, 0),
   (5, '1', 500, 0, 500), (6, '-1', -500, 0, -500), (7, '1', 700, 0, 700);
-INSERT INTO ip_payments VALUES (1, 2, '2024-01-05', 150, ''), (2, 4, '2024-01-05', 400, '');
+INSERT INTO ip_payments VALUES
+  (1, 2, '2024-01-05', 150, 'payment intent ID: pi_deposit'), (2, 4, '2024-01-05', 400, '');
 
 -- InvoicePlane creates MyISAM tables, which have no transactions. Run this on your database, too.
 ALTER TABLE ip_settings ENGINE = InnoDB;

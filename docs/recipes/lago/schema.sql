@@ -7,7 +7,7 @@ CREATE TABLE invoices (id int PRIMARY KEY, organization_id int, customer_id int,
 CREATE TABLE payments (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), organization_id int,
   payable_type varchar DEFAULT 'Invoice', payable_id int, amount_cents bigint,
   amount_currency varchar, payment_type varchar, reference varchar, status varchar,
-  payable_payment_status varchar, created_at timestamp);
+  payable_payment_status varchar, provider_payment_id varchar, created_at timestamp);
 
 INSERT INTO invoices VALUES
   (1, 1, 1, 1, 0, 10000, 0, false, NULL),
@@ -17,6 +17,8 @@ INSERT INTO invoices VALUES
   (5, 1, 1, 1, 1, 50000, 50000, false, NULL),
   (6, 2, 2, 1, 0, 60000, 0, false, NULL),
   (7, 1, 1, 1, 0, 70000, 0, true, NULL);
-INSERT INTO payments (organization_id, payable_id, amount_cents, payable_payment_status) VALUES
-  (1, 2, 15000, 'succeeded'),
-  (1, 5, 50000, 'succeeded');
+INSERT INTO payments
+  (organization_id, payable_id, amount_cents, payable_payment_status, provider_payment_id)
+VALUES
+  (1, 2, 15000, 'succeeded', 'pi_deposit'),
+  (1, 5, 50000, 'succeeded', 'pi_whole');

@@ -5,7 +5,7 @@ CREATE TABLE res_currency (id int PRIMARY KEY, name varchar);
 CREATE TABLE account_move (id int PRIMARY KEY, move_type varchar, state varchar,
   payment_state varchar, amount_total numeric, amount_residual numeric,
   currency_id int REFERENCES res_currency, company_id int, partner_id int DEFAULT 7,
-  invoice_date_due date DEFAULT '2024-01-01',
+  invoice_date_due date DEFAULT '2024-01-01', ref varchar,
   payment_reference varchar DEFAULT 'quote this on your transfer');
 
 INSERT INTO res_currency VALUES (1, 'EUR'), (2, 'USD');
@@ -19,3 +19,14 @@ INSERT INTO account_move VALUES
   (7, 'in_invoice', 'posted', 'not_paid', 700, 700, 1, 1),
   (8, 'out_invoice', 'posted', 'not_paid', 800, 800, 2, 1),
   (9, 'out_invoice', 'posted', 'not_paid', 900, 900, 1, 2);
+
+-- Entry 10 is the payment of 150.00 on invoice 2.
+CREATE TABLE account_move_line (id int PRIMARY KEY, move_id int);
+CREATE TABLE account_partial_reconcile (debit_move_id int, credit_move_id int);
+CREATE TABLE account_payment (id int PRIMARY KEY, move_id int);
+CREATE TABLE payment_transaction (payment_id int, provider_reference varchar);
+INSERT INTO account_move (id, move_type, state) VALUES (10, 'entry', 'posted');
+INSERT INTO account_move_line VALUES (21, 2), (101, 10);
+INSERT INTO account_partial_reconcile VALUES (21, 101);
+INSERT INTO account_payment VALUES (1, 10);
+INSERT INTO payment_transaction VALUES (1, 'pi_deposit');

@@ -123,59 +123,6 @@ impl Billing<'_> {
 }
 
 #[tokio::test]
-async fn a_row_that_changes_between_attempts_leaves_nothing_payable_and_pays_the_rest() -> Result<()>
-{
-    for config in [None, Some(COLUMNS)] {
-        let shop = Shop::sqlite()?;
-        open_shop(
-            &shop,
-            &[
-                CHALLENGED, CHALLENGED, DECLINED, DECLINED, DECLINED, DECLINED,
-            ],
-        )
-        .await?;
-        config.map(|text| shop.write_config(text)).transpose()?;
-        let billing = Billing::start(&shop).await?;
-        billing.charge_all(0, &["declined=6"]).await?;
-        assert_eq!(billing.payable().await?, "1 2 3 4 5 6");
-        shop.sql(
-            "UPDATE invoices SET status = 'void' WHERE id IN (1, 6);
-            DELETE FROM invoices WHERE id IN (2, 3);
-            UPDATE invoices SET cents = 5000 WHERE id = 4;
-            UPDATE invoices SET cents = 9000 WHERE id = 5;
-            UPDATE invoices SET card = 'pm_card_visa'",
-        )
-        .await?;
-        billing
-            .charge_all(1, &["row \"5\": the row says 90.00 EUR"])
-            .await?;
-        assert_eq!(billing.payable().await?, "5");
-        assert_eq!(
-            billing.statuses("1 2 3 4").await?,
-            "Cancelled Cancelled Cancelled Pending"
-        );
-
-        // Neither a row that was lowered nor one that was void may ask for more than before.
-        shop.sql("UPDATE invoices SET cents = 6000 WHERE id = 4;\nUPDATE invoices SET status = 'open', cents = 8001 WHERE id = 6").await?;
-        billing.operator("invoice retry 4").await?;
-        billing.operator("invoice retry 5").await?;
-        billing
-            .charge_all(1, &["row \"4\"", "row \"5\"", "row \"6\""])
-            .await?;
-        assert_eq!(billing.charges().await?, "");
-
-        shop.sql("UPDATE invoices SET cents = 5000, status = 'open' WHERE id IN (1, 4, 6)")
-            .await?;
-        billing.operator("invoice retry 4").await?;
-        billing.charge_all(1, &["row \"5\""]).await?;
-        assert_eq!(billing.statuses("1").await?, "Failed");
-        assert_eq!(billing.charges().await?, "4:5000 6:5000");
-        assert_eq!(shop.count("cents = 0 OR status = 'paid'").await?, 2);
-    }
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<()> {
     for state in ["state = ", "# state = "] {
         let shop = Shop::sqlite()?;
@@ -200,8 +147,8 @@ async fn a_payment_on_the_shops_page_ends_paid_in_either_order() -> Result<()> {
     shop.edit_mapping("payments = ", "# payments = ")?;
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &["declined=5"]).await?;
-    // Invoice 3 is paid in two parts, and 4 and 5 twice. The payments of 4 are older than its
-    // submission, so its amount may already have counted one of them.
+    // Invoice 3 is paid in two parts, and 4 and 5 twice. The payments of 3 and 4 are older than
+    // the closing, so the last open amount may already have counted one of them.
     billing
         .record("1", EntryKind::Payment, "pi_1", 8000)
         .await?;
@@ -233,7 +180,7 @@ async fn a_payment_on_the_shops_page_ends_paid_in_either_order() -> Result<()> {
     billing.charge_all(0, &[]).await?;
     assert_eq!(
         billing.statuses("1 2 3 4 5").await?,
-        "Paid Paid Paid Review Review+8000"
+        "Paid Paid Review Review Review+8000"
     );
     assert_eq!(
         (billing.payable().await?, billing.charges().await?),
@@ -244,9 +191,10 @@ async fn a_payment_on_the_shops_page_ends_paid_in_either_order() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_review_of_a_part_payment_ends_when_the_table_lists_it() -> Result<()> {
+async fn an_operator_answers_for_a_table_that_lists_no_payments() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
+    shop.edit_mapping("payments = ", "# payments = ")?;
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &["declined=1"]).await?;
     billing
@@ -259,6 +207,12 @@ async fn the_review_of_a_part_payment_ends_when_the_table_lists_it() -> Result<(
         INSERT INTO journal VALUES (1, 3000, 'pi_part', NULL)",
     )
     .await?;
+    let mistyped = ["source", "counted", "1", "--reference", "pi_other"];
+    let refused = billing.cluster.billingctl(&mistyped).await?;
+    assert!(refused.stderr.contains("which the REVIEW asks about"));
+    billing
+        .operator("source counted 1 --reference pi_part")
+        .await?;
     billing.charge_all(0, &[]).await?;
     // The wait after the decline goes on.
     assert_eq!(billing.statuses("1").await?, "Pending");
@@ -381,7 +335,7 @@ async fn a_worker_gets_neither_the_rows_of_a_table_it_lacks_nor_an_attempt_of_an
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED; 3]).await?;
     let billing = Billing::start(&shop).await?;
-    // As an earlier release submits rows, and leaves them after a decline.
+    // A file has submitted two of the rows.
     billing
         .cluster
         .submit(["1", "2"].map(|id| invoice(id, "ana", 8000)))
@@ -417,27 +371,51 @@ async fn a_worker_gets_neither_the_rows_of_a_table_it_lacks_nor_an_attempt_of_an
 }
 
 #[tokio::test]
-async fn a_worker_cancels_no_invoice_of_another_table_or_database() -> Result<()> {
+async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone() -> Result<()> {
     let shop = Shop::sqlite()?;
-    open_shop(&shop, &[DECLINED]).await?;
+    open_shop(&shop, &["pm_card_visa", DECLINED, "pm_card_visa", DECLINED]).await?;
     let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["declined=1"]).await?;
-    billing.operator("invoice retry 1").await?;
-    shop.sql("CREATE TABLE fees AS SELECT * FROM invoices WHERE false")
-        .await?;
-    let fees = QUERIES.replace("invoices", "fees");
-    shop.write_queries(&fees)?;
-    billing.charge_all(0, &["postponed=0"]).await?;
+    // Each seller has a state file of its own.
+    let run = async |seller: &str, keys: &str, rows: &str, code, words: &str| {
+        let queries = QUERIES.replace("cents > 0", &format!("cents > 0 AND {rows}"));
+        shop.write_queries(&format!("{keys}\n{queries}"))?;
+        let flags = format!("--source billing.toml --yes --until-empty --source-state {seller}");
+        billing.worker(&flags)?.expect_exit(code, &[words]).await
+    };
+    run("oak", "", "id < 3", 0, "charged=1 ").await?;
+    std::fs::copy(
+        shop.folder.path().join("oak"),
+        shop.folder.path().join("elm"),
+    )?;
+    run("elm", "", "id > 2", 1, "Set `name`").await?;
+    run("elm", "name = 'elm'", "id > 2", 0, "charged=1 ").await?;
+    // An edited query keeps its name, and a renamed source its invoices.
+    run("oak", "", "id <= 2", 0, "charged=0 ").await?;
+    run("elm", "name = 'ash'", "id > 2", 1, "`former_name`").await?;
+    run(
+        "elm",
+        "name = 'ash'\nformer_name = 'elm'",
+        "id > 2",
+        0,
+        "charged=0 ",
+    )
+    .await?;
+    assert_eq!(billing.balance("4").await?.source, "ash");
+    assert_eq!(
+        billing.statuses("1 2 3 4").await?,
+        "Paid Pending Paid Pending"
+    );
 
+    // Another database has a row 1 of the same customer and amount.
     let other = Shop::sqlite()?;
-    open_shop(&other, &[]).await?;
+    open_shop(&other, &["pm_card_visa"]).await?;
     let url = format!("sqlite = '{}'", other.url);
     shop.write_config(&COLUMNS.replace("url_env = \"DATABASE_URL\"", &url))?;
-    billing
-        .charge_all(1, &["the table has no such row"])
-        .await?;
-    assert_eq!(billing.statuses("1").await?, "Pending");
-    assert_eq!(billing.payable().await?, "1");
+    billing.charge_all(1, &["Set `name`"]).await?;
+    shop.edit_mapping("version = 1", "version = 1\nname = 'other'")?;
+    billing.charge_all(1, &["comes from the source"]).await?;
+    assert_eq!(other.count("status = 'open'").await?, 1);
+    assert_eq!(billing.payable().await?, "2 4");
     Ok(())
 }
 

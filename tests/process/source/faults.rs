@@ -361,7 +361,7 @@ async fn a_return_that_nothing_takes_back_stays_a_finding(shop: Shop) -> Result<
     billing.charge_all(1, &["has taken nothing back"]).await?;
     billing
         .worker(RECONCILE)?
-        .expect_exit(1, &["the row is paid, but pi_"])
+        .expect_exit(1, &["but a payment went back"])
         .await
 }
 
@@ -605,9 +605,10 @@ async fn a_restore_under_another_name_is_noticed() -> Result<()> {
             .join("billing.toml")
             .display()
             .to_string();
-        shop.write_config(
-            &QUERIES.replace("url_env = \"DATABASE_URL\"", &format!("sqlite = '{url}'")),
-        )?;
+        shop.write_config(&QUERIES.replace(
+            "url_env = \"DATABASE_URL\"",
+            &format!("sqlite = '{url}'\nname = 'invoices'"),
+        ))?;
         let flags = ["--source", &file, "--yes", "--until-empty"];
         provider
             .worker("worker", &cluster.endpoints(), &flags)?

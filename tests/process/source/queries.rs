@@ -10,7 +10,6 @@ use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
 on_all_databases!(
     a_view_of_sums_is_charged_and_hostile_text_stays_text,
     only_the_one_row_of_an_id_is_charged_and_only_once,
-    a_lowered_row_is_charged_and_a_missing_row_resumes,
     each_event_runs_once_through_kills_and_a_lost_state_file,
     the_statements_of_an_event_commit_together,
     a_payment_that_the_shop_has_booked_is_not_booked_again,
@@ -145,8 +144,8 @@ async fn a_view_of_sums_is_charged_and_hostile_text_stays_text(shop: Shop) -> Re
         CREATE VIEW balances AS SELECT id, customer, due, sum(items.cents)
                 - (SELECT coalesce(sum(cents), 0) FROM journal WHERE bill_id = id) AS cents
             FROM bills JOIN items ON items.bill_id = id GROUP BY id, customer, due;
-        INSERT INTO bills VALUES ('later', 'ana', '2999-01-01'), ('two words', 'ana', NULL);
-        INSERT INTO items VALUES ('later', 100), ('two words', 100)"
+        INSERT INTO bills VALUES ('later', 'ana', '2999-01-01'), ('padded ', 'ana', NULL);
+        INSERT INTO items VALUES ('later', 100), ('padded ', 100)"
     ))
     .await?;
     for (index, text) in TEXTS.iter().enumerate() {
@@ -165,10 +164,10 @@ async fn a_view_of_sums_is_charged_and_hostile_text_stays_text(shop: Shop) -> Re
         on_paid = ["INSERT INTO journal VALUES (:id, :customer, :amount, ':id?$1', :paid_at)"]"#,
     )?;
     shop.source(&["check"])?
-        .expect(1, &["11 due, 110.55 EUR", "two words"])?;
+        .expect(1, &["11 due, 110.55 EUR", "padded "])?;
 
     let billing = Billing::start(&shop).await?;
-    billing.charge_all(1, &["row \"two words\""]).await?;
+    billing.charge_all(1, &["row \"padded \""]).await?;
     let owed = || TEXTS.iter().zip(1000..);
     assert_eq!(
         sorted(billing.charges().await?.split(' ')),
@@ -216,53 +215,6 @@ async fn only_the_one_row_of_an_id_is_charged_and_only_once(shop: Shop) -> Resul
     let results =
         "SELECT concat(invoice_id) FROM billingd_results WHERE status = 'paid' ORDER BY 1";
     assert_eq!(shop.sql(results).await?, "1 2 3 4");
-    Ok(())
-}
-
-async fn a_lowered_row_is_charged_and_a_missing_row_resumes(shop: Shop) -> Result<()> {
-    open_shop(&shop, 2).await?;
-    shop.admin("UPDATE invoices SET customer_id = 'ben'")
-        .await?;
-    let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["declined=2 "]).await?;
-    shop.admin(
-        "INSERT INTO customers VALUES ('dee', 'pm_card_visa');
-        INSERT INTO invoices (id, customer_id) VALUES (3, 'dee'), (4, 'ana')",
-    )
-    .await?;
-    submit_only(&billing).await?;
-
-    // Rows 1 and 2 have had an attempt, and their customer now has a good card.
-    shop.admin(
-        "UPDATE customers SET card = 'pm_card_visa';
-        UPDATE invoices SET paid = 5 WHERE id IN (1, 4);
-        UPDATE invoices SET status = 'draft' WHERE id = 2;
-        DELETE FROM customers WHERE id = 'dee'",
-    )
-    .await?;
-    billing
-        .operator("invoice retry --customer ben --yes")
-        .await?;
-    billing.charge_all(0, &[]).await?;
-    assert_eq!(billing.charges().await?, "1:1499 4:1499");
-    assert_eq!(journal(&shop).await?, "1:paid:1499 4:paid:1499");
-    assert_eq!(paid_cents(&shop).await?, "1999 0 0 1999");
-    let results =
-        "SELECT concat(invoice_id) FROM billingd_results WHERE status = 'paid' ORDER BY 1";
-    assert_eq!(shop.sql(results).await?, "1 4");
-
-    shop.admin(
-        "UPDATE invoices SET status = 'sent';
-        INSERT INTO customers VALUES ('dee', 'pm_card_visa')",
-    )
-    .await?;
-    billing.charge_all(0, &[]).await?;
-    assert_eq!(billing.charges().await?, "1:1499 2:1999 3:1999 4:1499");
-    assert_eq!(
-        journal(&shop).await?,
-        "1:paid:1499 2:paid:1999 3:paid:1999 4:paid:1499"
-    );
-    assert_eq!(paid_cents(&shop).await?, "1999 1999 1999 1999");
     Ok(())
 }
 

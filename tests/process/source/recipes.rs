@@ -18,6 +18,8 @@ struct Recipe {
     paid: &'static str,
     /// The invoice whose payment is then struck.
     struck: &'static str,
+    /// What `payments` lists for it after the strike.
+    listed: &'static str,
     /// What the strike changes in `paid`: old and new text.
     returned: &'static [(&'static str, &'static str)],
 }
@@ -76,6 +78,8 @@ async fn check(name: &str, shop: &Shop, recipe: &Recipe) -> Result<()> {
         shop.lose_state_file()?;
     }
     assert_eq!(charged(&billing).await?, recipe.owed);
+    let listed = shop.table().await?.counted_payments(recipe.struck).await?;
+    assert_eq!(listed.unwrap_or_default().join(" "), recipe.listed);
     Ok(())
 }
 
@@ -96,6 +100,7 @@ recipes! {
         balances: "SELECT concat(id, ':', status) FROM Invoice ORDER BY id",
         paid: "1:PAID 2:PAID 3:PAID",
         struck: "3",
+        listed: "",
         returned: &[("3:PAID", "3:PENDING")],
     };
     nextjs on Shop::postgres(None).await? => Recipe {
@@ -104,6 +109,7 @@ recipes! {
         balances: "SELECT concat(amount, ':', status) FROM invoices ORDER BY id",
         paid: "14250:paid 725:paid 9900:paid",
         struck: "00000000-0000-4000-8000-00000000000b",
+        listed: "",
         returned: &[("725:paid", "725:pending")],
     };
     prisma on Shop::postgres(None).await? => Recipe {
@@ -113,6 +119,7 @@ recipes! {
         paid: "done:PAID:500.00:f draft:DRAFT:0.00:f erased:SENT:0.00:f part:PAID:200.00:t \
             plain:PAID:100.00:t",
         struck: "part",
+        listed: "",
         returned: &[("part:PAID:200.00", "part:OVERDUE:150.00")],
     };
     invoiceshelf on Some(Shop::sqlite()?) => Recipe {
@@ -124,6 +131,7 @@ recipes! {
             5:SENT:UNPAID:50000 6:COMPLETED:PAID:0 \
             payment:1:10000 payment:2:15000 payment:2:5000 payment:4:40000 payment:6:60000",
         struck: "2",
+        listed: "PAY-1",
         returned: &[("2:COMPLETED:PAID:0", "2:SENT:PARTIALLY_PAID:5000"), (" payment:2:5000", "")],
     };
     lago on Shop::postgres(None).await? => Recipe {
@@ -135,6 +143,7 @@ recipes! {
         paid: "1:1:10000 2:1:20000 3:0:0 4:0:0 5:1:50000 6:0:0 7:0:0 \
             succeeded:1:10000 succeeded:2:5000 succeeded:2:15000 succeeded:5:50000",
         struck: "2",
+        listed: "pi_deposit",
         returned: &[("2:1:20000", "2:2:15000"), ("succeeded:2:5000", "failed:2:5000")],
     };
     killbill on Shop::postgres(None).await? => Recipe {
@@ -143,15 +152,17 @@ recipes! {
             FROM invoice_payments WHERE status = 'SUCCESS' ORDER BY invoice_id, record_id",
         paid: "a:ATTEMPT:100.00:EUR b:ATTEMPT:200.00:EUR d:ATTEMPT:25.00:EUR d:ATTEMPT:50.00:EUR",
         struck: "d",
+        listed: "p2",
         returned: &[("d:ATTEMPT:50.00:EUR", "d:ATTEMPT:50.00:EUR d:CHARGED_BACK:-50.00:EUR")],
     };
     odoo on Shop::postgres(None).await? => Recipe {
         owed: "1:10000:EUR 2:5000:EUR 8:80000:USD",
         balances: "SELECT concat_ws(':', id, payment_state, trim_scale(amount_residual))
-            FROM account_move ORDER BY id",
+            FROM account_move WHERE move_type <> 'entry' ORDER BY id",
         paid: "1:paid:0 2:paid:0 3:not_paid:300 4:not_paid:400 5:paid:0 6:not_paid:600 \
             7:not_paid:700 8:paid:0 9:not_paid:900",
         struck: "2",
+        listed: "pi_deposit",
         returned: &[("2:paid:0", "2:partial:50")],
     };
     erpnext on Shop::mariadb().await? => Recipe {
@@ -161,6 +172,7 @@ recipes! {
         paid: "S-1:Paid:0.00 S-2:Paid:0.00 S-3:Draft:300.00 S-4:Paid:0.00 S-5:Return:-50.00 \
             S-6:Cancelled:600.00 S-7:Unpaid:700.00",
         struck: "S-2",
+        listed: "pi_deposit",
         returned: &[("S-2:Paid:0.00", "S-2:Overdue:50.00")],
     };
     invoiceninja on Shop::mariadb().await? => Recipe {
@@ -178,6 +190,7 @@ recipes! {
             9:2:900:0 10:2:1000:0 11:2:1100:0 client:1:1900:800 client:2:0:30.1 client:3:1100:0 \
             payment:30.1:1:4:3 payment:50:3:4:2 payment:100:3:4:1 ledger:1:-150 ledger:2:-30.1",
         struck: "2",
+        listed: "payment-1",
         returned: &[
             ("2:4:0:200", "2:3:50:150"),
             ("client:1:1900:800", "client:1:1950:750"),
@@ -193,6 +206,7 @@ recipes! {
         paid: "1:paid:100.10 2:paid:200.30 3:draft 4:cancelled 5:paid:500.00 6:sent 7:partial:70.00 \
             8:sent 9:sent 10:partial:100.00",
         struck: "2",
+        listed: "transaction-2 transaction-3",
         returned: &[("2:paid:200.30", "2:partial:150.20")],
     };
     invoiceplane on Shop::mariadb().await? => Recipe {
@@ -205,6 +219,7 @@ recipes! {
             6:2:0.00:-500.00 7:2:0.00:700.00 \
             payment:1:100.00 payment:2:150.00 payment:2:50.00 payment:4:400.00",
         struck: "2",
+        listed: "pi_deposit",
         returned: &[("2:4:200.00:0.00", "2:2:150.00:50.00"), (" payment:2:50.00", "")],
     };
 }

@@ -16,6 +16,8 @@ pub struct ColumnConfig {
     pub version: u32,
     /// The name under which the ledger knows this source.
     pub name: Option<String>,
+    /// The source adopts the invoices that its rows have under this name.
+    pub former_name: Option<String>,
     /// `None`: the table is on PostgreSQL's search path, or in SQLite.
     pub schema: Option<String>,
     pub table: String,

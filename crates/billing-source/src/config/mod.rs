@@ -60,10 +60,20 @@ impl Config {
         }?;
         let name = config.name().map(SourceId::new).transpose();
         name.map_err(|error| setup_error!("name: {error}"))?;
+        let former = config.former_name().map(SourceId::new).transpose();
+        former.map_err(|error| setup_error!("former_name: {error}"))?;
         Ok(config)
     }
 
-    pub(crate) fn name(&self) -> Option<&str> {
+    pub fn former_name(&self) -> Option<&str> {
+        match self {
+            Config::Columns(config) => config.former_name.as_deref(),
+            Config::Queries(config) => config.former_name.as_deref(),
+        }
+    }
+
+    /// `None`: the source has its default name.
+    pub fn name(&self) -> Option<&str> {
         match self {
             Config::Columns(config) => config.name.as_deref(),
             Config::Queries(config) => config.name.as_deref(),

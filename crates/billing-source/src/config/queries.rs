@@ -14,6 +14,8 @@ pub struct QueryConfig {
     pub version: u32,
     /// The name under which the ledger knows this source.
     pub name: Option<String>,
+    /// The source adopts the invoices that its rows have under this name.
+    pub former_name: Option<String>,
     pub amounts: Unit,
     /// As the worker's `--payers`. It applies to rows that name no payment method.
     pub payers: Option<PathBuf>,

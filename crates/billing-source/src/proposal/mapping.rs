@@ -47,6 +47,7 @@ impl Proposer<'_> {
         Some(ColumnConfig {
             version: 1,
             name: None,
+            former_name: None,
             schema: table.schema.clone(),
             table: table.name.clone(),
             amounts: self.plan.unit?,

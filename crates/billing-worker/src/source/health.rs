@@ -2,6 +2,7 @@
 //! read it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use parking_lot::Mutex;
 
@@ -104,7 +105,7 @@ impl Health {
     }
 
     /// Logs a problem with one row, once.
-    pub(super) fn report(&self, id: &str, problem: &str) {
+    pub(super) fn report(&self, id: &str, problem: impl Display) {
         let (mut facts, line) = (self.0.lock(), format!("row {id:?}: {problem}"));
         facts.reports_in_this_scan += 1;
         facts.has_reported = true;

@@ -1,58 +1,87 @@
-//! Compares a row with its invoice in the ledger, and turns the invoice into a result for the
-//! database.
+//! An invoice as the ledger has it, and the result that it gives the database.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus};
+use billing_client::v1::{self, EntryKind, InvoiceStatus, Owner, StopReason};
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{AmountMinor, Money};
+use billing_core::AmountMinor;
 use billing_source::{Debt, Dispute, InvoiceResult, MadeBy, Payment, Row, RowState, Stage};
-use jiff::Timestamp;
 
-/// A submitted invoice as the ledger has it.
+/// What the ledger has under an id.
+pub enum InLedger {
+    Nothing,
+    /// Money that waits for its debt, as after a restore.
+    Awaiting(v1::Awaited, Vec<v1::Entry>),
+    Stated(Box<Recorded>),
+}
+
+/// An invoice whose debt is stated. Amounts are minor units.
 pub struct Recorded {
-    /// As it was submitted.
     pub debt: Debt,
-    pub invoice: v1::GetInvoiceResponse,
-    /// Empty if the nodes are of a release without balances.
-    pub balance: v1::Balance,
-    /// Empty: the invoice is bound to no table.
+    pub owner: Owner,
+    /// Empty unless a source is the owner.
     pub source: String,
+    pub invoice: v1::GetInvoiceResponse,
+    pub balance: v1::Balance,
+    /// The due date that the owner has named, in unix seconds.
+    pub due_s: Option<i64>,
+    /// The last open amount that the row has shown.
+    pub row_open: i64,
     /// The last report has said that the row owes nothing.
     pub row_closed: bool,
+    pub stop_reason: StopReason,
+    /// What the ledger asks an operator.
+    pub next_step: v1::NextStepKind,
     /// The customer can still pay through a provider object.
     pub has_object: bool,
-    /// The caller knows that its database has had a row for this invoice.
-    pub had_row: bool,
+    /// Stored before version 0.4, so `source` may be missing, or the name of two tables.
+    pub is_old: bool,
+    /// Version 0.2 has cancelled it while it was FAILED or in REVIEW.
+    pub had_failed: bool,
+}
+
+impl InLedger {
+    pub fn new(found: v1::InvoiceBalance) -> InLedger {
+        let (owner, stop_reason) = (found.owner(), found.stop_reason());
+        let invoice = found.invoice.unwrap_or_default();
+        let balance = found.balance.unwrap_or_default();
+        if found.awaits_debt {
+            return InLedger::Awaiting(found.awaited.unwrap_or_default(), balance.entries);
+        }
+        let Some(Ok(bill)) = invoice.invoice.as_ref().map(billing_gate::bill_of) else {
+            return InLedger::Nothing;
+        };
+        let due_s = bill.due_at.0.cast_signed() / 1_000;
+        InLedger::Stated(Box::new(Recorded {
+            debt: Debt::from(&bill),
+            owner,
+            source: found.source,
+            invoice,
+            balance,
+            due_s: (found.has_due_date == Some(true)).then_some(due_s),
+            row_open: found.row_open_minor,
+            row_closed: found.row_closed,
+            stop_reason,
+            next_step: found.next_step.unwrap_or_default().kind(),
+            has_object: !found.provider_object.is_empty(),
+            is_old: found.has_due_date.is_none(),
+            had_failed: false,
+        }))
+    }
+
+    pub fn stated(&self) -> Option<&Recorded> {
+        match self {
+            InLedger::Stated(invoice) => Some(invoice),
+            InLedger::Nothing | InLedger::Awaiting(..) => None,
+        }
+    }
 }
 
 impl Recorded {
-    /// `None`: the id was never submitted, or an application has it through the HTTP API.
-    pub fn new(found: v1::InvoiceBalance) -> Option<Recorded> {
-        let invoice = found.invoice.filter(|_| found.order.is_none())?;
-        let bill = billing_gate::bill_of(invoice.invoice.as_ref()?).ok()?;
-        Some(Recorded {
-            debt: Debt::from(&bill),
-            invoice,
-            balance: found.balance.unwrap_or_default(),
-            source: found.source,
-            row_closed: found.row_closed,
-            has_object: !found.provider_object.is_empty(),
-            had_row: false,
-        })
+    pub fn status(&self) -> InvoiceStatus {
+        self.invoice.status()
     }
 
-    /// In the order of `ids`.
-    pub async fn read_all(client: &Client, ids: &[&str]) -> Result<Vec<Option<Recorded>>, Failure> {
-        let found = client.get_balances(ids, false).await?;
-        Ok(Vec::from_iter(
-            found.into_iter().map(|it| Recorded::new(it?)),
-        ))
-    }
-
-    pub fn id(&self) -> &str {
-        self.invoice
-            .invoice
-            .as_ref()
-            .map_or("", |it| &it.invoice_id)
+    pub fn payments(&self) -> &[String] {
+        &self.invoice.charge_references
     }
 
     /// The payments and transfers that stand, the oldest first.
@@ -61,26 +90,24 @@ impl Recorded {
         entries.filter(|it| matches!(it.kind(), EntryKind::Payment | EntryKind::Transfer))
     }
 
-    fn entries(&self, kind: EntryKind) -> impl Iterator<Item = &v1::Entry> {
+    pub fn entries(&self, kind: EntryKind) -> impl Iterator<Item = &v1::Entry> {
         let entries = self.balance.entries.iter();
         entries.filter(move |it| it.kind() == kind && !it.struck)
     }
 
     /// The sum of the refunds or disputes of a payment.
-    fn taken_from(&self, payment: &v1::Entry, kind: EntryKind) -> i64 {
-        let own = self
-            .entries(kind)
-            .filter(|it| it.payment_id == payment.entry_id);
-        own.map(|it| it.amount_minor).sum()
+    pub fn taken_from(&self, payment: &v1::Entry, kind: EntryKind) -> i64 {
+        let is_of_payment = |it: &&v1::Entry| it.payment_id == payment.entry_id;
+        total(self.entries(kind).filter(is_of_payment))
     }
 
     /// The sum of the chosen payments, without what banks have taken back.
     pub fn sum(&self, is_chosen: impl Fn(&v1::Entry) -> bool) -> i64 {
-        let kept = |it: &v1::Entry| it.amount_minor - self.taken_from(it, EntryKind::Dispute);
+        let kept = |it: &v1::Entry| total([it]) - self.taken_from(it, EntryKind::Dispute);
         self.money_in().filter(|it| is_chosen(it)).map(kept).sum()
     }
 
-    /// The row's amount as the ledger has it. Zero after a cancellation.
+    /// What the row should ask for. Zero after a cancellation.
     pub fn open(&self) -> i64 {
         (self.balance.owed_minor - self.sum(|it| it.counted_by_source)).max(0)
     }
@@ -100,6 +127,7 @@ impl Recorded {
     pub fn is_returned_in(&self, row: &Row) -> bool {
         let is_disputed = self.is_partly_disputed() && row.names_any(self.payments());
         row.state == RowState::Paid
+            && self.status() != InvoiceStatus::Paid
             && (is_disputed || row.names_any(&self.invoice.struck_references))
     }
 
@@ -118,55 +146,8 @@ impl Recorded {
         self.invoice.attempts > 0 || !self.balance.entries.is_empty()
     }
 
-    pub fn status(&self) -> InvoiceStatus {
-        self.invoice.status()
-    }
-
-    pub fn is_finished(&self) -> bool {
-        matches!(
-            self.status(),
-            InvoiceStatus::Paid | InvoiceStatus::Cancelled
-        )
-    }
-
-    pub fn payments(&self) -> &[String] {
-        &self.invoice.charge_references
-    }
-
-    /// Whether both have a due date, and it is the same.
-    pub fn has_due_date_of(&self, row: &Row) -> bool {
-        row.due_s.is_some() && row.due_s == self.due_s()
-    }
-
-    fn due_s(&self) -> Option<i64> {
-        let due = self.invoice.invoice.as_ref()?.due_at?;
-        submitted_due_s(due.seconds * 1_000 + i64::from(due.nanos / 1_000_000))
-    }
-
-    /// Says why a live worker must keep this outcome out of the database. `None`: it need not.
-    pub fn rehearsal(&self, live: bool) -> Option<String> {
-        let in_test_mode = self.invoice.last_terms.iter().any(|terms| !terms.live);
-        let is_test = match self.balance.entries.is_empty() && !self.payments().is_empty() {
-            true => in_test_mode,
-            false => self.money_in().any(|payment| payment.test),
-        };
-        (live && (is_test || (in_test_mode && self.status() == InvoiceStatus::Failed))).then(|| {
-            "the ledger has its outcome from test mode, where no money moves: charge live with a new cluster".to_owned()
-        })
-    }
-
-    /// Says that the invoice cannot become this debt, and what to do.
-    pub fn conflict(&self, debt: &Debt) -> String {
-        let known = self.with_amount(self.open());
-        let advice = self
-            .advice("if the row is right, cancel the invoice and bill what is owed under a new id");
-        format!(
-            "the row says {debt}, but the invoice is for {known} and can only be lowered: {advice}"
-        )
-    }
-
     /// The submitted debt if `minor` is no amount.
-    fn with_amount(&self, minor: i64) -> Debt {
+    pub fn with_amount(&self, minor: i64) -> Debt {
         let amount = AmountMinor::new(minor.max(0).cast_unsigned());
         Debt {
             amount: amount.unwrap_or(self.debt.amount),
@@ -174,59 +155,7 @@ impl Recorded {
         }
     }
 
-    /// Says what to do about a payment that may be a deposit.
-    pub fn uncounted_payment(&self) -> Option<String> {
-        let mut doubtful = self.money_in().filter(|it| it.doubtful && !it.own);
-        let id = &doubtful.next()?.entry_id;
-        Some(format!(
-            "it is in REVIEW, because its amount may or may not count the payment {id}. Book that in the application. If the row stays open, list it with `payments` in a billing.toml of version 2"
-        ))
-    }
-
-    /// Says what to do about a payment of billingd that the row has not asked for.
-    pub fn overpayment(&self) -> Option<String> {
-        let mut unbooked = self.money_in().filter(|it| it.own && !it.counted_by_source);
-        let excess = u64::try_from(self.balance.to_refund_minor)
-            .ok()
-            .filter(|it| *it > 0)?;
-        let (id, excess) = (
-            &unbooked.next()?.entry_id,
-            Money::new(excess, self.debt.currency),
-        );
-        Some(format!(
-            "received {excess} too much, so it is in REVIEW: refund that. If the application has closed the row for {id}, let `state` or `payments` name that payment instead"
-        ))
-    }
-
-    /// `if_unpaid`, unless obeying it would collect the money again.
-    fn advice(&self, if_unpaid: &str) -> String {
-        match self.payments() {
-            [] => if_unpaid.to_owned(),
-            payments => format!(
-                "the customer has paid with {}; book that, and bill only the rest under a new id",
-                payments.join(", ")
-            ),
-        }
-    }
-
-    /// Says why the row may be another invoice with the same id, as after a restore of the
-    /// database. An application may postpone a declined invoice, so a row that has a result counts
-    /// as the same invoice, unless the first attempt has paid it.
-    pub fn reused_id(&self, row: &Row) -> Option<String> {
-        let attempts = self.invoice.attempts;
-        let is_known = row.is_recognised && !(row.state == RowState::Paid && attempts == 1);
-        let is_untouched = attempts == 0 && self.payments().is_empty();
-        let (own, known) = (row.due_s?, self.due_s()?);
-        let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
-        (own != known && row.owed && !is_known && !is_untouched).then(|| {
-            let (own, known) = (time(own), time(known));
-            let payments = self.payments().join(", ");
-            let paid = if payments.is_empty() { "attempted".to_owned() } else { format!("paid with {payments}") };
-            format!("it is due at {own}, but the invoice with this id was due at {known} and was {paid}. If the row is that invoice, run a worker with --trust-row-ids. Only if it is another debt, give it a new id")
-        })
-    }
-
-    /// The payments for the database. Refunds of an overpayment are taken off, the oldest first.
+    /// The payments for the database. If 80 was paid for a debt of 50 and 30 refunded, it gets 50.
     fn bookings(&self) -> Vec<Payment> {
         let mut excess = (self.balance.paid_minor - self.balance.owed_minor).max(0);
         let booking = |entry: &v1::Entry| {
@@ -234,7 +163,7 @@ impl Recorded {
             excess -= refunded;
             Payment {
                 reference: entry.entry_id.clone(),
-                amount: (entry.amount_minor - refunded).max(0).cast_unsigned(),
+                amount: (total([entry]) - refunded).max(0).cast_unsigned(),
                 paid_at_s: entry.at.map(|at| at.seconds),
                 made_by: match entry.kind() {
                     _ if entry.own => MadeBy::Billingd,
@@ -278,33 +207,16 @@ impl Recorded {
             disputes: self.entries(EntryKind::Dispute).map(dispute).collect(),
             struck: invoice.struck_references.clone(),
             attempts: invoice.attempts,
-
             reason: (!parts.is_empty()).then(|| parts.join("; ")),
-
             next_attempt_s: (wait_ms > 0).then(|| now_ms.saturating_add(wait_ms) / 1_000),
         })
     }
 }
 
-/// The due date that a worker has submitted. Without one, the ledger stores the millisecond of the
-/// submission, which is rarely a whole second.
-pub fn submitted_due_s(due_ms: i64) -> Option<i64> {
-    (due_ms % 1_000 == 0).then_some(due_ms / 1_000)
-}
-
-/// The invoice for a row that is due.
-pub fn submission(row: &Row, debt: &Debt) -> v1::Invoice {
-    let mut invoice = v1::Invoice {
-        invoice_id: row.id.clone(),
-        customer_id: debt.customer.to_string(),
-        amount_minor: debt.amount.get().cast_signed(),
-        currency: debt.currency.to_string(),
-        ..Default::default()
-    };
-    if let Some(seconds) = row.due_s {
-        invoice.due_at.get_or_insert_default().seconds = seconds;
-    }
-    invoice
+/// The sum of the entries, without the parts that an operator has given to other invoices.
+pub fn total<'a>(entries: impl IntoIterator<Item = &'a v1::Entry>) -> i64 {
+    let entries = entries.into_iter();
+    entries.map(|it| it.amount_minor - it.moved_minor).sum()
 }
 
 /// The audit records of an invoice, the oldest first. Empty if the log no longer has them.

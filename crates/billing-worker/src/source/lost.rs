@@ -5,21 +5,21 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
+use billing_client::v1::{self, StopReason};
 use billing_client::{AcquireOptions, Failure, FencingToken};
-use billing_source::{BATCH_ROWS, Config, Debt, Row};
+use billing_source::{BATCH_ROWS, Config, Debt};
 use futures::TryStreamExt;
 
 use super::Source;
-use super::ledger::{Recorded, history, is_payment, submission};
-use super::row_report::open_row;
+use super::ledger::is_payment;
+use super::plan::{Question, Step};
+use super::released::{REPEAT_REASON, was_stopped_as_repeat};
+use super::rows::Planned;
 use super::state::State;
 
 const AUDIT_RECORDS_PER_READ: u64 = 4_000;
 /// With more lost rows, the worker charges nothing.
 const LOST_MAX: usize = 10_000;
-/// Begins the reason of a cancellation in the audit log. Never change it: a worker cancels no
-/// invoice twice for this reason.
-pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 
 /// The lost payments for which no new row has appeared yet.
 pub struct LostPayments<'a> {
@@ -36,8 +36,7 @@ impl<'a> LostPayments<'a> {
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
         for ids in ids.chunks(BATCH_ROWS) {
             let names: Vec<_> = ids.iter().map(String::as_str).collect();
-            let rows = source.database.rows(&names).await?;
-            let mut lost = lost_among(source, &names, &rows).await?;
+            let mut lost = lost_among(&source.rows().plan_ids(&names).await?);
             for id in ids {
                 match lost.remove(id) {
                     Some(debt) => by_debt.entry(debt).or_default().push(id.clone()),
@@ -53,24 +52,32 @@ impl<'a> LostPayments<'a> {
     }
 
     /// Cancels the invoice of the first new row with the customer and amount of a lost payment.
-    /// Returns whether the row must not be charged now.
-    pub async fn stop_repeat(&mut self, row: &Row, debt: &Debt) -> Result<bool> {
-        let Some(lost) = self.by_debt.get_mut(debt).and_then(Vec::pop) else {
+    /// Row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same debt. Returns
+    /// whether the row must not be charged now.
+    pub async fn stop_repeat(&mut self, planned: &Planned, debt: &Debt) -> Result<bool> {
+        let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
+        let is_new = known.is_none_or(|it| it.invoice.attempts == 0);
+        let Some(lost) = self
+            .by_debt
+            .get_mut(debt)
+            .filter(|_| is_new)
+            .and_then(Vec::pop)
+        else {
             return Ok(false);
         };
-        let (source, id) = (self.source, &*row.id);
-        let records = history(&source.client, id).await?;
-        let is_decided = records
-            .iter()
-            .any(|record| record.detail.starts_with(REPEAT_REASON));
+        let is_decided = match known {
+            Some(known) if known.stop_reason == StopReason::RowRepeated => true,
+            Some(known) => known.is_old && was_stopped_as_repeat(&source.client, id).await?,
+            None => false,
+        };
         if !is_decided {
             let reason = format!("{REPEAT_REASON}: {lost}");
-            match self.submit_cancelled(row, debt, &reason).await {
+            match self.submit_cancelled(id, &planned.step, &reason).await {
                 // Another worker has the lease. The next scan looks again.
                 Err(Failure::Rejected(_)) => return Ok(true),
                 cancelled => cancelled?,
             }
-            source.health.report(id, &repeat_report(&reason));
+            source.health.report(id, Question::MayRepeat(reason));
         }
         let mut state = self.state.borrow_mut();
         state.lost.remove(&lost);
@@ -78,27 +85,21 @@ impl<'a> LostPayments<'a> {
         Ok(!is_decided)
     }
 
-    async fn submit_cancelled(&self, row: &Row, debt: &Debt, reason: &str) -> Result<(), Failure> {
+    async fn submit_cancelled(&self, id: &str, step: &Step, reason: &str) -> Result<(), Failure> {
         let Source {
             client, options, ..
         } = self.source;
         // The lease keeps every worker from claiming the invoice in between.
         let terms = AcquireOptions::default().ttl(options.session_ttl);
-        let lease = client.acquire(&row.id, &options.holder, terms).await?;
-        let report = open_row(row, submission(row, debt), None);
-        client
-            .report_rows(self.source.database.source_name(), vec![report])
-            .await?;
-        client.withdraw_invoice(&row.id, reason).await?;
+        let lease = client.acquire(id, &options.holder, terms).await?;
+        if let Step::Report(report) = step {
+            let name = self.source.database.source_name();
+            client.report_rows(name, vec![report.clone()]).await?;
+        }
+        let request = v1::CancelDebtRequest::new(id, reason, StopReason::RowRepeated);
+        client.cancel_debt(request).await?;
         lease.release().await.map(drop)
     }
-}
-
-/// What the log says about a row that was cancelled for `reason`.
-pub fn repeat_report(reason: &str) -> String {
-    format!(
-        "cancelled, because {reason}. If it is a new debt, charge it with `billingctl invoice requeue`. If it is the same, book that invoice's payment on it"
-    )
 }
 
 /// Records the lost payments if the last one that this worker wrote is gone. Call it before each
@@ -166,7 +167,7 @@ async fn search_backwards(
             has_paid_rows |= rows
                 .iter()
                 .any(|row| row.reference.is_some() || row.fence.is_none());
-            lost.append(&mut lost_among(source, ids, &rows).await?);
+            lost.append(&mut lost_among(&source.rows().plan_ids(ids).await?));
         }
         if has_survived || records.first().is_some_and(|record| record.index > first) {
             break;
@@ -176,20 +177,23 @@ async fn search_backwards(
     Ok((lost, has_paid_rows))
 }
 
-/// The paid invoices among `ids` whose rows are gone, or are other invoices now.
-async fn lost_among(source: &Source, ids: &[&str], rows: &[Row]) -> Result<BTreeMap<String, Debt>> {
-    let rows: BTreeMap<_, _> = rows.iter().map(|row| (&*row.id, row)).collect();
-    let all_recorded = Recorded::read_all(&source.client, ids).await?;
-    let lost = ids.iter().zip(all_recorded).filter_map(|(id, recorded)| {
-        let recorded = recorded.filter(|recorded| !recorded.payments().is_empty())?;
-        let is_lost = rows.get(id).is_none_or(|row| {
-            let is_other = row.debt.as_ref().is_ok_and(|debt| {
-                let is_open = debt.amount.get().cast_signed() == recorded.open();
-                *debt != recorded.debt && !(is_open && debt.is_like(&recorded.debt))
-            });
-            !row.names_any(recorded.payments()) && (is_other || recorded.reused_id(row).is_some())
-        });
-        is_lost.then(|| ((*id).to_owned(), recorded.debt))
+/// The paid invoices whose rows are gone, or are other invoices now.
+fn lost_among(plans: &[Planned]) -> BTreeMap<String, Debt> {
+    let lost = plans.iter().filter_map(|Planned { ledger, row, step }| {
+        let paid = ledger.stated().filter(|it| !it.payments().is_empty())?;
+        let is_lost = match step {
+            Step::NotOurs | Step::Ask(Question::OtherOwner(_)) => false,
+            Step::Ask(Question::OtherDebt { .. } | Question::OtherDueDate { .. }) => true,
+            _ => {
+                row.has_no_trace()
+                    || (!row.owed
+                        && row
+                            .debt
+                            .iter()
+                            .any(|it| *it != paid.with_amount(paid.row_open)))
+            }
+        };
+        (is_lost && !row.names_any(paid.payments())).then(|| (row.id.clone(), paid.debt.clone()))
     });
-    Ok(lost.collect())
+    lost.collect()
 }

@@ -1,15 +1,16 @@
 //! `--source`: charges what the user's database says is owed. See docs/operate/database.md.
 //!
-//! `scan.rs` submits due rows, and `rows.rs` tells the ledger how they change. `row_check.rs` reads
-//! each row again before its charge. `write_back.rs` follows the audit log and writes the results.
-//! `lost.rs` notices a restore of the database.
+//! `plan` decides what an invoice and its row need, and `rows.rs` reads its facts and tells the
+//! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
+//! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database.
 
-mod closed_row;
 mod health;
 pub(crate) mod ledger;
 mod lost;
+pub(crate) mod plan;
+pub(crate) mod registration;
+mod released;
 mod row_check;
-mod row_report;
 pub(crate) mod rows;
 mod scan;
 mod state;
@@ -30,10 +31,10 @@ use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
 pub use health::Health;
 use health::Job;
-
+use registration::NameTaken;
 use row_check::RowCheck;
 pub use rows::report;
-use rows::{Plan, Rows};
+use rows::{Planned, Rows};
 use state::State;
 use write_back::WriteBack;
 
@@ -171,11 +172,19 @@ impl Source {
             () = stop.received() => return Ok(Ending::Stopped),
         };
         match barred {
-            None => self.database.create_tables().await?,
+            None => {}
             Some(Barred::TestOnLiveLedger) => return Ok(run.run(stop).await?),
             Some(barred) => return Ok(Ending::Refused(barred.to_string())),
         }
+        self.database.create_tables().await?;
         self.database.check_writable().await?;
+        match self.charge_rows(run, stop).await {
+            Err(error) => Ok(Ending::Refused(error.downcast::<NameTaken>()?.to_string())),
+            ending => ending,
+        }
+    }
+
+    async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending> {
         let write_back = WriteBack::new(self, self.read_state()?);
         // With --until-empty, a run that began before the first scan would end at once.
         let pause = tokio::select! {
@@ -284,7 +293,8 @@ impl Source {
             let now = clock.monotonic();
             let failing_for = now.since(*failing_since.get_or_insert(now));
             let denied = error.downcast_ref().is_some_and(billing_client::is_denied);
-            if denied || patience.is_some_and(|patience| failing_for >= patience) {
+            let is_final = denied || error.is::<NameTaken>();
+            if is_final || patience.is_some_and(|patience| failing_for >= patience) {
                 return Err(error.context(job.failure()));
             }
             tracing::warn!("{}; trying again: {error:#}", job.failure());
@@ -297,12 +307,10 @@ impl Source {
     }
 
     fn rows(&self) -> Rows<'_> {
-        Rows {
-            client: &self.client,
-            database: &self.database,
-            live: self.gate.is_live(),
-            trust_row_ids: self.trust_row_ids,
-        }
+        let mut rows = Rows::new(&self.client, &self.database, self.gate.is_live());
+        rows.setup.trust_row_ids = self.trust_row_ids;
+        rows.is_worker = true;
+        rows
     }
 
     /// Fails with [`Barred`] unless the worker may change the ledger and the database. Call it
@@ -314,19 +322,10 @@ impl Source {
         }
     }
 
-    /// Changes the ledger, and reports the problems. Returns whether the ledger has changed.
-    async fn carry_out(&self, plans: &mut [Plan]) -> Result<bool> {
-        let mut has_changed = false;
-        if plans.iter().any(Plan::changes_ledger) {
-            self.check_admitted().await?;
-            has_changed = self.rows().carry_out(plans).await?;
-            self.has_changed.fetch_or(has_changed, Ordering::Relaxed);
-        }
-        for plan in plans {
-            plan.problem
-                .iter()
-                .for_each(|why| self.health.report(&plan.id, why));
-        }
-        Ok(has_changed)
+    /// As [`Rows::follow`].
+    async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool)> {
+        let (plans, has_changed) = self.rows().follow(ids).await?;
+        self.has_changed.fetch_or(has_changed, Ordering::Relaxed);
+        Ok((plans, has_changed))
     }
 }

@@ -1,20 +1,19 @@
 //! Reads an invoice's row again under the lease, just before the charge. The worker charges only
-//! an owed, due row of the same customer that asks for at least the amount, and only while it can
-//! write results.
+//! if the plan says so, and only while it can write results.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_client::LeaseGuard;
 use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
 use billing_gate::{Payer, PayerChoice};
-use billing_source::{Debt, Error, Row, RowState};
+use billing_source::{Error, Row};
 use futures::future::BoxFuture;
 
-use super::ledger::{Recorded, submitted_due_s};
-use super::rows::Plan;
+use super::plan::{Question, Step};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -77,111 +76,67 @@ impl RowCheck {
         RowCheck { source, stop }
     }
 
-    async fn read_row(&self, id: &str) -> Result<Option<Row>> {
+    async fn read_row(&self, id: &str) -> Result<Row> {
         self.source.health.check().map_err(anyhow::Error::msg)?;
-        Ok(self.source.database.row_to_charge(id).await?)
+        let row = self.source.database.row_to_charge(id).await?;
+        Ok(row.unwrap_or_else(|| Row::missing(id)))
     }
 
     async fn decide(
         &self,
-        row: Option<Row>,
+        row: Row,
         bill: &Bill,
         lease: &LeaseGuard,
     ) -> Result<Option<PayerChoice>> {
         let (source, id) = (&self.source, lease.invoice_id());
-        let (attempt, billed) = (lease.open_attempt(), Debt::from(bill));
+        let (attempt, live) = (lease.open_attempt(), source.gate.is_live());
         // The gate then only finds out what became of the attempt, or cancels it.
-        let withheld = || Ok(Some(PayerChoice::Withheld(ROW_CLOSED.to_owned())));
+        let withheld = Ok(Some(PayerChoice::Withheld(ROW_CLOSED.to_owned())));
         if attempt.is_some_and(|attempt| attempt.withdrawn) {
-            return withheld();
+            return withheld;
         }
-        let is_due = |row: &&Row| row.owed && !row.due_later && row.hold.is_none();
-        let same = row
-            .as_ref()
-            .filter(is_due)
-            .filter(|row| row.debt.as_ref() == Ok(&billed));
-        let same = same.filter(|row| row.state != RowState::Paid);
-        if attempt.is_some()
-            && barred(&source.client, source.gate.is_live())
-                .await?
-                .is_some()
-        {
-            return same.map_or_else(withheld, |row| Ok(Some(self.payer(row, &billed))));
-        }
-        let due_s = submitted_due_s(bill.due_at.0.cast_signed());
-        let has_date = |row: &&Row| row.due_s.zip(due_s).is_none_or(|(own, known)| own == known);
-        if let Some(row) = same.filter(has_date) {
-            return self.clear(row, &billed, lease).await;
-        }
-        let recorded = Recorded::read_all(&source.client, &[id])
-            .await?
-            .pop()
-            .flatten();
-        let recorded = recorded.context("it is not submitted")?;
-        let is_paused = row
-            .iter()
-            .any(|row| row.is_hidden() || (row.owed && row.due_later));
-        if is_paused && attempt.is_some() {
-            // A payment that wins against a cancellation would count as an overpayment.
-            return withheld();
-        }
-        if row
-            .iter()
-            .any(|row| row.owed && row.state == RowState::Paid && !recorded.is_returned_in(row))
-        {
-            let why = "billingd has booked a payment for it that the ledger lacks; run `billing-worker reconcile --fix`";
-            return self.hold(lease, why).await;
-        }
-        let plan = match is_paused {
-            true => Plan::cancel(id),
-            false => source.rows().plan(row.clone(), &recorded).await?,
-        };
-        if let Some(why) = &plan.problem {
-            return self.hold(lease, why).await;
-        }
-        if plan.changes_ledger() {
-            if attempt.is_none() {
-                let (token, why) = (lease.token(), "its row has changed");
-                source
-                    .client
-                    .postpone_invoice(id, token, why, CORRECT_WITHIN)
-                    .await?;
+        let is_barred = attempt.is_some() && barred(&source.client, live).await?.is_some();
+        let mut rows = source.rows();
+        rows.setup.may_change_ledger = !is_barred;
+        let mut plans = rows.plan_rows(vec![row]).await?;
+        let planned = &mut plans[0];
+        match &planned.step {
+            Step::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
+            Step::Charge(_) => return self.clear(&planned.row, bill, lease).await,
+            Step::Ask(question) => return self.hold(lease, question).await,
+            Step::NotOurs => return self.hold(lease, Question::RowGone).await,
+            Step::Nothing | Step::Book | Step::Requeue => {
+                return self.hold(lease, Question::AsksLess(bill.into())).await;
             }
-            // If the ledger refuses, the next lease holder finds the same difference.
-            source.carry_out(&mut [plan]).await?;
-            return Ok(None);
+            // If the attempt for 80 won against a cancellation, the 80 would be refunded.
+            Step::Wait if attempt.is_some() => return withheld,
+            Step::Wait => planned.step = Step::Cancel,
+            Step::Report(_) | Step::Cancel => {}
         }
-        let Some(row) = row.filter(|row| row.state != RowState::Missing) else {
-            // The worker does not cancel it, because the invoice may come from a file.
-            let why =
-                "the table has no such row; if it was deleted, run `billingctl invoice cancel`";
-            return self.hold(lease, why).await;
-        };
-        if let Some(why) = &row.hold {
-            return self.hold(lease, why).await;
+        if attempt.is_none() {
+            let (token, why) = (lease.token(), "its row has changed");
+            let client = &source.client;
+            client
+                .postpone_invoice(id, token, why, CORRECT_WITHIN)
+                .await?;
         }
-        // Only the due date differs, or the ledger knows of a part payment that the table cannot show.
-        let asks = |debt: &Debt| debt.is_like(&billed) && debt.amount >= billed.amount;
-        match (row.owed || recorded.is_returned_in(&row)) && row.debt.as_ref().is_ok_and(asks) {
-            true => self.clear(&row, &billed, lease).await,
-            false => {
-                self.hold(lease, &format!("its row does not ask for {billed}"))
-                    .await
-            }
-        }
+        // If the ledger refuses, the next lease holder finds the same difference.
+        let has_changed = rows.carry_out(&mut plans).await?;
+        source.has_changed.fetch_or(has_changed, Ordering::Relaxed);
+        Ok(None)
     }
 
     /// The last step before a charge.
     async fn clear(
         &self,
         row: &Row,
-        debt: &Debt,
+        bill: &Bill,
         lease: &LeaseGuard,
     ) -> Result<Option<PayerChoice>> {
         match self.source.database.announce_charge(row).await {
-            Ok(()) => Ok(Some(self.payer(row, debt))),
+            Ok(()) => Ok(Some(self.payer(row, bill))),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
-                self.hold(lease, &format!("cannot write its fence: {error}"))
+                self.hold(lease, format!("cannot write its fence: {error}"))
                     .await
             }
             // The next lease holder reads the row again.
@@ -196,7 +151,7 @@ impl RowCheck {
         }
     }
 
-    fn payer(&self, row: &Row, debt: &Debt) -> PayerChoice {
+    fn payer(&self, row: &Row, bill: &Bill) -> PayerChoice {
         if row.names_payer() {
             PayerChoice::Given(Payer {
                 provider_customer: row.provider_customer.clone(),
@@ -205,15 +160,15 @@ impl RowCheck {
         } else if self.source.payers_only_in_rows {
             PayerChoice::Withheld(format!(
                 "customer {} has no payment method: add it to the row",
-                debt.customer
+                bill.customer
             ))
         } else {
             PayerChoice::Configured
         }
     }
 
-    async fn hold(&self, lease: &LeaseGuard, why: &str) -> Result<Option<PayerChoice>> {
-        let id = lease.invoice_id();
+    async fn hold(&self, lease: &LeaseGuard, why: impl ToString) -> Result<Option<PayerChoice>> {
+        let (id, why) = (lease.invoice_id(), &why.to_string());
         self.source.health.report(id, why);
         if lease.open_attempt().is_some() {
             // The gate must still find out whether the open attempt has charged.

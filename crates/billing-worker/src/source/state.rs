@@ -9,14 +9,11 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::registration::Registered;
+
 const VERSION: u32 = 1;
 /// Above the size of a state with the most ids of the greatest length.
 const BYTES_MAX: u64 = 16 << 20;
-
-/// Beyond these, a deleted row is reported and not cancelled. Most of the room is for invoices with
-/// a provider object, which a customer could pay.
-const SEEN_MAX: usize = 20_000;
-const SEEN_WITHOUT_OBJECT_MAX: usize = 1_000;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct State {
@@ -39,9 +36,9 @@ pub struct State {
     /// Paid invoices whose rows the database has lost.
     #[serde(default)]
     pub lost: BTreeSet<String>,
-    /// Unfinished invoices whose rows this worker has seen. If such a row is gone, it was deleted.
+    /// What this worker has last registered under the source's name.
     #[serde(default)]
-    pub seen: BTreeSet<String>,
+    pub registered: Option<Registered>,
     /// How far the worker had read the audit log under earlier mappings.
     #[serde(default)]
     pub audit_index_before: u64,
@@ -81,23 +78,11 @@ impl State {
                     witness: earlier.witness.filter(|_| is_alike),
                     audit_index_before: earlier.audit_index.max(earlier.audit_index_before),
                     lost: earlier.lost,
+                    registered: earlier.registered,
                     ..State::default()
                 }
             }
         })
-    }
-
-    /// Notes that an unfinished invoice has a row.
-    pub fn see(&mut self, id: &str, has_object: bool) {
-        if self.seen.len()
-            < if has_object {
-                SEEN_MAX
-            } else {
-                SEEN_WITHOUT_OBJECT_MAX
-            }
-        {
-            self.seen.insert(id.to_owned());
-        }
     }
 
     /// Replaces the file in one step, so workers may share it. `path` is absolute.

@@ -11,15 +11,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{AcquireOptions, FencingToken};
+use billing_client::{AcquireOptions, FencingToken, v1};
 use billing_core::rule;
-use billing_source::{BATCH_ROWS, InvoiceResult, Row, RowState, Stage, Written};
+use billing_source::{BATCH_ROWS, InvoiceResult, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
-use super::ledger::{Recorded, history, is_payment};
+use super::ledger::{InLedger, history, is_payment};
 use super::lost::notice_restore;
+use super::plan::{Question, Step, plan};
 use super::state::State;
 
 /// The pause between two reads of the audit log.
@@ -30,6 +30,8 @@ const AUDIT_RECORDS_PER_READ: u64 = 4_000;
 const UNWRITTEN_MAX: usize = 10_000;
 /// When the database has refused this many payments in a row, the worker stops charging.
 const REFUSED_IN_A_ROW_MAX: usize = 20;
+const FOREIGN_FENCE: &str =
+    "cannot write its result: its fence is from another cluster; set it to 0";
 /// Kinds of audit records that change nothing in a row.
 const WITHOUT_RESULT: [&str; 7] = [
     "submitted",
@@ -80,15 +82,7 @@ impl<'a> WriteBack<'a> {
         &self.state
     }
 
-    /// Notes a row that lacks the reason why it is not paid. Without room, a later scan finds the
-    /// row again.
-    pub fn add(&self, id: &str) {
-        if self.unwritten() < UNWRITTEN_MAX / 2 {
-            self.state.borrow_mut().unwritten.insert(id.to_owned());
-        }
-    }
-
-    /// The same for a row whose invoice is already paid or failed, and that does not show it.
+    /// Notes a row that lacks its result. Without room, a later scan finds the row again.
     pub fn suspect(&self, id: &str) {
         let mut suspects = self.suspects.borrow_mut();
         if suspects.len() + self.unwritten() < UNWRITTEN_MAX / 2 {
@@ -191,7 +185,8 @@ impl<'a> WriteBack<'a> {
             source.check_admitted().await?;
             let rows = source.database.rows(ids).await?;
             notice_restore(source, &self.state).await?;
-            self.report_payments_without_row(ids, &rows, &payments);
+            self.report_payments_without_row(ids, &rows, &payments)
+                .await?;
             let missed = match rows.is_empty() {
                 true => Vec::new(),
                 false => self.write_rows(rows, cause, &mut payments).await?,
@@ -207,19 +202,30 @@ impl<'a> WriteBack<'a> {
         }
     }
 
-    fn report_payments_without_row(&self, ids: &[&str], rows: &[Row], payments: &Payments) {
-        let state = self.state.borrow();
-        let found: BTreeSet<_> = rows.iter().map(|row| &*row.id).collect();
-        for id in ids.iter().filter(|id| !found.contains(*id)) {
-            let own_payments = payments.range(((*id).to_owned(), String::new())..);
-            for ((_, reference), at_ms) in own_payments.take_while(|((own, _), _)| own == id) {
-                // The application may have archived the row of an older payment.
-                if *at_ms >= state.since_ms && !state.archives_paid_rows {
-                    let problem = format!("received {reference}, but the row is gone");
-                    self.source.health.report(id, &problem);
-                }
+    async fn report_payments_without_row(
+        &self,
+        ids: &[&str],
+        rows: &[Row],
+        payments: &Payments,
+    ) -> Result<()> {
+        let State {
+            since_ms,
+            archives_paid_rows,
+            ..
+        } = *self.state.borrow();
+        // The application may have archived the row of an older payment.
+        let new = payments
+            .iter()
+            .filter(|(_, at_ms)| **at_ms >= since_ms && !archives_paid_rows);
+        let mut gone = BTreeSet::from_iter(new.map(|((id, _), _)| id.as_str()));
+        gone.retain(|id| ids.binary_search(id).is_ok() && rows.iter().all(|row| row.id != *id));
+        let gone = gone.into_iter().map(Row::missing).collect();
+        for planned in self.source.rows().plan_rows(gone).await? {
+            if let Step::Ask(question) = &planned.step {
+                self.source.health.report(&planned.row.id, question);
             }
         }
+        Ok(())
     }
 
     /// Returns the ids of the rows that still lack their result.
@@ -231,49 +237,50 @@ impl<'a> WriteBack<'a> {
     ) -> Result<Vec<String>> {
         let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let (token, all_recorded) = self.read_under_lease(&ids).await?;
+        let (token, invoices) = self.read_under_lease(&ids).await?;
         let now_ms = source.client.env().clock.wall_ms();
-        let (mut results, mut invoices) = (Vec::new(), Vec::new());
-        for (row, recorded) in rows.into_iter().zip(all_recorded) {
-            let Some(recorded) = recorded else { continue };
-            if row.state == RowState::Missing && source.rows().is_of_other_source(&recorded) {
-                // Two files share billingd's tables.
+        let (mut results, mut are_new) = (Vec::new(), Vec::new());
+        let mut setup = source.rows().setup;
+        setup.may_change_ledger = false;
+        for (row, ledger) in rows.into_iter().zip(invoices) {
+            let Some(recorded) = ledger.stated() else {
                 continue;
-            }
-            if !recorded.is_finished() {
-                self.state.borrow_mut().see(&row.id, recorded.has_object);
-            }
-            if cause == Cause::Vanished && row.names_any(recorded.payments()) {
-                // The scan has read the row before its result was written.
-                continue;
-            }
+            };
             let Some(mut result) = recorded.result(now_ms) else {
                 continue;
             };
-            let mut is_written_before = cause == Cause::Vanished;
+            setup.was_written = cause == Cause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
             if let Some(reference) = named.filter(|_| !row.names_any(recorded.payments())) {
                 let key = (row.id.clone(), reference);
                 let at_ms = self.recorded_at_ms(&key, payments).await?;
-                is_written_before |= at_ms.unwrap_or(0) < self.state.borrow().since_ms;
+                setup.was_written |= at_ms.unwrap_or(0) < self.state.borrow().since_ms;
                 // An earlier release has stored no date.
                 for payment in &mut result.payments {
                     payment.paid_at_s = payment.paid_at_s.or(at_ms.map(|ms| ms / 1_000));
                 }
             }
-            match self.objection(&row, &recorded, token, is_written_before) {
-                Some(why) => source.health.report(&row.id, &why),
-                None => {
+            match plan(&setup, &ledger, &row) {
+                Step::NotOurs => {}
+                Step::Ask(why) if why.bars_result() => source.health.report(&row.id, why),
+                // The scan has read the row before its payment was written.
+                Step::Nothing if cause == Cause::Vanished && !recorded.has_loss() => {}
+                // The row was read before the lease, so this cluster has not granted its token.
+                _ if row.fence >= Some(token) => source.health.report(&row.id, FOREIGN_FENCE),
+                _ => {
                     // An older payment may have been booked under another mapping.
-                    let is_new = !is_written_before || row.fence == Some(FencingToken(0));
-                    invoices.push((recorded, is_new));
+                    are_new.push(!setup.was_written || row.fence == Some(FencingToken(0)));
                     results.push((row, result));
                 }
             }
         }
         let answers = source.database.write(token, &results).await?;
-        let (mut missed, mut later) = (Vec::new(), Vec::new());
-        for ((row, result), answer) in results.iter().zip(&answers) {
+        let (mut missed, mut later, mut differing) = (Vec::new(), Vec::new(), Vec::new());
+        for (((row, result), answer), is_new) in results.iter().zip(&answers).zip(are_new) {
+            let is_unbooked = is_new && matches!(answer, Written::Mismatch(_));
+            if result.stage == Stage::Review || (result.stage == Stage::Paid && is_unbooked) {
+                differing.push(&*row.id);
+            }
             self.note_answer(row, result, token, answer, cause);
             match answer {
                 Written::Done | Written::Skipped => {}
@@ -282,12 +289,14 @@ impl<'a> WriteBack<'a> {
                 Written::Refused(why) => {
                     source
                         .health
-                        .report(&row.id, &format!("cannot write its result: {why}"));
+                        .report(&row.id, format!("cannot write its result: {why}"));
                     missed.push(row.id.clone());
                 }
             }
         }
-        self.report_rows(invoices.into_iter().zip(&answers)).await?;
+        if rule!(RowChangesReported) {
+            self.report_rows(&differing).await?;
+        }
         if !later.is_empty() {
             for row in source.database.rows(&later).await? {
                 if row.fence < Some(token) {
@@ -302,66 +311,19 @@ impl<'a> WriteBack<'a> {
     }
 
     /// Tells the ledger about rows that have not taken a new payment, and about rows that may end
-    /// a review. Each invoice comes with whether its payment is new, and with its row's answer.
-    async fn report_rows(
-        &self,
-        written: impl Iterator<Item = ((Recorded, bool), &Written)>,
-    ) -> Result<()> {
-        let source = self.source;
-        let invoices = written.filter_map(|((recorded, is_new), answer)| {
-            let is_unbooked = is_new && matches!(answer, Written::Mismatch(_));
-            match recorded.status() {
-                InvoiceStatus::Paid => is_unbooked.then_some(recorded),
-                status => (status == InvoiceStatus::Review).then_some(recorded),
-            }
-        });
-        let invoices: Vec<_> = invoices.collect();
-        if invoices.is_empty() || !rule!(RowChangesReported) {
-            return Ok(());
-        }
-        let mut plans = source.rows().plan_all(&invoices).await?;
+    /// a review.
+    async fn report_rows(&self, ids: &[&str]) -> Result<()> {
+        let (plans, has_changed) = self.source.follow(ids).await?;
         // The new result of a changed invoice follows at once.
-        self.has_more
-            .set(source.carry_out(&mut plans).await? || self.has_more.get());
-        for recorded in &invoices {
-            let is_final = plans.iter().all(|plan| plan.id != recorded.id());
-            if let Some(why) = recorded.overpayment().filter(|_| is_final) {
-                source.health.report(recorded.id(), &why);
+        self.has_more.set(has_changed || self.has_more.get());
+        for planned in plans {
+            if let Step::Ask(question) = &planned.step
+                && (planned.row.owed || matches!(question, Question::Overpaid { .. }))
+            {
+                self.source.health.report(&planned.row.id, question);
             }
         }
         Ok(())
-    }
-
-    /// Says why this row must not get the ledger's result. `None`: it may. `is_written_before`: the
-    /// database has had this result, or may have had it.
-    fn objection(
-        &self,
-        row: &Row,
-        recorded: &Recorded,
-        token: FencingToken,
-        is_written_before: bool,
-    ) -> Option<String> {
-        let source = self.source;
-        let is_unproved = !recorded.has_due_date_of(row) && !source.trust_row_ids;
-        // The row was read before the lease, so this cluster has not granted its token.
-        if row.fence >= Some(token) {
-            return Some(
-                "cannot write its result: its fence is from another cluster; set it to 0"
-                    .to_owned(),
-            );
-        }
-        let vanished = match recorded.status() {
-            _ if !is_written_before || !row.owed => None,
-            InvoiceStatus::Failed if row.reopened && source.database.marks_failures() => {
-                Some("it is open again, but its attempts are used up; `billingctl invoice retry` charges it".to_owned())
-            }
-            InvoiceStatus::Paid if row.fence.is_none() && is_unproved => Some(format!(
-                "the database has lost its payment {}, and no due date proves that the row is still that invoice. If it is, run a worker with --trust-row-ids. Only if it is another debt, give it a new id",
-                recorded.invoice.charge_reference
-            )),
-            _ => None,
-        };
-        source.rows().foreign_outcome(row, recorded).or(vanished)
     }
 
     /// Keeps the count of refused payments, and the witness for `lost.rs`.
@@ -385,16 +347,13 @@ impl<'a> WriteBack<'a> {
         }
     }
 
-    async fn read_under_lease(
-        &self,
-        ids: &[&str],
-    ) -> Result<(FencingToken, Vec<Option<Recorded>>)> {
+    async fn read_under_lease(&self, ids: &[&str]) -> Result<(FencingToken, Vec<InLedger>)> {
         let Source {
             client, options, ..
         } = self.source;
         let terms = AcquireOptions::wait(options.session_ttl).ttl(options.session_ttl);
         let lease = client.acquire(LEASE_ID, &options.holder, terms).await?;
-        let (token, recorded) = (lease.token(), Recorded::read_all(client, ids).await?);
+        let (token, recorded) = (lease.token(), self.source.rows().read_ledger(ids).await?);
         self.source.check_admitted().await?;
         // The cluster's answer proves that the lease outlasted the reads. No clock is trusted.
         ensure!(

@@ -21,4 +21,15 @@ pub enum Source {
         #[arg(long)]
         rows: bool,
     },
+    /// Say that the open amount of a row already counts a payment, which ends that REVIEW.
+    ///
+    /// A worker then charges the row's whole amount, so book the payment in your application first.
+    /// For a billing.toml without `payments`: that query overrules this command.
+    Counted {
+        /// The id of the invoice and its row.
+        invoice_id: String,
+        /// The payment or transfer that the REVIEW asks about.
+        #[arg(long)]
+        reference: String,
+    },
 }

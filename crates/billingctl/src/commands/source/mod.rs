@@ -1,4 +1,5 @@
-//! `billingctl source`: writes and checks the file that describes the user's table. Calls no node.
+//! `billingctl source`: writes and checks the file that describes the user's table, and answers
+//! for a table that lists no payments.
 
 mod check;
 mod init;
@@ -8,7 +9,7 @@ use super::context::Context;
 use crate::{
     args::{Format, Source},
     failure::{Exit, Problem},
-    output::{Card, Json},
+    output::{Card, Json, invoice},
     text::clean,
 };
 
@@ -22,6 +23,14 @@ pub async fn run(mut context: Context<'_, '_>, verb: Source) -> Result<Exit, Pro
     match verb {
         Source::Init(args) => init::run(&mut context, &args).await,
         Source::Check { file, rows } => check::run(&mut context, &file, rows).await,
+        Source::Counted {
+            invoice_id,
+            reference,
+        } => {
+            let client = context.cluster.client().await?;
+            let now = client.count_payment(&invoice_id, &reference).await?;
+            context.print(invoice::changed(invoice_id, now))
+        }
     }
 }
 

@@ -1,0 +1,297 @@
+//! Decides the next step for an invoice and its row. Pure: reads no clock and does no I/O.
+//! `tests.rs` is the table of its cases.
+
+mod closed;
+mod open;
+mod question;
+#[cfg(test)]
+mod tests;
+
+use billing_client::v1::{self, InvoiceStatus, Owner};
+use billing_core::limits::ENTRIES_MAX;
+use billing_core::{AmountMinor, Currency, CustomerId, Money, Reference};
+use billing_gate::ModeConflict;
+use billing_source::{Debt, Row, RowState};
+
+pub use self::question::Question;
+use super::ledger::{InLedger, Recorded};
+
+/// The facts about the source and the caller.
+#[derive(Clone, Copy, Default)]
+pub struct Setup<'a> {
+    pub name: &'a str,
+    pub former_name: Option<&'a str>,
+    /// `billing.toml` has the query `payments`.
+    pub lists_payments: bool,
+    /// A row stops being open after its last attempt.
+    pub marks_failures: bool,
+    /// The worker charges real money.
+    pub live: bool,
+    pub trust_row_ids: bool,
+    /// False: the plan skips the steps that change the ledger.
+    pub may_change_ledger: bool,
+    /// The database has had the invoice's present result before, or may have had it.
+    pub was_written: bool,
+}
+
+/// What an invoice and its row need next.
+#[derive(Debug, PartialEq)]
+pub enum Step {
+    Nothing,
+    /// The invoice is not of this source, and the database must not get its result.
+    NotOurs,
+    /// The row allows a charge of this amount.
+    Charge(i64),
+    /// The debt stands, but the row does not ask for it now.
+    Wait,
+    /// Tell the ledger what the row shows.
+    Report(v1::Row),
+    /// Cancel the invoice until its row is open and due again.
+    Cancel,
+    Requeue,
+    /// The row lacks the invoice's result.
+    Book,
+    Ask(Question),
+}
+
+impl Step {
+    pub fn changes_ledger(&self) -> bool {
+        matches!(self, Step::Report(_) | Step::Cancel | Step::Requeue)
+    }
+}
+
+pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
+    let step = match ledger {
+        InLedger::Nothing => plan_new(row),
+        InLedger::Awaiting(awaited, entries) => plan_awaiting(awaited, entries, row),
+        InLedger::Stated(invoice) => Pair {
+            setup,
+            invoice,
+            row,
+        }
+        .plan(),
+    };
+    if step.changes_ledger() && !setup.may_change_ledger {
+        return Step::Nothing;
+    }
+    step
+}
+
+fn plan_new(row: &Row) -> Step {
+    match (&row.debt, &row.hold) {
+        _ if has_booked_payment(row) && (row.reopened || !row.owed) => {
+            Step::Ask(Question::LedgerLacksPayment)
+        }
+        _ if !row.owed || row.state == RowState::Paid => Step::Nothing,
+        (Err(why), _) | (_, Some(why)) => Step::Ask(Question::Unusable(why.clone())),
+        _ if row.state == RowState::Failed => Step::Ask(Question::FailedElsewhere),
+        (Ok(debt), None) => Step::Report(statement(row, debt, &[])),
+    }
+}
+
+fn plan_awaiting(awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
+    if row.owed && row.state != RowState::Paid {
+        return match usable_debt(row) {
+            Ok(debt) => Step::Report(statement(row, debt, entries)),
+            Err(question) => Step::Ask(question),
+        };
+    }
+    // A paid row no longer shows its amount. Its fence proves that we charged it, and we charge
+    // what is open: a row that has our 50 and an earlier deposit of 30 was open with 50.
+    let has_proof = |it: &&v1::Entry| row.fence.is_some() || row.counted.contains(&it.entry_id);
+    let ours = entries.iter().filter(|it| it.own).filter(has_proof);
+    let report = ours.min_by_key(|it| second_of(it)).and_then(|first| {
+        let charged = || {
+            Some(Debt {
+                customer: CustomerId::new(&awaited.customer_id).ok()?,
+                amount: AmountMinor::new(first.amount_minor.cast_unsigned()).ok()?,
+                currency: Currency::new(&first.currency).ok()?,
+            })
+        };
+        let total = row.debt.clone().ok().filter(|_| !row.is_remainder);
+        let mut report = statement(row, &total.or_else(charged)?, entries);
+        for later in entries
+            .iter()
+            .filter(|it| it.own || second_of(it) > second_of(first))
+        {
+            report
+                .counted_payment_ids
+                .retain(|id| *id != later.entry_id);
+        }
+        Some(report)
+    });
+    report.map_or(Step::Nothing, Step::Report)
+}
+
+/// The report that the row is open with this debt. It counts what the row lists, and the returns
+/// that a worker has booked.
+pub fn statement(row: &Row, debt: &Debt, entries: &[v1::Entry]) -> v1::Row {
+    let mut invoice = v1::Invoice {
+        invoice_id: row.id.clone(),
+        customer_id: debt.customer.to_string(),
+        amount_minor: debt.minor(),
+        currency: debt.currency.to_string(),
+        ..Default::default()
+    };
+    if let Some(seconds) = row.due_s {
+        invoice.due_at.get_or_insert_default().seconds = seconds;
+    }
+    let mut report = v1::Row::new(invoice);
+    report.remainder = row.is_remainder;
+    report.counted_payment_ids = counted_ids(row, entries, |it| is_listed(row, it));
+    report
+}
+
+/// The chosen entries, and then the row's other references: the ledger may hear of those later.
+fn counted_ids(
+    row: &Row,
+    entries: &[v1::Entry],
+    is_chosen: impl Fn(&v1::Entry) -> bool,
+) -> Vec<String> {
+    let chosen = entries
+        .iter()
+        .filter(|it| is_chosen(it))
+        .map(|it| &it.entry_id);
+    let is_new = |id: &&String| entries.iter().all(|it| it.entry_id != **id);
+    let others = row
+        .counted
+        .iter()
+        .filter(is_new)
+        .filter(|id| Reference::new(id).is_ok());
+    chosen.chain(others).take(ENTRIES_MAX).cloned().collect()
+}
+
+/// Whether the row lists this entry, or a worker has booked this dispute.
+fn is_listed(row: &Row, entry: &v1::Entry) -> bool {
+    let is_undone = row.returns.get(&entry.entry_id) == Some(&true);
+    row.counted.contains(&entry.entry_id) || (is_undone && entry.kind() == v1::EntryKind::Dispute)
+}
+
+fn usable_debt(row: &Row) -> Result<&Debt, Question> {
+    // A payment that the row has not taken holds it too, and the ledger must hear of that row.
+    let is_held = row.is_recognised || row.fence.is_none();
+    match (&row.debt, row.hold.as_ref().filter(|_| is_held)) {
+        (Err(why), _) | (_, Some(why)) => Err(Question::Unusable(why.clone())),
+        (Ok(debt), None) => Ok(debt),
+    }
+}
+
+pub fn has_booked_payment(row: &Row) -> bool {
+    row.state == RowState::Paid && row.fence.is_some() && row.reference.is_some()
+}
+
+fn second_of(entry: &v1::Entry) -> Option<i64> {
+    entry.at.map(|at| at.seconds)
+}
+
+/// A stated invoice and the row with its id.
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    setup: &'a Setup<'a>,
+    invoice: &'a Recorded,
+    row: &'a Row,
+}
+
+impl Pair<'_> {
+    fn plan(self) -> Step {
+        let (invoice, row) = (self.invoice, self.row);
+        let is_open = (row.owed && !row.has_nothing_left())
+            || (row.debt.is_ok() && invoice.is_returned_in(row));
+        let step = match self.other_invoice() {
+            _ if !self.is_ours() && is_open => {
+                return Step::Ask(Question::OtherOwner(invoice.source.clone()));
+            }
+            _ if !self.is_ours() => return Step::NotOurs,
+            Some(question) => Step::Ask(question),
+            None if is_open => self.plan_open().unwrap_or_else(Step::Ask),
+            None => self.plan_closed(),
+        };
+        // A file has submitted 80, and the row is in question. The source adopts the 80 as it is,
+        // so that no worker without the table charges it.
+        let adopts = is_open && invoice.owner == Owner::Operator && invoice.balance.due_minor > 0;
+        if adopts && matches!(step, Step::Ask(_)) && self.setup.may_change_ledger {
+            return Step::Report(self.report(invoice.row_open, |it| is_listed(row, it)));
+        }
+        step
+    }
+
+    fn is_ours(self) -> bool {
+        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+        match invoice.owner {
+            Owner::Source if invoice.source == setup.name => true,
+            // Another source may still have that name, so only the row can claim the invoice.
+            Owner::Source if setup.former_name == Some(&invoice.source) => {
+                let is_unattempted = !invoice.is_fixed() && row.debt.as_ref() == Ok(&invoice.debt);
+                (row.owed && (row.fence.is_some() || is_unattempted))
+                    || row.names_any(invoice.payments())
+                    || invoice.is_returned_in(row)
+            }
+            // Version 0.2 has submitted rows as an operator does.
+            Owner::Operator if invoice.is_old => {
+                !row.has_no_trace() || !invoice.payments().is_empty()
+            }
+            // A file's invoice 17 for Ana's 80 is not the row 17 for Ben's 50.
+            Owner::Operator => match &row.debt {
+                Ok(debt) => debt.customer == invoice.debt.customer,
+                Err(_) => !row.has_no_trace(),
+            },
+            _ => false,
+        }
+    }
+
+    /// Says why the invoice's outcome may not belong to this row.
+    fn other_invoice(self) -> Option<Question> {
+        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+        let in_test_mode = invoice.invoice.last_terms.iter().any(|terms| !terms.live);
+        let has_no_entries = invoice.balance.entries.is_empty() && !invoice.payments().is_empty();
+        let is_test = invoice.money_in().any(|it| it.test)
+            || (in_test_mode && (has_no_entries || invoice.status() == InvoiceStatus::Failed));
+        if ModeConflict::between(setup.live, !is_test) == Some(ModeConflict::LiveOnTest) {
+            return Some(Question::Rehearsal);
+        }
+        // Invoice 3 of January was paid with 80. After a restore of the database, February's 80 has
+        // got the id 3. A row that has the result of a decline was only postponed.
+        let attempts = invoice.invoice.attempts;
+        let is_known = row.is_recognised && !(row.state == RowState::Paid && attempts == 1);
+        let (row_s, invoice_s) = (row.due_s?, invoice.due_s?);
+        let is_other = row_s != invoice_s && row.owed && attempts > 0 && !is_known;
+        (is_other && !setup.trust_row_ids).then_some(Question::OtherDueDate { row_s, invoice_s })
+    }
+
+    /// The report that the row is open with `amount_minor`.
+    fn report(self, amount_minor: i64, is_counted: impl Fn(&v1::Entry) -> bool) -> v1::Row {
+        let stated = self.invoice.invoice.invoice.clone().unwrap_or_default();
+        let mut report = v1::Row::new(v1::Invoice {
+            amount_minor,
+            due_at: None,
+            ..stated
+        });
+        report.remainder = self.row.is_remainder;
+        report.counted_payment_ids =
+            counted_ids(self.row, &self.invoice.balance.entries, is_counted);
+        report
+    }
+
+    /// Whether the ledger knows that the row is open or closed, and which entries it counts.
+    fn ledger_has(self, report: &v1::Row) -> bool {
+        let is_reported = |it: &v1::Entry| report.counted_payment_ids.contains(&it.entry_id);
+        let entries = self.invoice.balance.entries.iter();
+        let mut compared = entries.filter(|it| report.closed || !it.struck);
+        self.invoice.source == self.setup.name
+            && self.invoice.row_closed == report.closed
+            && compared.all(|it| it.counted_by_source == is_reported(it))
+    }
+
+    /// We charged 80 while the row fell to 50, so 30 is to be refunded.
+    fn overpayment(self) -> Option<Question> {
+        let invoice = self.invoice;
+        let payment = invoice
+            .money_in()
+            .find(|it| it.own && !it.counted_by_source)?;
+        let excess = invoice.balance.to_refund_minor.cast_unsigned();
+        (excess > 0).then(|| Question::Overpaid {
+            payment: payment.entry_id.clone(),
+            excess: Money::new(excess, invoice.debt.currency),
+        })
+    }
+}

@@ -1,0 +1,267 @@
+//! Each line is `invoice | row | step`. An invoice is its status and amount, and then its entries.
+//! `ours` is a payment of billingd, `page` one of another program, and `lost` a dispute of the entry
+//! before it. A row has a fence and a file of version 2 without `payments`, unless it says otherwise.
+
+use billing_client::v1::{EntryKind, StopReason};
+use billing_core::FencingToken;
+
+use super::*;
+
+const TABLE: &str = "
+    # An undisturbed row.
+    unknown                                 | open 80 unfenced               | open 80
+    pending 80 new                          | open 80 unfenced               | Charge(80)
+    paid 80, ours 80                        | open 80                        | Book
+    paid 80, ours 80                        | paid names=ours                | Nothing
+    paid 80, ours 80                        | void names=ours                | Nothing
+    failed 80                               | open 80                        | Book
+    failed 80                               | failed 80                      | Nothing
+
+    # The row changes.
+    pending 80 new                          | open 90                        | open 90
+    pending 80                              | open 50                        | open 50
+    pending 80                              | open 90                        | OtherDebt
+    pending 80 row=50 owed=50               | open 50                        | Charge(50)
+    pending 80 row=50 owed=50               | open 60                        | OtherDebt
+    pending 80 new                          | open 80 customer=ben           | OtherDebt
+    pending 80                              | open 80 later                  | Wait
+    pending 80                              | hidden                         | Wait
+    pending 80 payable                      | hidden                         | Cancel
+    pending 80 new                          | void                           | Cancel
+    pending 80                              | void                           | void
+    pending 80                              | gone unfenced                  | void
+    pending 80 old                          | gone unfenced                  | RowGone
+    cancelled 80 owed=0 by_row closed       | open 80                        | open 80
+    cancelled 80 owed=0 by_row closed       | open 81                        | OtherDebt
+    cancelled 80 owed=0 by_row              | open 80                        | Requeue
+    cancelled 80 owed=0                     | open 80                        | Nothing
+    failed 80                               | open 80 reopened written       | ReopenedAfterFailure
+
+    # The row changes during or after our charge.
+    paid 80, ours 80                        | void                           | void
+    paid 80, ours 80                        | paid                           | paid
+    paid 80, ours 80                        | paid lists=ours                | Nothing
+    paid 80, ours 80                        | open 50                        | open 50
+    paid 80 refunded=50, ours 80            | open 50                        | OtherDebt
+    review 80 row=50 owed=50, ours 80       | open 50                        | Overpaid
+    paid 80, ours 80                        | open 80 names=ours reopened    | ReopenedAfterPayment
+
+    # Payments of other programs. The ledger asks about each one that a report leaves out.
+    review 80, page 80 asked                | paid                           | paid page
+    review 80, page 30 asked, page2 50      | paid                           | paid page page2
+    review 80 row=50, page 30, page2 50     | paid                           | paid
+    review 80, page 30 asked                | paid                           | paid
+    review 80, page 80, page2 80            | paid                           | paid
+    review 80 closed owed=0, a 80, b 80     | paid                           | paid a b
+    review 80, page 80 asked                | void                           | void
+    review 80, page 80 asked                | paid lists=cheque              | paid cheque
+    review 80, page 80, page2 80            | paid lists=page                | paid page page2
+    review 80, ours 80, page 80             | paid names=ours                | paid ours page
+    review 80, page 80, ours 80             | paid names=ours                | paid ours
+    review 80, page 80, ours 80             | paid names=ours total          | paid page ours
+    review 80, page 80, ours 80             | paid                           | paid page
+    review 80 row=50, page 30 asked         | open 50                        | MayCount
+    review 80, page 30 asked                | open 50 lists=page             | open 50 page
+    pending 80 row=50, page 30 counted      | open 50                        | Charge(50)
+    pending 80 row=50, page 30 counted      | open 80 lists=                 | open 80
+
+    # Money goes back.
+    failed 80, ours 80, lost 30             | paid names=ours                | Book
+    failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
+    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherDebt
+    pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
+    failed 80, page 80 struck               | paid                           | paid page
+    failed 80, page 80 struck               | gone                           | paid page
+    failed 80, ours 80 struck               | paid undone=ours               | paid
+    failed 80 closed, page 80 struck counted | paid                          | LossNotInRow
+
+    # The database is restored.
+    paid 80 date=1, ours 80                 | open 80 unfenced written date=1 | Book
+    paid 80 date=1, ours 80                 | open 80 unfenced date=2        | OtherDueDate
+    paid 80, ours 80                        | open 80 unfenced written date=2 | PaymentLost
+    paid 80, ours 80                        | paid unfenced                  | ClosedWithoutPayment
+    paid 80, ours 80                        | gone unfenced                  | PaidRowGone
+
+    # The ledger is restored.
+    unknown                                 | paid names=ours                | LedgerLacksPayment
+    awaiting, ours 80                       | open 80                        | open 80
+    awaiting, page 30, ours 50              | paid lists=page names=ours     | open 50 page
+    awaiting, ours 80                       | gone unfenced                  | Nothing
+
+    # Other owners.
+    paid 80 of=api, ours 80                 | gone unfenced                  | NotOurs
+    paid 80 of=file, ours 80                | gone unfenced                  | NotOurs
+    pending 80 of=fees                      | void                           | NotOurs
+    paid 80 of=fees, ours 80                | open 80                        | OtherOwner
+    pending 80 of=file                      | open 80                        | open 80
+    pending 80 of=file                      | open 90                        | open 80
+    pending 80 of=file                      | open 50 customer=ben           | OtherOwner
+    pending 80 of=file                      | void unfenced                  | void
+    pending 80 of=former                    | open 80                        | open 80
+    pending 80 of=former                    | void                           | NotOurs
+    paid 80 of=former, ours 80              | open 80 unfenced               | OtherOwner
+";
+
+#[test]
+fn each_line_has_its_step() {
+    let mut wrong = Vec::new();
+    for line in TABLE.lines().filter(|line| line.contains('|')) {
+        let cells: Vec<_> = line.split('|').map(str::trim).collect();
+        let setup = Setup {
+            name: "invoices",
+            former_name: Some("former"),
+            lists_payments: Words(cells[1]).value("lists").is_some(),
+            marks_failures: true,
+            may_change_ledger: true,
+            was_written: Words(cells[1]).has("written"),
+            ..Setup::default()
+        };
+        let step = shown(plan(&setup, &ledger(cells[0]), &row(Words(cells[1]))));
+        if step != cells[2] {
+            wrong.push(format!("{line}, but the plan is {step}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// A report is the row's state, its open amount, and the entries that it counts.
+fn shown(step: Step) -> String {
+    match step {
+        Step::Report(report) => {
+            let state = match (report.closed, report.void) {
+                (false, _) => format!("open {}", report.invoice.unwrap().amount_minor),
+                (true, false) => "paid".to_owned(),
+                (true, true) => "void".to_owned(),
+            };
+            [vec![state], report.counted_payment_ids].concat().join(" ")
+        }
+        Step::Ask(it) => format!("{it:?}").split([' ', '(']).take(1).collect(),
+        step => format!("{step:?}"),
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Words(&'static str);
+
+impl Words {
+    fn first(self) -> &'static str {
+        self.0.split(' ').next().unwrap()
+    }
+
+    fn amount(self) -> Option<i64> {
+        self.0.split(' ').nth(1)?.parse().ok()
+    }
+
+    fn has(self, word: &str) -> bool {
+        self.0.split(' ').any(|it| it == word)
+    }
+
+    fn value(self, key: &str) -> Option<String> {
+        let (_, rest) = self.0.split_once(&format!(" {key}="))?;
+        Some(Words(rest).first().to_owned())
+    }
+
+    fn number(self, key: &str) -> Option<i64> {
+        self.value(key).map(|it| it.parse().unwrap())
+    }
+
+    fn debt(self) -> Option<Debt> {
+        Some(Debt {
+            customer: CustomerId::new(self.value("customer").as_deref().unwrap_or("ana")).unwrap(),
+            amount: AmountMinor::new(self.amount()?.cast_unsigned()).unwrap(),
+            currency: Currency::new("EUR").unwrap(),
+        })
+    }
+}
+
+fn row(words: Words) -> Row {
+    let mut row = Row::missing("1");
+    row.state = match words.first() {
+        "open" => RowState::Open,
+        "paid" => RowState::Paid,
+        "failed" => RowState::Failed,
+        "gone" => RowState::Missing,
+        _ => RowState::Other,
+    };
+    row.status = Some(words.first().replace("hidden", "open"));
+    row.debt = words.debt().ok_or_else(String::new);
+    (row.owed, row.reopened) = (row.debt.is_ok(), words.has("reopened"));
+    (row.due_s, row.due_later) = (words.number("date"), words.has("later"));
+    row.is_recognised = !words.has("unfenced");
+    row.fence = row.is_recognised.then_some(FencingToken(1));
+    row.is_remainder = !words.has("total");
+    row.reference = words.value("names");
+    row.booked.extend(words.value("names"));
+    row.counted.extend(words.value("names"));
+    row.counted.extend(words.value("lists"));
+    row.returns.extend(words.value("undone").zip(Some(true)));
+    row
+}
+
+fn ledger(text: &'static str) -> InLedger {
+    let mut parts = text.split(", ").map(Words);
+    let (words, mut balance) = (parts.next().unwrap(), v1::Balance::default());
+    let mut invoice = v1::GetInvoiceResponse::default();
+    for (second, words) in (1..).zip(parts) {
+        let mut entry = v1::Entry::default();
+        (entry.entry_id, entry.currency) = (words.first().to_owned(), "EUR".to_owned());
+        entry.amount_minor = words.amount().unwrap();
+        entry.at.get_or_insert_default().seconds = second;
+        (entry.own, entry.struck) = (words.has("ours"), words.has("struck"));
+        (entry.doubtful, entry.counted_by_source) = (words.has("asked"), words.has("counted"));
+        entry.set_kind(EntryKind::Payment);
+        if words.has("lost") {
+            entry.set_kind(EntryKind::Dispute);
+            entry.payment_id = balance.entries.last().unwrap().entry_id.clone();
+            balance.disputed_minor += entry.amount_minor;
+            balance.paid_minor -= entry.amount_minor;
+        } else if entry.struck {
+            invoice.struck_references.push(entry.entry_id.clone());
+        } else {
+            invoice.charge_references.push(entry.entry_id.clone());
+            balance.paid_minor += entry.amount_minor;
+        }
+        balance.entries.push(entry);
+    }
+    let debt = match words.first() {
+        "unknown" => return InLedger::Nothing,
+        "awaiting" => {
+            return InLedger::Awaiting(
+                v1::Awaited::new(Owner::Unspecified, "ana"),
+                balance.entries,
+            );
+        }
+        _ => words.debt().unwrap(),
+    };
+    let status = format!("INVOICE_STATUS_{}", words.first().to_uppercase());
+    invoice.set_status(InvoiceStatus::from_str_name(&status).unwrap());
+    invoice.attempts = u32::from(!words.has("new"));
+    balance.owed_minor = words.number("owed").unwrap_or(debt.minor());
+    balance.refunded_minor = words.number("refunded").unwrap_or(0);
+    balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
+    balance.to_refund_minor = (balance.paid_minor - balance.owed_minor).max(0);
+    let (owner, source) = match words.value("of").as_deref() {
+        Some("api") => (Owner::Api, String::new()),
+        Some("file") => (Owner::Operator, String::new()),
+        name => (Owner::Source, name.unwrap_or("invoices").to_owned()),
+    };
+    InLedger::Stated(Box::new(Recorded {
+        row_open: words.number("row").unwrap_or(debt.minor()),
+        debt,
+        owner,
+        source,
+        invoice,
+        balance,
+        due_s: words.number("date"),
+        row_closed: words.has("closed"),
+        stop_reason: if words.has("by_row") {
+            StopReason::RowClosed
+        } else {
+            StopReason::Unspecified
+        },
+        has_object: words.has("payable"),
+        is_old: words.has("old"),
+        had_failed: false,
+        next_step: v1::NextStepKind::ListPayment,
+    }))
+}
