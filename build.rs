@@ -14,7 +14,11 @@ const FROZEN: [&str; 6] = [
     "raft/v1/raft.proto",
 ];
 /// The messages and enums of these files are `non_exhaustive`, so they can grow.
-const GROWING: &[&str] = &["billing/v1/balance.proto", "billing/v1/report.proto"];
+const GROWING: &[&str] = &[
+    "billing/v1/balance.proto",
+    "billing/v1/report.proto",
+    "billing/v1/debt.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -34,6 +38,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder
         // Each service trait is implemented for `Arc<dyn ...>`, so that billing-rpc is compiled without billing-server.
         .trait_attribute(".", "#[async_trait] #[auto_impl::auto_impl(Arc)]")
+        // It was released with these traits, which prost drops for a list of messages.
+        .type_attribute(".billing.v1.GetLedgerResponse", "#[derive(Eq, Hash)]")
         .bytes(".raft.v1")
         // An answer over the Pipeline is moved a dozen times between ledger and caller: only what nearly all of them are is
         // held in place, the leases.

@@ -10,8 +10,9 @@ use billing_core::{
 };
 
 use crate::convert::{
-    amount_from_wire, invoice_to_wire, text_or_empty, timestamp, value_or_none, wall_time,
+    amount_from_wire, in_field, invoice_to_wire, text_or_empty, timestamp, value_or_none, wall_time,
 };
+use crate::debt::{owner_to_wire, stop_reason_to_wire};
 use crate::{request::ITEMS_MAX, v1};
 
 /// Invoices of one GetBalances.
@@ -50,14 +51,6 @@ impl v1::ProviderAccount {
             account: account.to_owned(),
             live,
         }
-    }
-}
-
-/// Gives an error the name that its field has in this request.
-fn in_field(field: &'static str) -> impl Fn(OutOfBounds) -> OutOfBounds {
-    move |out| OutOfBounds {
-        field: field.into(),
-        ..out
     }
 }
 
@@ -242,6 +235,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
             due_minor: sum_to_wire(sums.due),
             to_refund_minor: sum_to_wire(sums.to_refund),
             entries: view.entries.iter().map(v1::Entry::from).collect(),
+            gap_minor: sum_to_wire(sums.gap),
         }),
         source: text_or_empty(view.source.as_ref()),
         provider_object: text_or_empty(view.object.as_ref()),
@@ -252,6 +246,19 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         customer_attempt: view.customer_wait_ms.is_some(),
         customer_wait_ms: view.customer_wait_ms.unwrap_or(0),
         debit_running: view.attempt_extension.debit_running.is_some(),
+        owner: owner_to_wire(view.stated.map(|it| it.owner)).into(),
+        revision: view.stated.map_or(0, |it| it.revision),
+        has_due_date: view.stated.and_then(|it| it.has_due_date),
+        awaits_debt: view.awaits_debt,
+        awaited: view
+            .extension
+            .awaited
+            .as_deref()
+            .filter(|_| view.awaits_debt)
+            .map(Into::into),
+        stop_reason: stop_reason_to_wire(view.stop_reason).into(),
+        row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
+        next_step: view.next_step.as_ref().map(Into::into),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
 }
@@ -282,16 +289,26 @@ impl From<&EntryView> for v1::Entry {
             struck: entry.struck,
             doubtful: entry.doubtful,
             counted_by_source: entry.counted_by_source,
+            moved_minor: sum_to_wire(entry.moved),
+            split_from: text_or_empty(entry.split_from.as_ref()),
         }
     }
 }
 
-impl From<InvoiceStatus> for v1::RecordEntryResponse {
-    fn from(status: InvoiceStatus) -> v1::RecordEntryResponse {
-        v1::RecordEntryResponse {
-            status: v1::InvoiceStatus::from(status).into(),
+/// The responses that have only the status of their invoice.
+macro_rules! status_responses {
+    ($($response:ident)*) => {$(
+        impl From<InvoiceStatus> for v1::$response {
+            fn from(status: InvoiceStatus) -> Self {
+                Self { status: v1::InvoiceStatus::from(status).into() }
+            }
         }
-    }
+    )*};
+}
+
+status_responses! {
+    RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
+    SplitPaymentResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {
@@ -313,6 +330,7 @@ impl From<&Ledger> for v1::GetLedgerResponse {
             charges_allowed: ledger.charges_allowed(),
             live: ledger.is_live(),
             has_test_attempts: ledger.has_test_attempts(),
+            sources: ledger.sources().iter().map(Into::into).collect(),
         }
     }
 }

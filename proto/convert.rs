@@ -263,7 +263,8 @@ fn claimed_to_wire(claimed: ClaimedInvoice) -> v1::claim_invoices_response::Clai
 #[must_use]
 pub fn invoice_to_wire(view: InvoiceView, applied_index: u64) -> v1::GetInvoiceResponse {
     let note = note(&view);
-    let tried_again = matches!(view.status, InvoiceStatus::Pending | InvoiceStatus::InDoubt);
+    let tried_again =
+        matches!(view.status, InvoiceStatus::Pending | InvoiceStatus::InDoubt) || view.awaits_debt;
     v1::GetInvoiceResponse {
         charge_references: texts(&view.charge_references),
         struck_references: texts(&view.struck_references),
@@ -465,4 +466,12 @@ pub(crate) fn terms_or_manual(terms: Option<v1::ChargeTerms>) -> Result<Arc<Term
     terms
         .map_or_else(|| Ok(Terms::manual()), Terms::try_from)
         .map(Arc::new)
+}
+
+/// Gives an error the name that its field has in this request.
+pub(crate) fn in_field(field: &'static str) -> impl Fn(OutOfBounds) -> OutOfBounds {
+    move |out| OutOfBounds {
+        field: field.into(),
+        ..out
+    }
 }

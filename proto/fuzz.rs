@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::backup::{Reader, Whole};
 use crate::restore::RestoreId;
 use crate::v1::{self, settle_charge_request as settle};
-use crate::{Failure, balance, convert, raft, request, status};
+use crate::{Failure, balance, convert, debt, raft, request, status};
 
 /// Decodes a message, and checks that encoding and decoding it again gives the same message.
 fn message<T: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> Option<T> {
@@ -94,6 +94,10 @@ pub fn requests(bytes: &[u8]) {
     });
     command(bytes, |asked: &v1::ReportRowsRequest| {
         Ok(Vec::from_iter(balance::rows(asked.clone())?))
+    });
+    command(bytes, debt::entry_command);
+    command(bytes, |asked: &v1::StateDebtsRequest| {
+        Ok(Vec::from_iter(debt::statements(asked.clone())?))
     });
     command(bytes, |asked: &v1::ListInvoicesRequest| {
         convert::status_filter(asked.status)

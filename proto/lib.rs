@@ -4,6 +4,7 @@
 pub mod backup;
 pub mod balance;
 pub mod convert;
+pub mod debt;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod note;

@@ -1,14 +1,23 @@
 //! Writes the `note` of an invoice: what an operator should know, in words. Clients of earlier
 //! releases see no balance, so the note is all that they can show of it.
 
-use billing_core::{EntryView, InvoiceStatus, InvoiceView, Money, Reference, ReviewReason};
+use billing_core::{
+    EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
+};
 
 /// The facts, separated by `; `. Clients read the code of a decline from the last one.
 pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.
     let waits_for_table = view.entries.iter().any(|it| is_for_table(view, it));
-    if let Some(reason) = view.review
+    let step = view.next_step.as_ref();
+    if let Some(other) = step.and_then(|step| step.other_invoice.as_ref()) {
+        notes.push(format!(
+            "one payment may be meant for this invoice and for {other}"
+        ));
+    } else if view.awaits_debt && view.status == InvoiceStatus::Waiting {
+        notes.push("waits for its invoice".to_owned());
+    } else if let Some(reason) = view.review
         && !(waits_for_table && reason == ReviewReason::OtherSum)
     {
         notes.push(reason.to_string());
@@ -46,11 +55,16 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     let (balance, money) = (&view.balance, |minor| Money::new(minor, bill.currency));
     // An invoice with only undated payments keeps the note that their release gave it.
     let is_dated = view.entries.iter().any(|entry| entry.at.is_some());
-    if balance.to_refund > 0 && is_dated {
+    // 130 were paid for 80. The other 50 are not refunded while they may pay another invoice.
+    let step = view.next_step.as_ref().map(|step| step.kind);
+    if balance.to_refund > 0 && is_dated && step == Some(NextStepKind::Refund) {
         notes.push(format!("refund {}", money(balance.to_refund)));
     }
+    if balance.gap > 0 {
+        notes.push(format!("no entry covers {}", money(balance.gap)));
+    }
     let doubtful = view.entries.iter().filter(|it| it.doubtful && is_dated);
-    notes.extend(doubtful.map(|entry| advice(view, entry)));
+    notes.extend(doubtful.map(|entry| question(view, entry)));
     if balance.disputed > 0 && view.status != InvoiceStatus::Paid {
         notes.push(format!("the bank took back {}", money(balance.disputed)));
     }
@@ -66,22 +80,13 @@ fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     entry.doubtful && view.source.is_some() && entry.currency == invoiced
 }
 
-/// What to do about a doubtful entry.
-fn advice(view: &InvoiceView, entry: &EntryView) -> String {
+/// What is unclear about an entry. `billing-explain` says what to do about it.
+fn question(view: &InvoiceView, entry: &EntryView) -> String {
     let id = &entry.id;
     match (is_for_table(view, entry), entry.kind.is_money_in()) {
-        (true, true) => format!(
-            "the table may or may not count {id}: book it there, or strike it if it pays something \
-             else"
-        ),
-        (_, false) => format!(
-            "the table may or may not count the dispute {id}: book it there, or requeue the invoice \
-             if the row's amount is right"
-        ),
-        (false, true) => format!(
-            "check {id}: record a missing transfer or credit note, resolve it as charged if nothing \
-             more is owed, or strike it"
-        ),
+        (true, true) => format!("the table may or may not count {id}"),
+        (true, false) => format!("the table may or may not count the dispute {id}"),
+        (false, _) => format!("check {id}"),
     }
 }
 

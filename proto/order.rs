@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use billing_core::{
-    AttemptNumber, InvoiceId, InvoiceStatus, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
+    AttemptNumber, InvoiceId, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
     PaymentDetails, RequestCharge,
 };
 
@@ -45,14 +45,6 @@ impl v1::RequestChargeResponse {
     #[must_use]
     pub fn new(requested: bool) -> Self {
         Self { requested }
-    }
-}
-
-impl From<InvoiceStatus> for v1::OpenCustomerAttemptResponse {
-    fn from(status: InvoiceStatus) -> Self {
-        Self {
-            status: v1::InvoiceStatus::from(status).into(),
-        }
     }
 }
 

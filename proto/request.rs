@@ -11,7 +11,7 @@ use billing_core::{
 };
 
 use crate::{
-    convert::{charged_from_wire, terms_or_manual, value_or_none},
+    convert::{charged_from_wire, in_field, terms_or_manual, value_or_none},
     v1::{self, resolve_charge_request as resolve},
 };
 
@@ -142,7 +142,7 @@ commands! {
     (request: &v1::PostponeInvoiceRequest) -> PostponeInvoice {
         invoice: InvoiceId::new(&request.invoice_id)?,
         token: token(request.token)?,
-        reason: Detail::new(&request.reason).map_err(of_reason)?,
+        reason: Detail::new(&request.reason).map_err(in_field("reason"))?,
         retry_in: RetryInMs::new(request.retry_in_ms)?,
     }
 
@@ -248,14 +248,7 @@ impl TryFrom<v1::SubmitInvoicesRequest> for SubmitInvoice {
 
 /// A text for the audit log, from a field that is called `reason`.
 fn reason(text: &str) -> Result<Evidence, OutOfBounds> {
-    Evidence::new(text).map_err(of_reason)
-}
-
-fn of_reason(out: OutOfBounds) -> OutOfBounds {
-    OutOfBounds {
-        field: "reason".into(),
-        bound: out.bound,
-    }
+    Evidence::new(text).map_err(in_field("reason"))
 }
 
 impl TryFrom<v1::SettleChargeRequest> for SettleCharge {

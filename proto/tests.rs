@@ -356,7 +356,7 @@ fn an_invoice_is_read_within_its_bounds() -> Result<(), OutOfBounds> {
         SubmitInvoice::try_from,
         &[
             ("invoice_id", |i| i.invoice_id = String::new()),
-            ("invoice_id", |i| i.invoice_id = "a b".into()),
+            ("invoice_id", |i| i.invoice_id = "a ".into()),
             ("customer_id", |i| i.customer_id = "x".repeat(129)),
             ("amount_minor", |i| i.amount_minor = 0),
             ("amount_minor", |i| i.amount_minor = -1),

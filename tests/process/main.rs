@@ -9,6 +9,7 @@ mod common;
 mod console;
 mod corrections;
 mod crowd;
+mod debts;
 mod dev;
 mod disks;
 mod divergence;

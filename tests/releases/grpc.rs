@@ -10,8 +10,12 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
 use crate::{facts::Facts, table::RELEASES};
 
-/// These files were released with `non_exhaustive` messages and enums, which may grow.
-const GROWING: [&str; 2] = ["billing/v1/balance.proto", "billing/v1/report.proto"];
+/// These files have `non_exhaustive` messages and enums, which may grow.
+const GROWING: [&str; 3] = [
+    "billing/v1/debt.proto",
+    "billing/v1/balance.proto",
+    "billing/v1/report.proto",
+];
 
 /// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves
 /// out the messages and enums.

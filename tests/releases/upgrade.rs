@@ -13,8 +13,8 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
-use billing_client::{Client, Failure, Rejection};
-use billing_core::release::{BALANCES, Formats, RELEASE};
+use billing_client::{Client, Failure, FencingToken, Rejection};
+use billing_core::release::{BALANCES, DEBTS, Formats, RELEASE};
 use billing_env::VERSION;
 use billing_testkit::{
     books,
@@ -53,6 +53,13 @@ fn part_payment() -> RecordEntryRequest {
     let mut transfer = RecordEntryRequest::new(IN_PARTS, "transfer-1", EntryKind::Transfer);
     transfer.amount_minor = 300;
     transfer
+}
+
+fn late_fee() -> v1::DebtStatement {
+    let mut statement =
+        v1::DebtStatement::new(invoice(IN_PARTS, "broke", 1_509), v1::Owner::Operator);
+    statement.correct_attempted = true;
+    statement
 }
 
 /// Invoices that never had a lease are archived in the order of their ids.
@@ -202,11 +209,42 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Records a transfer on a declined invoice of the old release. A new worker charges the rest
-    /// to the customer's new card.
+    /// Node 3 is old and has no owners, and node `id` leads. It must get no command and no id that
+    /// it cannot read.
+    async fn check_debts_wait(&self, id: usize) -> Result<()> {
+        let state = async |client: &Client| client.state_debt(late_fee()).await;
+        self.check_refused(id, "upgrade", state).await?;
+        let client = self.client_of(id, PATIENCE)?;
+        ensure!(
+            client
+                .acquire("Nº 17", "ana", Default::default())
+                .await
+                .is_err()
+        );
+        ensure!(
+            client
+                .release_lease("Nº 17", FencingToken(1))
+                .await
+                .is_err()
+        );
+
+        let (client, void) = (self.client_of(id, TIMEOUT)?, format!("settled-void-{id}"));
+        self.cluster
+            .submit([invoice(&void, "solvent", 700)])
+            .await?;
+        let cancel = v1::CancelDebtRequest::new(&void, "void", v1::StopReason::Unspecified);
+        ensure!(client.cancel_debt(cancel).await? == InvoiceStatus::Cancelled);
+        let shown = client.get_balance(&void, false).await?;
+        ensure!((shown.owner(), shown.revision) == (v1::Owner::Operator, 1));
+        Ok(())
+    }
+
+    /// Adds a late fee and a transfer to a declined invoice of the old release. A new worker
+    /// charges the rest to the customer's new card.
     async fn pay_in_parts(&mut self, payers: &str) -> Result<()> {
         let client = &self.cluster.client;
         ensure!(client.record_entry(part_payment()).await? == InvoiceStatus::Failed);
+        client.state_debt(late_fee()).await?;
         client.retry_invoice(IN_PARTS, "a new card").await?;
         fs::write(payers, format!("{PAYERS_HEAD}\nbroke,,pm_card_visa\n"))?;
         let mut worker =
@@ -218,7 +256,7 @@ impl Upgrade {
         let books = self.provider.books().await?;
         let charges = books.invoices.get(IN_PARTS).into_iter().flatten();
         let charged = Vec::from_iter(charges.filter(|it| it.succeeded()).map(|it| it.1));
-        ensure!(charged == [709], "{charged:?}");
+        ensure!(charged == [1_209], "{charged:?}");
         Ok(())
     }
 
@@ -510,6 +548,10 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     let restored = folder.path().join("restored");
     exchange_snapshots(release, released, &backup, &restored).await?;
 
+    if (ARCHIVE..DEBTS).contains(&release.number) {
+        test.check_debts_wait(1).await?;
+        test.check_debts_wait(3).await?;
+    }
     if release.number < BALANCES {
         test.check_balances_wait(1).await?;
         test.check_balances_wait(3).await?;

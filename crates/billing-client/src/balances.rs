@@ -11,8 +11,12 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use crate::{
-    calls::Repeat, charges::Begun, client::Client, invoices::add_response, pages::Paged,
-    unary::missing,
+    calls::Repeat,
+    charges::Begun,
+    client::Client,
+    invoices::add_response,
+    pages::Paged,
+    unary::{Unary, missing},
 };
 
 crate::unary::unary! {
@@ -30,8 +34,8 @@ crate::unary::unary! {
     }
 }
 
-/// A ReportRows request ends once it has this size. A node reads at most 512 KiB.
-const ROWS_BYTES_MAX: usize = 256 << 10;
+/// A request with rows or statements ends once it has this size. A node reads at most 512 KiB.
+const PART_BYTES_MAX: usize = 256 << 10;
 
 /// None: the node has a release without this method, and did nothing.
 pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
@@ -47,7 +51,7 @@ pub(crate) fn needs_upgrade(method: &str) -> Failure {
     )))
 }
 
-fn out_of_bounds(out: OutOfBounds) -> Failure {
+pub(crate) fn out_of_bounds(out: OutOfBounds) -> Failure {
     Failure::Rejected(out.into())
 }
 
@@ -56,7 +60,22 @@ fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
     let attempt = invoice.open_attempt.as_ref();
     shown.provider_object = attempt.map_or_else(String::new, |it| it.provider_object.clone());
     shown.invoice = Some(invoice);
+    derive_owner(&mut shown);
     shown
+}
+
+/// A node older than 0.4 sends neither the owner nor the revision of a stated debt.
+pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
+    let bill = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
+    if shown.revision > 0 || bill.is_none_or(|it| it.customer_id.is_empty()) {
+        return;
+    }
+    shown.revision = 1;
+    shown.set_owner(match (shown.source.as_str(), &shown.order) {
+        ("", None) => v1::Owner::Operator,
+        ("", Some(_)) => v1::Owner::Api,
+        _ => v1::Owner::Source,
+    });
 }
 
 impl Client {
@@ -94,25 +113,40 @@ impl Client {
         source: &str,
         rows: Vec<v1::Row>,
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let mut sum = v1::SubmitInvoicesResponse::default();
-        let (mut rows, mut position) = (rows.into_iter(), 0);
-        loop {
+        let request_of = |rows| {
             let mut request = v1::ReportRowsRequest::default();
-            request.source = source.to_owned();
-            let mut bytes = 0;
-            while bytes < ROWS_BYTES_MAX
-                && request.rows.len() < ITEMS_MAX
-                && let Some(row) = rows.next()
+            (request.source, request.rows) = (source.to_owned(), rows);
+            request
+        };
+        self.send_in_parts(rows, request_of).await
+    }
+
+    /// Sends the items in as many requests as their number and size need, and adds the responses.
+    pub(crate) async fn send_in_parts<
+        T: Message,
+        R: Unary<Response = v1::SubmitInvoicesResponse>,
+    >(
+        &self,
+        items: Vec<T>,
+        request_of: impl Fn(Vec<T>) -> R,
+    ) -> Result<v1::SubmitInvoicesResponse, Failure> {
+        let mut sum = v1::SubmitInvoicesResponse::default();
+        let (mut items, mut position) = (items.into_iter(), 0);
+        loop {
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            while bytes < PART_BYTES_MAX
+                && part.len() < ITEMS_MAX
+                && let Some(item) = items.next()
             {
-                bytes += row.encoded_len();
-                request.rows.push(row);
+                bytes += item.encoded_len();
+                part.push(item);
             }
-            let count = request.rows.len() as u64;
+            let count = part.len() as u64;
             if count == 0 {
                 return Ok(sum);
             }
-            let reply = self.call(Repeat::Freely, self.time_limits(), request);
-            let reply = if_known(reply.await)?.ok_or_else(|| needs_upgrade("ReportRows"))?;
+            let reply = self.call(Repeat::Freely, self.time_limits(), request_of(part));
+            let reply = if_known(reply.await)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
             let mut response = reply.value;
             for refused in &mut response.refused {
                 refused.position += position;
@@ -207,7 +241,7 @@ impl Client {
             let mut request = v1::GetBalancesRequest::default();
             request.invoice_ids = ids.iter().map(|id| (*id).to_owned()).collect();
             request.stale_ok = stale_ok;
-            let Some(response) = if_known(self.read(request).await)? else {
+            let Some(mut response) = if_known(self.read(request).await)? else {
                 let mut reads = Vec::with_capacity(ids.len());
                 for id in ids {
                     reads.push(self.get_without_balance(id, stale_ok));
@@ -215,6 +249,7 @@ impl Client {
                 all.extend(try_join_all(reads).await?);
                 continue;
             };
+            response.invoices.iter_mut().for_each(derive_owner);
             let mut found = BTreeMap::new();
             for shown in &response.invoices {
                 let invoice = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
@@ -243,7 +278,8 @@ impl Client {
         &self,
         request: v1::ListBalancesRequest,
     ) -> Result<v1::ListBalancesResponse, Failure> {
-        if let Some(page) = if_known(self.read(request.clone()).await)? {
+        if let Some(mut page) = if_known(self.read(request.clone()).await)? {
+            page.invoices.iter_mut().for_each(derive_owner);
             return Ok(page);
         }
         let list = request.list.unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use billing_proto::{Failure, v1};
 
-use crate::client::Client;
+use crate::{balances::derive_owner, client::Client};
 
 crate::unary::unary! {
     ReportService {
@@ -31,7 +31,11 @@ impl Client {
         let mut request = v1::GetReportRequest::default();
         request.declined_max = declined_max;
         request.stale_ok = stale_ok;
-        self.read(request).await
+        let mut report = self.read(request).await?;
+        for currency in &mut report.currencies {
+            currency.largest_declined.iter_mut().for_each(derive_owner);
+        }
+        Ok(report)
     }
 
     /// One page of the invoices behind a sum of [`Client::report`], in order of invoice id. Only an
@@ -40,7 +44,9 @@ impl Client {
         &self,
         request: v1::ListGroupRequest,
     ) -> Result<v1::ListBalancesResponse, Failure> {
-        self.read(request).await
+        let mut page = self.read(request).await?;
+        page.invoices.iter_mut().for_each(derive_owner);
+        Ok(page)
     }
 
     /// Up to `max` customers whose id begins with `prefix`, in order. 0 stands for 100.

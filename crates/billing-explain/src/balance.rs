@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use billing_proto::v1::{self, EntryKind, GetInvoiceResponse, InvoiceStatus};
+use billing_proto::v1::{self, EntryKind, GetInvoiceResponse, InvoiceStatus, NextStepKind};
 use prost_types::Timestamp;
 
 use crate::{
@@ -27,6 +27,16 @@ pub struct InvoiceState {
     pub attempt_outdated: bool,
     /// The customer has a payment form, and has not begun a bank debit.
     pub customer_attempt: bool,
+    /// A value of [`v1::Owner`].
+    pub owner: i32,
+    /// 1 for the first statement of the debt, and one more for each correction.
+    pub revision: u32,
+    /// Entries, a hold or a cancellation wait for the first statement.
+    pub awaits_debt: bool,
+    /// The last report of its row has said that the row owes nothing.
+    pub row_closed: bool,
+    /// As the node sent it. [`InvoiceState::step`] also works for older nodes.
+    pub next_step: Option<v1::NextStep>,
 }
 
 impl From<v1::InvoiceBalance> for InvoiceState {
@@ -39,6 +49,11 @@ impl From<v1::InvoiceBalance> for InvoiceState {
             closing_object: read.closing_object,
             attempt_outdated: read.attempt_outdated,
             customer_attempt: read.customer_attempt && !read.debit_running,
+            owner: read.owner,
+            revision: read.revision,
+            awaits_debt: read.awaits_debt,
+            row_closed: read.row_closed,
+            next_step: read.next_step,
         }
     }
 }
@@ -58,26 +73,6 @@ impl Deref for InvoiceState {
     fn deref(&self) -> &GetInvoiceResponse {
         &self.response
     }
-}
-
-/// The question that an operator must answer to end a REVIEW.
-#[derive(Clone, Copy, Debug)]
-pub enum Decision<'a> {
-    /// Did this attempt move money?
-    Unanswered(&'a v1::ChargeAttempt),
-    /// Does the table's open amount count this payment or dispute?
-    CountedByTable(&'a v1::Entry),
-    /// The customer has paid too much. `amount_minor` can be refunded from `payment`.
-    Refund {
-        payment: &'a v1::Entry,
-        amount_minor: i64,
-    },
-    /// Does this payment settle the invoice?
-    Accept(&'a str),
-    /// This payment belongs to no debt.
-    Strike(&'a str),
-    /// Is the invoice still to be charged?
-    Unpaid,
 }
 
 impl InvoiceState {
@@ -157,13 +152,12 @@ impl InvoiceState {
         dates.max_by_key(|at| (at.seconds, at.nanos))
     }
 
-    /// The part of a payment that has gone back neither by a refund nor by a dispute.
+    /// The part of a payment that no refund, dispute or split has taken.
     pub fn kept_minor(&self, payment: &v1::Entry) -> i64 {
         let entries = self.entries().iter();
         let back = entries.filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
-        back.fold(payment.amount_minor, |kept, entry| {
-            kept.saturating_sub(entry.amount_minor)
-        })
+        let own = payment.amount_minor.saturating_sub(payment.moved_minor);
+        back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
     }
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.
@@ -191,38 +185,38 @@ impl InvoiceState {
                 .is_none_or(|terms| matches!(&*terms.provider, "stripe" | "stripe-charges"))
     }
 
-    /// None: the invoice is not in REVIEW.
-    pub fn decision(&self) -> Option<Decision<'_>> {
-        if self.status() != InvoiceStatus::Review {
-            return None;
-        }
-        if let Some(attempt) = &self.open_attempt {
-            return Some(Decision::Unanswered(attempt));
-        }
+    /// What an operator must do. None: nothing.
+    pub fn step(&self) -> Option<v1::NextStep> {
+        let is_review = self.status() == InvoiceStatus::Review;
+        let derived = || is_review.then(|| self.step_of_older_node());
+        self.next_step.clone().or_else(derived)
+    }
+
+    /// A node older than 0.4 names no step for a REVIEW.
+    fn step_of_older_node(&self) -> v1::NextStep {
+        use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
         let is_foreign = |entry: &&v1::Entry| entry.currency != self.currency();
         let mut entries = self.entries().iter();
         let unclear = entries.find(|it| !it.struck && (it.doubtful || is_foreign(it)));
         let to_refund = self.sum(|it| it.to_refund_minor);
-        // One refund is better than two, and the newest payment is the unexpected one.
-        let refundable = |entry: &&v1::Entry| self.kept_minor(entry).min(to_refund);
-        let refund = self.receipts().max_by_key(refundable);
-        Some(match (unclear, refund, payments(self)) {
-            (_, _, []) => Decision::Unpaid,
-            (_, _, [.., last]) if !self.is_submitted() => Decision::Strike(last),
-            (Some(entry), ..) if !self.source.is_empty() && !is_foreign(&entry) => {
-                Decision::CountedByTable(entry)
+        let (kind, entry_id) = match (unclear, payments(self)) {
+            _ if self.open_attempt.is_some() => (ResolveAttempt, ""),
+            (_, []) => (ResolveAttempt, ""),
+            _ if !self.is_submitted() => (NextStepKind::StateDebt, ""),
+            (Some(entry), _) if entry.kind() == EntryKind::Dispute => {
+                (CheckDispute, &*entry.entry_id)
             }
-            (Some(entry), ..) if to_refund == 0 || is_foreign(&entry) => {
-                Decision::Accept(&entry.entry_id)
+            (Some(entry), _) if !self.source.is_empty() && !is_foreign(&entry) => {
+                (ListPayment, &*entry.entry_id)
             }
-            (_, Some(payment), _) if to_refund > 0 => Decision::Refund {
-                payment,
-                amount_minor: refundable(&payment),
-            },
-            (_, _, [only]) => Decision::Accept(only),
-            (_, _, [.., last]) if self.balance.is_some() => Decision::Accept(last),
-            (_, _, [.., last]) => Decision::Strike(last),
-        })
+            (Some(entry), _) if to_refund == 0 || is_foreign(&entry) => {
+                (ConfirmOrStrike, &*entry.entry_id)
+            }
+            (_, [.., last]) if to_refund > 0 => (Refund, last.as_str()),
+            (_, [_, .., last]) if self.balance.is_none() => (Refund, last.as_str()),
+            (_, [.., last]) => (ConfirmOrStrike, last.as_str()),
+        };
+        v1::NextStep::new(kind, entry_id, if kind == Refund { to_refund } else { 0 })
     }
 }
 
@@ -250,8 +244,13 @@ pub fn entry_amount(entry: &v1::Entry) -> String {
 pub fn entry_remarks(entry: &v1::Entry) -> Vec<String> {
     let is_outside = entry.kind() == EntryKind::Payment && !entry.own;
     let of_payment = format!("of {}", entry.payment_id);
+    let moved = money(entry.moved_minor.unsigned_abs().into(), &entry.currency);
+    let moved = format!("{moved} of it for other invoices");
+    let share = format!("split from invoice {}", entry.split_from);
     let remarks = [
         (!entry.payment_id.is_empty(), of_payment.as_str()),
+        (entry.moved_minor > 0, moved.as_str()),
+        (!entry.split_from.is_empty(), share.as_str()),
         (is_outside, "not started by billingd"),
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),

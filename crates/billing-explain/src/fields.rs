@@ -49,7 +49,8 @@ impl From<v1::Entry> for Json {
             entry_id: entry.entry_id, kind, amount_minor: entry.amount_minor,
             currency: entry.currency, at: entry.at.as_ref().map(time), payment_id: entry.payment_id,
             test: entry.test, own: entry.own, struck: entry.struck, doubtful: entry.doubtful,
-            counted_by_source: entry.counted_by_source,
+            counted_by_source: entry.counted_by_source, moved_minor: entry.moved_minor,
+            split_from: entry.split_from,
         }
     }
 }
@@ -57,7 +58,18 @@ impl From<v1::Entry> for Json {
 impl From<v1::Balance> for Json {
     fn from(balance: v1::Balance) -> Json {
         let sums = SUMS.map(|(name, _, sum)| (name.into(), sum(&balance).into()));
-        Json::Object(sums.into()).merge(object! { entries: balance.entries })
+        Json::Object(sums.into())
+            .merge(object! { entries: balance.entries, gap_minor: balance.gap_minor })
+    }
+}
+
+impl From<v1::NextStep> for Json {
+    fn from(step: v1::NextStep) -> Json {
+        object! {
+            kind: enum_name(step.kind, v1::NextStepKind::as_str_name, "NEXT_STEP_KIND_"),
+            entry_id: step.entry_id, amount_minor: step.amount_minor,
+            other_invoice_id: step.other_invoice_id,
+        }
     }
 }
 
@@ -74,7 +86,20 @@ fn balance_json(state: &InvoiceState, payment_date: Option<Timestamp>) -> Json {
         balance: state.balance.clone(), payment_date: payment_date.as_ref().map(time),
         source: state.source.as_str(), provider_object: state.provider_object.as_str(),
         closing_object: state.closing_object, attempt_outdated: state.attempt_outdated,
+        owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt,
+        next_step: state.step(),
     }
+}
+
+/// `OPERATOR`, `API` or `SOURCE`. None: the debt is not stated.
+fn owner(state: &InvoiceState) -> Option<String> {
+    (state.owner != 0).then(|| enum_name(state.owner, v1::Owner::as_str_name, "OWNER_"))
+}
+
+/// `API, revision 2`
+fn owner_line(state: &InvoiceState) -> String {
+    let line = owner(state).map(|owner| format!("{owner}, revision {}", state.revision));
+    line.unwrap_or_default()
 }
 
 /// A sum of a balance: its name for programs, its label for people, and its value.
@@ -302,6 +327,7 @@ pub fn lines(
     if !is_named {
         lines.push(("open payment", state.provider_object.clone()));
     }
+    lines.push(("owner", owner_line(state)));
     lines
 }
 
@@ -334,7 +360,8 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
         _ => true,
     };
     let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
-    let all = [("amount", amount)].into_iter().chain(sums);
+    let gap = [("gap", state.sum(|it| it.gap_minor))];
+    let all = [("amount", amount)].into_iter().chain(sums).chain(gap);
     all.filter(|sum| sum.1 > 0 && says_more(sum))
         .map(|(label, minor)| (label, state.money(minor)))
         .collect()
@@ -399,6 +426,7 @@ pub fn details(state: &InvoiceState) -> Vec<(&'static str, String)> {
     let mut details = vec![
         ("Customer", customer_name(&invoice.customer_id)),
         ("Due", due(&invoice)),
+        ("Owner", owner_line(state)),
         ("Table", state.source.clone()),
         ("Attempts", state.attempts.to_string()),
     ];

@@ -1,5 +1,6 @@
 //! Facts that follow from the state of an invoice.
 
+use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
 
 use crate::text::{date, local, span, time};
@@ -24,6 +25,20 @@ pub fn id(state: &GetInvoiceResponse) -> String {
     let invoice = state.invoice.as_ref().map(|invoice| &invoice.invoice_id);
     let lease = state.lease.as_ref().map(|lease| &lease.invoice_id);
     invoice.or(lease).cloned().unwrap_or_default()
+}
+
+/// The key of the open attempt, or else of the last one. The ledger confirms an entry under any
+/// key of its invoice, so an invoice without an attempt gets that of the first.
+pub fn newest_key(state: &GetInvoiceResponse, ledger_id: &str) -> Option<String> {
+    if let Some(attempt) = &state.open_attempt {
+        return Some(attempt.idempotency_key.clone());
+    }
+    let key = IdempotencyKey {
+        ledger: LedgerId::new(ledger_id).ok()?,
+        number: AttemptNumber::new(state.attempts.max(1).into()).ok()?,
+        invoice: InvoiceId::new(&id(state)).ok()?,
+    };
+    Some(key.to_string())
 }
 
 pub fn due(invoice: &v1::Invoice) -> String {

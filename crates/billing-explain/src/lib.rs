@@ -1,5 +1,6 @@
 //! An invoice as programs and people see it: JSON and CSV in [`fields`], sentences in [`story`].
 
+mod advice;
 pub mod attempt;
 pub mod balance;
 pub mod csv;
@@ -9,3 +10,5 @@ pub mod json;
 pub mod refusal;
 pub mod story;
 pub mod text;
+
+pub use advice::{advice, advice_for};

@@ -2,10 +2,11 @@
 //! leases, tokens and keys.
 
 use billing_core::{AuditRecord, CHAIN_START, EntryKind, FencingToken, Verdict, What};
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
 use jiff::tz::TimeZone;
 
-use crate::balance::{Decision, InvoiceState, kind_name};
+use crate::advice::advice_for;
+use crate::balance::InvoiceState;
 use crate::invoice::{due, id, last_decline, next_attempt, payments, terms};
 use crate::text::{customer_name, local, local_stamp, money, span};
 
@@ -207,6 +208,17 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
         What::AttemptOutdated => {
             "The open amount changed during a charge, so that charge had to be cancelled.".into()
         }
+        What::PaymentSplit {
+            payment,
+            to,
+            amount,
+        } => {
+            let share = match amount {
+                0 => "nothing".to_owned(),
+                amount => money(amount.into(), currency),
+            };
+            format!("An operator gave {share} of payment {payment} to invoice {to}.")
+        }
         What::ChargeRequested => "An application asked for the charge.".into(),
         What::CustomerAttemptOpened => "The customer was offered to pay, so retries waited.".into(),
         What::Paid => "The invoice was closed as paid.".into(),
@@ -224,6 +236,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
         | What::SessionOpened { .. }
         | What::SessionClosed { .. }
         | What::SessionExpired { .. }
+        | What::SourceRegistered { .. }
         | What::UpgradeFinished { .. } => return None,
     })
 }
@@ -268,6 +281,9 @@ fn status_sentence(state: &InvoiceState) -> String {
         InvoiceStatus::InDoubt => {
             "A charge has no clear outcome yet. The customer may have paid.".into()
         }
+        InvoiceStatus::Waiting if state.awaits_debt => {
+            "Its entries wait for the invoice. Until then nothing is charged or refunded.".into()
+        }
         InvoiceStatus::Waiting => {
             "The provider is processing the payment. A bank debit takes days.".into()
         }
@@ -284,17 +300,20 @@ fn status_sentence(state: &InvoiceState) -> String {
 
 /// Why an invoice is in REVIEW, beginning in lower case.
 pub fn question(state: &InvoiceState) -> String {
-    match state.decision() {
-        Some(Decision::Refund { .. }) => format!(
+    let step = state.step().unwrap_or_default();
+    let (entry, other) = (&step.entry_id, &step.other_invoice_id);
+    let is_counted = "it is not known whether the table's open amount counts";
+    match step.kind() {
+        NextStepKind::Refund if step.amount_minor > 0 => format!(
             "the customer has paid {} too much.",
             state.money(state.sum(|it| it.to_refund_minor))
         ),
-        Some(Decision::CountedByTable(entry)) => {
-            let (kind, id) = (kind_name(entry.kind()), &entry.entry_id);
-            format!("it is not known whether the table's open amount counts {kind} {id}.")
-        }
-        // The rest of the note repeats the balance and the next step.
-        Some(_) | None => format!("{}.", state.note.split("; ").next().unwrap_or_default()),
+        NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
+        NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
+        NextStepKind::SplitPayment => format!("payment {entry} may also pay invoice {other}."),
+        NextStepKind::TakeShare => format!("payment {entry} of invoice {other} may pay it too."),
+        // The rest of the note repeats the balance.
+        _ => format!("{}.", state.note.split("; ").next().unwrap_or_default()),
     }
 }
 
@@ -322,6 +341,7 @@ fn balance_sentences(state: &InvoiceState) -> Vec<String> {
         ("The paid amount is", paid),
         ("Refunds have given back", balance.refunded_minor),
         ("The open amount is", open),
+        ("No entry covers", balance.gap_minor),
     ];
     let parts = parts.into_iter().filter(|(_, minor)| *minor > 0);
     parts
@@ -356,7 +376,7 @@ pub fn open_at_provider(state: &InvoiceState) -> Option<String> {
 }
 
 /// What happens next, or what an operator can do. `remedy` ends the sentence for an invoice that
-/// is FAILED, CANCELLED or in REVIEW: it names a command or a button.
+/// is FAILED or CANCELLED: it names a command or a button.
 pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
     let when = next_attempt(state, now_ms, zone);
     let challenge = match (last_decline(state), state.provider_object.as_str()) {
@@ -368,8 +388,13 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         (Some(NEEDS_CUSTOMER), _) => "The bank wants the customer to confirm with 3-D Secure. ",
         _ => "",
     };
+    let for_operator = || format!("For the operator: {}", advice_for(state));
     let step = match state.status() {
-        InvoiceStatus::Review => format!("For the operator: {remedy}"),
+        InvoiceStatus::Review => for_operator(),
+        InvoiceStatus::Cancelled if state.awaits_debt => {
+            "It stays cancelled when its invoice arrives.".into()
+        }
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.next_step.is_some() => for_operator(),
         _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
         InvoiceStatus::Pending if state.closing_object => {
             format!("After that, the next attempt follows {when}.")

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use billing_core::{Evidence, Reference, Rejection, limits::ALL_PROVIDERS};
 use billing_env::within;
-use billing_explain::balance::{Decision, InvoiceState};
-use billing_explain::invoice::{id, payments, same_kind};
+use billing_explain::balance::InvoiceState;
+use billing_explain::invoice::{id, newest_key, payments, same_kind};
 use billing_proto::Failure;
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
-use billing_proto::v1::{self, EntryKind, InvoiceStatus};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, NextStepKind};
 use tonic::Status;
 
 use crate::visit::{Fields, Visit, version_of};
@@ -107,20 +107,23 @@ impl Action {
         let (status, attempt) = (state.status(), state.open_attempt.as_ref());
         // Requeue and cancel do not decide about money in a review.
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
-        let owed = is_open && (status != Review || payments(state).is_empty());
+        let step = state.step().unwrap_or_default();
+        let asks_about_money = !payments(state).is_empty() || !step.entry_id.is_empty();
+        let owed = is_open && !(status == Review && asks_about_money);
         let unanswered = attempt.is_some() && state.lease.is_none();
         match self {
             Action::Pause | Action::Resume | Action::Allow => false,
             Action::Retry => {
                 owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0)
             }
+            Action::Requeue if step.kind() == NextStepKind::CheckDispute => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
             Action::Charged => {
                 unanswered
-                    || match state.decision() {
-                        Some(Decision::Accept(_)) => true,
-                        Some(Decision::CountedByTable(_)) => state.open_minor() == 0,
-                        Some(Decision::Refund { .. }) => payments(state).len() == 1,
+                    || match step.kind() {
+                        NextStepKind::ConfirmOrStrike => true,
+                        NextStepKind::ListPayment => state.open_minor() == 0,
+                        NextStepKind::Refund => payments(state).len() == 1,
                         _ => false,
                     }
             }
@@ -213,6 +216,11 @@ async fn refuse_used_reference(visit: &Visit<'_>, reference: &str) -> Result<(),
         reference: reference.to_owned(),
         ..Default::default()
     };
+    // After a split, several invoices have the same payment.
+    let own = visit.api.invoice(visit.query.get("id"), false).await;
+    if payments(&own.map_err(read_failed)?.response).contains(&request.reference) {
+        return Ok(());
+    }
     loop {
         let page = visit.api.invoices().find_invoices(request.clone()).await;
         let page = page.map_err(read_failed)?.into_inner();
@@ -272,10 +280,7 @@ async fn send(
             api.invoices().requeue_invoice(request).await?;
         }
         Action::Charged | Action::NotCharged => {
-            let idempotency_key = match &state.open_attempt {
-                Some(attempt) => attempt.idempotency_key.clone(),
-                None => format!("{}.{}.{invoice_id}", visit.node.ledger_id, state.attempts),
-            };
+            let idempotency_key = newest_key(state, &visit.node.ledger_id).unwrap_or_default();
             let word = Some(match action == Action::Charged {
                 true => Word::Charged(Charged {
                     reference,

@@ -25,6 +25,6 @@ pub use health::Health;
 pub use operators::serve_operators;
 pub use permissions::{permit, stricter_name};
 pub use serve::{
-    BalanceHandler, ChargeHandler, ClusterHandler, InvoiceHandler, LeaseHandler, MESSAGE_BYTES_MAX,
-    RaftHandler, ReportHandler, client_routes, serve_clients, serve_nodes,
+    BalanceHandler, ChargeHandler, ClusterHandler, DebtHandler, InvoiceHandler, LeaseHandler,
+    MESSAGE_BYTES_MAX, RaftHandler, ReportHandler, client_routes, serve_clients, serve_nodes,
 };

@@ -54,13 +54,18 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::RetryInvoice(retry) if !retry.only_waiting => {
             Some("RetryInvoice without only_waiting")
         }
-        Command::RecordEntry(entry) => match entry.kind {
-            // A plain charge run records these when it looks for payments before a charge.
-            EntryKind::Payment | EntryKind::Refund { .. } => None,
-            EntryKind::Transfer | EntryKind::CreditNote => Some("RecordEntry by hand"),
-            EntryKind::Dispute { .. } => Some("RecordEntry of a dispute"),
-        },
+        Command::RecordEntry(entry) => stricter_entry_name(&entry.kind),
+        Command::RecordMoney(money) => stricter_entry_name(&money.record.kind),
         _ => None,
+    }
+}
+
+fn stricter_entry_name(kind: &EntryKind) -> Option<&'static str> {
+    match kind {
+        // A plain charge run records these when it looks for payments before a charge.
+        EntryKind::Payment | EntryKind::Refund { .. } => None,
+        EntryKind::Transfer | EntryKind::CreditNote => Some("RecordEntry by hand"),
+        EntryKind::Dispute { .. } => Some("RecordEntry of a dispute"),
     }
 }
 

@@ -9,8 +9,9 @@ use billing_env::BoxFuture;
 use billing_proto::raft::{Payload, Relayed, raft_service_server as raft};
 use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
-    cluster_service_server as cluster, invoice_service_server as invoice,
-    lease_service_server as lease, report_service_server as report,
+    cluster_service_server as cluster, debt_service_server as debt,
+    invoice_service_server as invoice, lease_service_server as lease,
+    report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -52,6 +53,8 @@ pub type ChargeHandler = Arc<dyn charge::ChargeService>;
 
 pub type BalanceHandler = Arc<dyn balance::BalanceService>;
 
+pub type DebtHandler = Arc<dyn debt::DebtService>;
+
 pub type ReportHandler = Arc<dyn report::ReportService>;
 
 pub type ClusterHandler = Arc<
@@ -76,6 +79,7 @@ pub fn client_routes(
     invoices: InvoiceHandler,
     charges: ChargeHandler,
     balances: BalanceHandler,
+    debts: DebtHandler,
     reports: ReportHandler,
     cluster: ClusterHandler,
 ) -> RoutesBuilder {
@@ -94,6 +98,7 @@ pub fn client_routes(
     add!(invoice::InvoiceServiceServer::new(invoices));
     add!(charge::ChargeServiceServer::new(charges));
     add!(balance::BalanceServiceServer::new(balances));
+    add!(debt::DebtServiceServer::new(debts));
     add!(report::ReportServiceServer::new(reports));
     add!(cluster::ClusterServiceServer::new(cluster));
     routes

@@ -270,7 +270,9 @@ impl<R: Read, const N: usize> Table<R, N> {
         let kind = if line < self.header.line {
             // Sorting a sheet can move its header below rows of data.
             let has_digits = cells.concat().contains(|c: char| c.is_ascii_digit());
-            if is_complete && has_digits && !id.contains([' ', ':']) {
+            let is_numbered = id.contains(char::is_numeric) && self.amount(cells) != [None; 2];
+            let may_be_id = !id.contains(':') && (is_numbered || !id.contains(' '));
+            if is_complete && has_digits && may_be_id {
                 return Ok(None);
             }
             "a title"

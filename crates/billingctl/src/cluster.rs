@@ -215,7 +215,8 @@ impl Cluster {
                 "nothing is held; repeat",
             ),
             failure => Problem::from(failure).if_unknown(&format!(
-                "it may be held until its TTL has passed: billingctl lease get {invoice_id}"
+                "it may be held until its TTL has passed: billingctl lease get {}",
+                crate::text::quoted(invoice_id)
             )),
         })
     }

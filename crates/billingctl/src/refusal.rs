@@ -21,6 +21,47 @@ pub fn explained(rejection: &Rejection) -> Message {
     }
 }
 
+/// As [`explained`], for a line of `invoice submit`. A debt of 80 that rises to 85 keeps its id:
+/// under a second id, workers would take 165.
+pub fn of_statement(rejection: &Rejection, correct_attempted: bool) -> Message {
+    let next = match rejection {
+        Rejection::HeldByOther { .. } | Rejection::AttemptOpen { .. } => {
+            "a worker may be about to charge it: submit this line again after that"
+        }
+        Rejection::AlreadyPaid { .. } => {
+            "it stays paid: refund what was too much, or bill only the difference as a new invoice"
+        }
+        Rejection::WrongStatus {
+            status: InvoiceStatus::Cancelled,
+            ..
+        } => {
+            "to charge the new amount: pause charges, requeue the invoice, submit this line again, \
+             and resume charges"
+        }
+        Rejection::SubmittedOtherwise { field, .. } => match &**field {
+            "customer_id" => {
+                "another debt needs an id of its own; if the recorded customer is wrong, cancel the \
+                 invoice with --wait 2m, and only when it is CANCELLED bill what is unpaid anew"
+            }
+            _ if correct_attempted => {
+                "a file changes no customer, and no invoice of a table or of the HTTP API; one with \
+                 entries keeps its currency, and needs a file with whole amounts and no open ones"
+            }
+            // The ledger names the due date only if nothing else differs.
+            "due_at" => "keep the recorded due date, or add --correct-attempted",
+            _ => {
+                "record a payment or credit note with billingctl invoice paid or credit; if the \
+                 debt itself has changed, add --correct-attempted"
+            }
+        },
+        _ => return explained(rejection),
+    };
+    Message {
+        next: next.to_owned(),
+        ..explained(rejection)
+    }
+}
+
 fn next_after(rejection: &Rejection) -> String {
     let id = |invoice: &InvoiceId| quoted(invoice.as_str());
     match rejection {
@@ -54,17 +95,9 @@ fn next_after(rejection: &Rejection) -> String {
             id(invoice)
         ),
         Rejection::AlreadyPaid { invoice, reference } => format!(
-            "if the payment was refunded: billingctl charge strike {} --reference {} --evidence TEXT",
+            "if that payment was recorded by mistake: billingctl charge strike {} --reference {} --evidence TEXT",
             id(invoice),
             quoted(reference.as_str())
-        ),
-        // The ledger names the due date only if nothing else differs.
-        Rejection::SubmittedOtherwise { field, .. } if &**field == "due_at" => {
-            "keep the recorded due date; nothing else is needed".to_owned()
-        }
-        Rejection::SubmittedOtherwise { invoice, .. } => format!(
-            "cancel it (billingctl invoice cancel {} --reason TEXT; refund it if it is PAID), then submit it under another number",
-            id(invoice)
         ),
         Rejection::NotSubmitted { .. } => {
             "submit it first: billingctl invoice submit --help".to_owned()
@@ -140,18 +173,17 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_due_date_needs_no_cancellation() {
+    fn a_changed_debt_needs_no_cancellation() {
         let submitted_otherwise = |field: &'static str| Rejection::SubmittedOtherwise {
             invoice: InvoiceId::new("inv-7").expect("an id"),
             field: field.into(),
             recorded: "1".into(),
             presented: "2".into(),
         };
-        assert_eq!(
-            next(submitted_otherwise("due_at")),
-            "keep the recorded due date; nothing else is needed"
-        );
-        assert!(next(submitted_otherwise("amount_minor")).starts_with("cancel it"));
+        for field in ["due_at", "amount_minor"] {
+            let next = of_statement(&submitted_otherwise(field), false).next;
+            assert!(next.ends_with("add --correct-attempted"), "{next}");
+        }
     }
 
     #[test]

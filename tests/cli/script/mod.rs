@@ -141,7 +141,7 @@ fn scripted_error(id: &str) -> Result<(), Status> {
         "inv-leaderless" => Err(not_applied("no leader is known")),
         "" => Err(refused(&Rejection::InvalidArgument {
             field: "invoice_id".into(),
-            bound: "1..=128 printable ASCII characters without spaces".into(),
+            bound: "1..=128 bytes of visible text without a space at either end".into(),
         })),
         _ => Ok(()),
     }

@@ -30,6 +30,7 @@ async fn an_older_node_charges_only_the_whole_amount() -> anyhow::Result<()> {
         Some(client.get_invoice("inv-7", false).await?)
     );
     assert_eq!(shown.balance, None);
+    assert_eq!((shown.owner(), shown.revision), (v1::Owner::Operator, 1));
     let unknown = client.get_balance("unknown", false).await;
     assert_matches!(unknown, Err(Failure::Rejected(Rejection::NotFound { .. })));
     Ok(())
@@ -58,6 +59,9 @@ async fn a_call_without_an_older_form_waits_for_the_upgrade() -> anyhow::Result<
             .report_rows("shop", vec![v1::Row::new(invoice("inv-7"))])
             .await
             .err(),
+        client.state_debt(Default::default()).await.err(),
+        client.split_payment(Default::default()).await.err(),
+        client.register_source(Default::default()).await.err(),
         session.claim_work(1, &account, None).await.err(),
     ] {
         assert_matches!(

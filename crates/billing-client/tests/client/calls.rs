@@ -326,7 +326,7 @@ fn a_refusal_keeps_its_facts() -> anyhow::Result<()> {
             Err(Failure::Rejected(Rejection::NotFound { invoice })) if invoice.as_str() == "inv-9"
         );
         assert_matches!(
-            client.get_invoice("two words", false).await,
+            client.get_invoice("two\nlines", false).await,
             Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
                 if field == "invoice_id"
         );

@@ -1,7 +1,7 @@
 //! One invoice: its state, its story, and the actions that fit it.
 
 use axum::response::Response;
-use billing_explain::balance::{Decision, InvoiceState, entry_amount, entry_remarks, kind_name};
+use billing_explain::balance::{InvoiceState, entry_amount, entry_remarks, kind_name};
 use billing_explain::fields::{details, sums};
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, local_stamp, time};
@@ -28,7 +28,11 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.closing_object,
     ));
     let events = costly(visit, &version, events(visit, id, state.currency())).await?;
-    let next = story::next_step(&state, visit.now_ms, &visit.zone, &remedy(&state));
+    let remedy = match state.status() {
+        InvoiceStatus::Failed => "an operator can retry it.",
+        _ => "an operator can requeue it.",
+    };
+    let next = story::next_step(&state, visit.now_ms, &visit.zone, remedy);
     let customer_link = |customer: &str| {
         html! {
             a href=(customer_url(customer)) {
@@ -119,42 +123,6 @@ fn balance(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
                 }
             }
         }
-    }
-}
-
-fn remedy(state: &InvoiceState) -> String {
-    match state.decision() {
-        None if state.status() == InvoiceStatus::Failed => "an operator can retry it.".into(),
-        None => "an operator can requeue it.".into(),
-        Some(Decision::Unanswered(_)) => {
-            "search the provider's records for the idempotency key, then resolve the attempt."
-                .into()
-        }
-        Some(Decision::Unpaid) => "requeue the invoice, or cancel it.".into(),
-        Some(Decision::CountedByTable(entry)) => {
-            let then = match entry.kind() {
-                EntryKind::Dispute => "",
-                _ if entry.own => " The query for payments in billing.toml must list it.",
-                _ => " If billing.toml has no query for payments, then strike it here and retry.",
-            };
-            let id = &entry.entry_id;
-            format!("book {id} in the table, so that its open amount counts it.{then}")
-        }
-        Some(Decision::Refund {
-            payment,
-            amount_minor,
-        }) => {
-            let (sum, payment) = (state.money(amount_minor), &payment.entry_id);
-            let record = match state.is_at_stripe(payment) {
-                true => "at Stripe. A webhook or billing-worker reconcile --fix records that",
-                false => "to the customer, and record that with billingctl invoice refunded",
-            };
-            format!("refund {sum} of {payment} {record}.")
-        }
-        Some(Decision::Accept(payment)) => format!(
-            "resolve it as charged if {payment} pays the invoice, or refund and strike that payment."
-        ),
-        Some(Decision::Strike(payment)) => format!("refund {payment}, then strike it."),
     }
 }
 

@@ -19,6 +19,8 @@ pub fn group_name(group: ReportGroup) -> &'static str {
         ReportGroup::Declined => "Declined",
         ReportGroup::InDoubt => "In doubt",
         ReportGroup::ToRefund => "To refund",
+        ReportGroup::Gap => "Gaps after a restore",
+        ReportGroup::Awaiting => "Waits for its invoice",
         _ => "Invoices",
     }
 }
@@ -43,12 +45,14 @@ fn invoices(count: u64) -> String {
 
 /// A node without sums says why, since zeros would look like an answer.
 pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Markup {
-    use ReportGroup::{Collected, CollectedInTest, Declined, InDoubt, Open, ToRefund};
+    use ReportGroup::{
+        Awaiting, Collected, CollectedInTest, Declined, Gap, InDoubt, Open, ToRefund,
+    };
     let currencies = report.as_ref().map_or(&[][..], |it| &it.currencies);
     let has = |group| currencies.iter().any(|it| total(it, group).0 > 0);
     let is_mixed = visit.ledger.live && has(CollectedInTest);
     let mut groups = vec![Collected, Open, Declined, InDoubt];
-    groups.extend(has(ToRefund).then_some(ToRefund));
+    groups.extend([ToRefund, Awaiting, Gap].into_iter().filter(|it| has(*it)));
     groups.extend(is_mixed.then_some(CollectedInTest));
     html! {
         section #money .card {

@@ -51,7 +51,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         div #alarms aria-live="polite" {
             @if reviews.first().is_some_and(|state| !payments(state).is_empty()) {
                 (banner("bad", "An unexpected payment was recorded.",
-                    "An operator must keep it or refund it.",
+                    "Its invoice shows what an operator must decide.",
                     html! { a.button href="#REVIEW" { "Show invoices" } }))
             }
         }

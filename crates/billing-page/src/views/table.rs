@@ -86,6 +86,8 @@ pub fn why(state: &InvoiceState) -> String {
         InvoiceStatus::InDoubt if state.is_withdrawn() => "A worker cancels the payment.".into(),
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
+        InvoiceStatus::Waiting if state.awaits_debt => "Waits for its invoice.".into(),
+        InvoiceStatus::Paid if state.sum(|it| it.gap_minor) > 0 => capitalized(&state.note),
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if !disputed.is_empty() => format!("The bank took back {disputed}."),

@@ -5,13 +5,13 @@
 
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
-    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelInvoice, ClaimInvoices,
-    ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, InvoiceStatus, KeepAlive,
-    MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
-    ReleaseLease, RenewLease, Reply, RequestCharge, RequeueInvoice, ResolveCharge, RetryInvoice,
-    SettleCharge, StrikePayment,
+    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
+    ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
+    InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
+    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, RequestCharge,
+    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
 };
-use billing_proto::{request, v1};
+use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
 
@@ -119,8 +119,24 @@ ledger_requests! {
         Reply::Claimed(claimed) => claimed.into();
 
     RecordEntryRequest => RecordEntryResponse, recorder,
-        |request, _| RecordEntry::try_from(&request).map(|entry| Command::RecordEntry(Box::new(entry))),
+        |request, _| debt::entry_command(&request),
         Reply::Status { status } => status.into();
+
+    CancelDebtRequest => CancelDebtResponse, |_| OPERATOR,
+        |request, _| CancelDebt::try_from(request).map(Command::CancelDebt),
+        Reply::Status { status } => status.into();
+
+    HoldInvoiceRequest => HoldInvoiceResponse, |_| CLIENT,
+        |request, _| HoldInvoice::try_from(request).map(Command::HoldInvoice),
+        Reply::Status { status } => status.into();
+
+    SplitPaymentRequest => SplitPaymentResponse, |_| OPERATOR,
+        |request, _| SplitPayment::try_from(request).map(Command::SplitPayment),
+        Reply::Status { status } => status.into();
+
+    RegisterSourceRequest => RegisterSourceResponse, |_| CLIENT,
+        |request, _| RegisterSource::try_from(request).map(Command::RegisterSource),
+        Reply::Done => v1::RegisterSourceResponse::default();
 
     CancelInvoiceRequest => CancelInvoiceResponse, |_| OPERATOR,
         |request, _| CancelInvoice::try_from(&request).map(Command::CancelInvoice),

@@ -13,6 +13,7 @@ pub(crate) mod caller;
 mod charge;
 mod cluster;
 mod commands;
+mod debt;
 mod failures;
 mod history;
 mod invoice;
@@ -54,6 +55,7 @@ pub fn routes(
         Arc::new(invoice::Invoices(backend.clone(), searches.clone())),
         Arc::new(charge::Charges(backend.clone())),
         Arc::new(balance::Balances(backend.clone(), searches.clone())),
+        Arc::new(debt::Debts(backend.clone())),
         Arc::new(report::Reports(backend.clone(), searches)),
         Arc::new(cluster::Cluster(backend.clone(), readiness)),
     )

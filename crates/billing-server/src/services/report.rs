@@ -147,5 +147,7 @@ fn group_to_wire(group: Group) -> v1::ReportGroup {
         Group::Declined => v1::ReportGroup::Declined,
         Group::InDoubt => v1::ReportGroup::InDoubt,
         Group::ToRefund => v1::ReportGroup::ToRefund,
+        Group::Gap => v1::ReportGroup::Gap,
+        Group::Awaiting => v1::ReportGroup::Awaiting,
     }
 }

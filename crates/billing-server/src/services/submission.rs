@@ -1,5 +1,5 @@
-//! Proposes the invoices of a SubmitInvoices stream or the rows of a ReportRows request, and sums up
-//! the results. A refused invoice does not stop the others.
+//! Proposes the invoices of SubmitInvoices, ReportRows or StateDebts, and sums up the results.
+//! A refused invoice does not stop the others.
 
 use billing_core::{Actor, Command, OutOfBounds, Rejection, Reply, WallTime};
 use billing_proto::v1::submit_invoices_response::RefusedInvoice;

@@ -31,7 +31,7 @@ pub enum Charge {
         /// Charges that an operator must decide.
         #[arg(long)]
         review: bool,
-        /// Charges that are pending at the provider.
+        /// Charges that are pending at the provider, and entries that wait for their invoice.
         #[arg(long)]
         waiting: bool,
         #[command(flatten)]

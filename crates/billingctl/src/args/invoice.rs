@@ -54,6 +54,11 @@ const CREDIT_EXAMPLES: &str = "\
 Example:
   billingctl invoice credit inv-7 --amount 10.00 --reference CN-2026-31";
 
+const SPLIT_EXAMPLES: &str = "\
+Examples:
+  billingctl invoice split inv-7 --payment pi_3MtwBw --to inv-8 --amount 50.00
+  billingctl invoice split inv-7 --payment pi_3MtwBw --to inv-9 --amount 0";
+
 const REFUNDED_EXAMPLES: &str = "\
 Example:
   billingctl invoice refunded inv-7 --amount 40.00 --reference \"bank transfer 815\"";
@@ -82,15 +87,20 @@ pub enum Invoice {
     /// Submitting the same file again is safe: invoices that are submitted already are counted as
     /// unchanged.
     ///
-    /// Before the first charge attempt, a new line corrects the submitted invoice. After it,
-    /// another amount, currency, customer or due date is refused. A cancelled invoice can be
-    /// corrected too, and stays cancelled.
+    /// Before the first charge attempt, a new line corrects the submitted invoice. A cancelled
+    /// invoice stays cancelled. After an attempt or an entry, a correction needs
+    /// --correct-attempted. A file never changes the customer, or an invoice of a table or of the
+    /// HTTP API.
     Submit {
         /// The CSV or .xlsx file. `-` reads stdin.
         file: PathBuf,
         /// Only check the file, and report broken lines and totals.
         #[arg(long)]
         dry_run: bool,
+        /// Also correct unpaid invoices that have a charge attempt or an entry. The amount is the
+        /// whole debt: billingd deducts the recorded payments and credit notes from it.
+        #[arg(long)]
+        correct_attempted: bool,
         #[command(flatten)]
         sheet: super::InvoiceSheet,
     },
@@ -152,7 +162,14 @@ pub enum Invoice {
     /// is one for the invoice of a table: lower the amount in the table. An open charge attempt is
     /// cancelled first, as for `invoice paid`.
     #[command(after_help = CREDIT_EXAMPLES)]
-    Credit(Entry),
+    Credit(Credit),
+    /// Give a part of a payment to another invoice.
+    ///
+    /// One payment may be meant for several invoices. Those that it could cover wait in REVIEW
+    /// until you have said how much is for each. The other invoice gets a transfer with the
+    /// payment's reference. This moves no money, and is safe to repeat.
+    #[command(after_help = SPLIT_EXAMPLES)]
+    Split(Split),
     /// Record a refund that billingd cannot read at the provider, such as one by bank transfer.
     ///
     /// This moves no money, and never makes the invoice chargeable. Refunding all that was paid too
@@ -281,6 +298,36 @@ pub struct Paid {
     /// When the money arrived: 2026-12-01, RFC 3339, or yesterday. Default: now.
     #[arg(long, value_name = "TIME", conflicts_with_all = ["file", "filter", "dry_run"])]
     pub date: Option<TimeArg>,
+    /// If the id is not known yet, let the payment wait for its invoice. --amount then names the
+    /// currency too: "40.00 EUR".
+    #[arg(long, conflicts_with_all = ["file", "filter", "dry_run"])]
+    pub even_if_unknown: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Credit {
+    #[command(flatten)]
+    pub entry: Entry,
+    /// If the id is not known yet, let the credit note wait for its invoice. --amount then names
+    /// the currency too: "10.00 EUR".
+    #[arg(long)]
+    pub even_if_unknown: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Split {
+    /// The invoice that has the payment.
+    pub invoice_id: String,
+    /// The payment or transfer, as `invoice get` shows it.
+    #[arg(long, value_name = "REFERENCE")]
+    pub payment: String,
+    /// The invoice that gets the part.
+    #[arg(long, value_name = "INVOICE_ID")]
+    pub to: String,
+    /// The part, with its decimal places: 50.00 or 50,00. With 0 the other invoice gets nothing,
+    /// and continues as before.
+    #[arg(long, value_name = "AMOUNT")]
+    pub amount: String,
 }
 
 // A credit note or a refund.
@@ -322,6 +369,9 @@ pub struct Cancel {
     /// How long to wait until a worker has cancelled an open payment at the provider.
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "0s")]
     pub wait: Duration,
+    /// Cancel the id even if it is not known yet. It stays CANCELLED when its invoice arrives.
+    #[arg(long, conflicts_with_all = ["file", "filter", "dry_run"])]
+    pub even_if_unknown: bool,
 }
 
 impl From<RetryStatus> for InvoiceStatus {

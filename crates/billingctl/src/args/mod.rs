@@ -30,7 +30,7 @@ pub use certificates::{InitTls, IssueCert, NodeHosts};
 pub use charge::{Charge, Resolve};
 pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use dev::Dev;
-pub use invoice::{Cancel, Entry, Generate, Invoice, List, Paid, Refunded, Retry};
+pub use invoice::{Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split};
 pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection};
 pub use setup::Setup;

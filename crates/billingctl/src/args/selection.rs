@@ -53,6 +53,12 @@ pub struct PaymentFilter {
     /// Only invoices whose newest payment was made before this time.
     #[arg(long, value_name = "TIME", help_heading = FILTERS)]
     pub payment_before: Option<TimeArg>,
+    /// Only ids whose payments or credit notes wait for their invoice.
+    #[arg(long, help_heading = FILTERS)]
+    pub awaiting: bool,
+    /// Only invoices with a gap: a restore has lost a transfer or credit note.
+    #[arg(long, conflicts_with = "awaiting", help_heading = FILTERS)]
+    pub gaps: bool,
 }
 
 // The invoices that a command changes: one id, a file, or a filter.

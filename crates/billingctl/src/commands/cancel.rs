@@ -2,20 +2,20 @@
 //! provider first, and the money may move before that: the exit code is 0 only for CANCELLED.
 
 use billing_explain::story::question;
-use billing_proto::v1::InvoiceStatus;
+use billing_proto::v1::{CancelDebtRequest, InvoiceStatus, StopReason};
 
 use super::{
     bulk::{self, Action},
     cancellation::{has_open_payment, outcome, send},
     context::Context,
-    entry::say_next,
+    entry::{read_invoice, say_next, with_advice_for_unknown},
 };
 use crate::{
     args::Cancel,
     failure::{Exit, Problem},
     output::{
         InvoiceState,
-        invoice::{self, payments, review_next},
+        invoice::{self, advice_for, payments},
         json::status,
     },
     text::{quoted, span},
@@ -26,12 +26,22 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
         selection,
         reason,
         wait,
+        even_if_unknown,
     } = cancel;
     let Some(invoice_id) = selection.single() else {
         return bulk::run(context, &selection, Action::Cancel(&reason.reason), wait).await;
     };
     let client = context.cluster.client().await?;
-    let now = send(&client, &invoice_id, &reason.reason).await?;
+    let cluster = &context.cluster;
+    let now = if even_if_unknown && read_invoice(cluster, &invoice_id, true).await?.awaits_debt {
+        let mut request =
+            CancelDebtRequest::new(&invoice_id, &reason.reason, StopReason::Unspecified);
+        request.even_if_unknown = true;
+        client.cancel_debt(request).await?
+    } else {
+        let sent = send(&client, &invoice_id, &reason.reason).await;
+        sent.map_err(with_advice_for_unknown)?
+    };
     if now == InvoiceStatus::Cancelled {
         // It is cancelled, whether or not it can be read now.
         let state = context.cluster.invoice(&invoice_id).await.ok();
@@ -100,12 +110,12 @@ fn verdict(invoice_id: &str, state: &InvoiceState) -> Result<Exit, Problem> {
                     "the money moved before the payment of invoice {invoice_id} could be cancelled: {}",
                     question(state).trim_end_matches('.')
                 ),
-                review_next(state),
+                advice_for(state),
             ))
         }
         InvoiceStatus::Review => Err(Problem::unknown(
             format!("no worker can find out what became of the payment of invoice {invoice_id}"),
-            review_next(state),
+            advice_for(state),
         )),
         _ => Err(Problem::refused(
             format!(

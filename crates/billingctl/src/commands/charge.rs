@@ -13,7 +13,7 @@ use crate::{
     args::{Charge as Verb, Resolve},
     cluster::{Cluster, invoices},
     failure::{Exit, Problem},
-    output::invoice::{self, ChargeRow, payments, review_next},
+    output::invoice::{self, ChargeRow, advice_for, payments},
     text::quoted,
 };
 
@@ -99,7 +99,7 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
             "to charge it again: billingctl invoice retry {id}; to close it for good: billingctl invoice cancel {id} --reason TEXT"
         )),
         InvoiceStatus::Review => match cluster.invoice(invoice_id).await {
-            Ok(state) => Some(review_next(&state)).filter(|next| !next.is_empty()),
+            Ok(state) => Some(advice_for(&state)).filter(|next| !next.is_empty()),
             // The decision is recorded: a failed read must not look as if it were not.
             Err(_) => Some(format!(
                 "see what it waits for: billingctl invoice get {id}"
@@ -194,7 +194,7 @@ async fn newest_key(cluster: &Cluster, invoice_id: &str) -> Result<String, Probl
     if let Some(attempt) = state.response.open_attempt {
         return Ok(attempt.idempotency_key);
     }
-    if state.response.attempts == 0 {
+    if state.attempts == 0 && state.status() != InvoiceStatus::Review {
         let id = quoted(invoice_id);
         return Err(Problem::refused(
             format!("no charge of invoice {invoice_id} was ever attempted"),
@@ -202,10 +202,7 @@ async fn newest_key(cluster: &Cluster, invoice_id: &str) -> Result<String, Probl
         ));
     }
     let ledger_id = cluster.status().await?.ledger_id;
-    Ok(format!(
-        "{ledger_id}.{}.{invoice_id}",
-        state.response.attempts
-    ))
+    Ok(billing_explain::invoice::newest_key(&state, &ledger_id).unwrap_or_default())
 }
 
 #[cfg(test)]

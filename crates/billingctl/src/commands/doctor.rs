@@ -16,7 +16,7 @@ use crate::{
     cluster::{self, Cluster},
     doctor::{
         Certificate, Expiries, FailedInvoices, Level, NAMED_MAX, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, summary, summary_lines, table,
+        TestPayments, damage_check, examine, summary, summary_lines, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceState, invoice::id, node::invoices_in},
@@ -45,6 +45,12 @@ pub async fn run(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
     );
     checks.extend([test_payments.check(), objects.check()]);
+    // A node without reports has neither awaited debts nor gaps.
+    if let Ok(client) = cluster.client().await
+        && let Ok(report) = client.report(0, stale_ok).await
+    {
+        checks.extend(unmatched_money(&report));
+    }
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
     checks.extend(damage_check(&damage(cluster, &survey).await));

@@ -1,23 +1,25 @@
-//! Records one entry of an invoice's balance for `invoice paid`, `credit` and `refunded`, and says
-//! what happens next.
+//! Records one entry of an invoice's balance for `invoice paid`, `credit`, `refunded` and `split`,
+//! and says what happens next.
 
 use billing_client::{Failure, Rejection};
-use billing_core::{Currency, Reference};
+use billing_core::{Currency, Reference, release::DEBTS};
 use billing_explain::{
     balance::entry_amount,
+    refusal::in_words,
     story::{open_at_provider, question},
 };
-use billing_proto::v1::{EntryKind, InvoiceStatus, RecordEntryRequest};
+use billing_proto::v1::{EntryKind, InvoiceStatus, RecordEntryRequest, SplitPaymentRequest};
 use billing_sheets::{TimeArg, typed_amount};
 
 use super::{cancellation::has_open_payment, context::Context};
 use crate::{
-    args::{Entry, Refunded, Zone},
+    args::{Credit, Entry, Refunded, Split, Zone},
+    cluster::Cluster,
     failure::{Exit, Problem},
     invoices::wire_time,
     output::{
         InvoiceState,
-        invoice::{id, payments, review_next, with_entry},
+        invoice::{advice_for, id, payments, with_entry},
         story::next_step,
     },
     text::quoted,
@@ -48,10 +50,95 @@ impl<'a> Typed<'a> {
     }
 }
 
-pub async fn credit(context: Context<'_, '_>, credit: Entry) -> Result<Exit, Problem> {
-    let state = context.cluster.invoice(&credit.invoice_id).await?;
-    let typed = Typed::new(EntryKind::CreditNote, &credit, "");
+/// Reads the invoice of a new entry. With `even_if_unknown`, an id without a debt awaits one.
+pub async fn read_invoice(
+    cluster: &Cluster,
+    invoice_id: &str,
+    even_if_unknown: bool,
+) -> Result<InvoiceState, Problem> {
+    let client = cluster.client().await?;
+    let mut state = match client.get_balance(invoice_id, false).await {
+        Err(Failure::Rejected(Rejection::NotFound { .. })) if even_if_unknown => {
+            let mut state = InvoiceState::default();
+            state.response.invoice.get_or_insert_default().invoice_id = invoice_id.to_owned();
+            state
+        }
+        read => read.map_err(with_advice_for_unknown)?.into(),
+    };
+    if even_if_unknown && !state.is_submitted() {
+        // An older cluster would ignore the flag.
+        if client.ledger(false).await?.release < DEBTS {
+            let what = "--even-if-unknown works once the upgrade of the cluster is finished";
+            return Err(Problem::failed(what, "nothing changed"));
+        }
+        state.awaits_debt = true;
+    }
+    Ok(state)
+}
+
+/// Does not advise to submit the invoice first: a worker could charge all 80 before the transfer
+/// of 30 is recorded.
+pub fn with_advice_for_unknown(failure: Failure) -> Problem {
+    match failure {
+        Failure::Rejected(
+            unknown @ (Rejection::NotFound { .. } | Rejection::NotSubmitted { .. }),
+        ) => {
+            let next = "look for it: billingctl invoice list; if the id is right and its invoice \
+                        comes later, add --even-if-unknown";
+            Problem::refused(unknown.to_string(), next)
+        }
+        failure => failure.into(),
+    }
+}
+
+pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
+    let invoice_id = &credit.entry.invoice_id;
+    let state = read_invoice(&context.cluster, invoice_id, credit.even_if_unknown).await?;
+    let typed = Typed::new(EntryKind::CreditNote, &credit.entry, "");
     record(context, &state, typed).await
+}
+
+/// Prints the invoice that gets the part, and says what both invoices still need.
+pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
+    let (from, to) = (&split.invoice_id, &split.to);
+    let before = context.cluster.invoice(from).await?;
+    let minor = match split.amount.as_str() {
+        "0" | "0.00" | "0,00" => 0,
+        text => minor_units(text, before.currency())?,
+    };
+    let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
+    let now = context.cluster.client().await?.split_payment(request).await;
+    let now = now.map_err(|failure| match failure {
+        Failure::Rejected(refused) => Problem::refused(
+            in_words(&refused),
+            format!("see its payments: billingctl invoice get {}", quoted(from)),
+        ),
+        failure => {
+            Problem::from(failure).if_unknown("repeat the command: a part is given only once")
+        }
+    })?;
+    // The payment is split, whether or not the invoices can be read now.
+    let after = context.cluster.invoice(to).await.ok();
+    let format = context.options.output;
+    context.print(with_entry(to.clone(), now, after.as_ref(), format))?;
+    if let Some(state) = after {
+        say_next(&mut context, &state);
+    }
+    if let Ok(state) = context.cluster.invoice(from).await
+        && state.step().is_some()
+    {
+        context.say(&format!("next, for invoice {from}: {}", advice_for(&state)));
+    }
+    Ok(Exit::Done)
+}
+
+fn minor_units(text: &str, currency: &str) -> Result<i64, Problem> {
+    let currency = Currency::new(currency).map_err(|_| {
+        let next = "name it in the amount, such as --amount '30.00 EUR'";
+        Problem::refused("the currency of the invoice is not known yet", next)
+    })?;
+    let minor = typed_amount(text, currency).map_err(|what| Problem::refused(what, ""))?;
+    Ok(i64::try_from(minor).unwrap_or(i64::MAX))
 }
 
 pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
@@ -97,14 +184,15 @@ pub async fn record(
             paid.to_string(),
             "if the customer has paid a second time, add --amount",
         ),
-        failure => Problem::from(failure).if_unknown(repeat),
+        failure => with_advice_for_unknown(failure).if_unknown(repeat),
     })?;
     // The entry is recorded, whether or not the invoice can be read now.
     let after = context.cluster.invoice(&invoice_id).await.ok();
     let format = context.options.output;
     context.print(with_entry(invoice_id.clone(), now, after.as_ref(), format))?;
     let see = format!("billingctl invoice get {}", quoted(&invoice_id));
-    let races = after.as_ref().map_or(has_open_payment(now), |state| {
+    let may_race = has_open_payment(now) && !before.awaits_debt;
+    let races = after.as_ref().map_or(may_race, |state| {
         has_open_payment(state.status()) && (state.is_withdrawn() || state.attempt_outdated)
     });
     if races && typed.kind != EntryKind::Refund {
@@ -134,13 +222,14 @@ fn request(
         .map_err(|error| refused(format!("--reference must be {}", error.bound)))?;
     let mut request = RecordEntryRequest::new(&id(state), typed.reference, typed.kind);
     typed.payment.clone_into(&mut request.payment_id);
+    request.awaited = state.awaits_debt.then(Default::default);
     if let Some(text) = typed.amount {
         let refunded = state.receipts().find(|it| it.entry_id == typed.payment);
-        let code = refunded.map_or(state.currency(), |payment| &payment.currency);
-        let currency = Currency::new(code)
-            .map_err(|_| refused(format!("the currency of invoice {} is unknown", id(state))))?;
-        let minor = typed_amount(text, currency).map_err(refused)?;
-        request.amount_minor = i64::try_from(minor).unwrap_or(i64::MAX);
+        let code = match refunded.map_or(state.currency(), |payment| &payment.currency) {
+            "" => text.trim_matches(|letter: char| !letter.is_ascii_alphabetic()),
+            code => code,
+        };
+        request.amount_minor = minor_units(text, code)?;
         // A correction may have changed the invoice's currency since it was read.
         code.clone_into(&mut request.currency);
     }
@@ -186,8 +275,9 @@ fn refuse_mistakes(state: &InvoiceState, new: &RecordEntryRequest) -> Result<(),
             "a further entry needs a reference of its own; billingctl charge strike removes a wrong one",
         ));
     }
-    if new.kind() == EntryKind::CreditNote && new.amount_minor > state.open_minor() {
-        let open = match state.open_minor() {
+    let uncovered = state.open_minor() + state.sum(|it| it.gap_minor);
+    if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
+        let open = match uncovered {
             0 => "nothing is open".to_owned(),
             open => format!("only {} are open", state.money(open)),
         };
@@ -220,7 +310,10 @@ pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceState) {
     let next = match state.status() {
         InvoiceStatus::Review => {
             context.say(&format!("note: {}", question(state)));
-            Some(review_next(state))
+            Some(advice_for(state))
+        }
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.next_step.is_some() => {
+            Some(advice_for(state))
         }
         InvoiceStatus::Paid | InvoiceStatus::Cancelled => open_at_provider(state),
         _ => {

@@ -23,8 +23,9 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Submit {
             file,
             dry_run,
+            correct_attempted,
             sheet,
-        } => submit::file(context, &file, dry_run, &sheet).await,
+        } => submit::file(context, &file, dry_run, correct_attempted, &sheet).await,
         Verb::Generate(generate) => self::generate(context, generate).await,
         Verb::Get { invoice_id, read } => {
             let client = context.cluster.client().await?;
@@ -45,6 +46,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Retry(retry) => retry::run(context, retry).await,
         Verb::Paid(paid) => paid::run(context, paid).await,
         Verb::Credit(credit) => entry::credit(context, credit).await,
+        Verb::Split(split) => entry::split(context, split).await,
         Verb::Refunded(refunded) => entry::refunded(context, refunded).await,
         Verb::Cancel(cancel) => cancel::run(context, cancel).await,
         Verb::Requeue { selection, reason } => {

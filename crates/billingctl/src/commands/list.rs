@@ -44,6 +44,9 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     if paid.is_bounded() && filter.status.is_empty() {
         filter.status.push(InvoiceStatus::Paid);
     }
+    if payment.awaiting && filter.status.is_empty() {
+        filter.status.push(InvoiceStatus::Waiting);
+    }
     let made = Period::new(payment.payment_since, payment.payment_before, &now)?;
     let drops_rows = paid.is_bounded() || made.is_bounded();
     let format = context.options.output;
@@ -51,8 +54,11 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let needs_paid_at = paid.is_bounded() || !matches!(format, Format::Table | Format::Name);
     let client = context.cluster.client().await?;
     let dates = reads_log.then(|| PaymentDates::new(client.clone(), read.stale, needs_paid_at));
+    let drops_rows = drops_rows || payment.awaiting || payment.gaps;
     let batch_rows = page_size(if drops_rows { 0 } else { limit });
     let batches = matching(&client, &filter, &now, batch_rows, read.stale)?
+        .try_filter(|state| ready(!payment.awaiting || state.awaits_debt))
+        .try_filter(|state| ready(!payment.gaps || state.sum(|it| it.gap_minor) > 0))
         .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
         .try_ready_chunks(batch_rows as usize)
         .map_err(|error| error.1);

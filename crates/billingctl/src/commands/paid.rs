@@ -88,6 +88,7 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
         other_reference,
         amount,
         date,
+        even_if_unknown,
     } = paid;
     if let Some(path) = &selection.file {
         return file(context, path, other_reference, &selection).await;
@@ -103,7 +104,7 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
     let Some(invoice_id) = selection.single() else {
         return bulk::run(context, &selection, action, Duration::ZERO).await;
     };
-    let state = context.cluster.invoice(&invoice_id).await?;
+    let state = entry::read_invoice(&context.cluster, &invoice_id, even_if_unknown).await?;
     let typed = Typed {
         kind: EntryKind::Transfer,
         reference: &reference,
@@ -123,16 +124,20 @@ pub async fn refuse_used_reference(
     reference: &str,
 ) -> Result<(), Problem> {
     let mut found = Box::pin(cluster.client().await?.find_invoices(reference, ""));
+    let mut first = None;
     while let Some(state) = found.next().await.transpose()? {
-        let other = id(&state);
-        if other != invoice_id {
-            return Err(Problem::refused(
-                paid_another(reference, &other),
-                "look for this invoice's own payment; to record it all the same, add --other-reference",
-            ));
+        // After a split, several invoices have the same payment.
+        if id(&state) == invoice_id {
+            return Ok(());
         }
+        first.get_or_insert(id(&state));
     }
-    Ok(())
+    let Some(other) = first else { return Ok(()) };
+    Err(Problem::refused(
+        paid_another(reference, &other),
+        "look for this invoice's own payment; if it pays both, use billingctl invoice split, or add \
+         --other-reference if the other invoice has only its own part",
+    ))
 }
 
 fn paid_another(reference: &str, other: &str) -> String {

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use billing_client::Rejection;
+use billing_client::{Client, Failure, Rejection};
 use billing_core::{Currency, InvoiceId, Money};
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Skipped, Total, Totals};
@@ -23,11 +23,11 @@ use crate::{
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
     output::{
-        Card, Json, Printer,
+        Card, InvoiceState, Json, Printer,
         json::{object, time},
     },
     progress::Progress,
-    refusal::{Message, explained},
+    refusal::{Message, of_statement},
     text::{clean, counted_was, date, quoted},
 };
 
@@ -197,6 +197,7 @@ pub async fn file(
     mut context: Context<'_, '_>,
     path: &Path,
     dry_run: bool,
+    correct_attempted: bool,
     sheet: &InvoiceSheet,
 ) -> Result<Exit, Problem> {
     let now = context.now_in(&sheet.zone);
@@ -219,8 +220,10 @@ pub async fn file(
             return Err(Problem::refused(what.join("; "), next));
         }
         context.confirm(&what.join("; "))?;
-        return Box::pin(file(context, path, dry_run, &proposal.sheet)).await;
+        let again = file(context, path, dry_run, correct_attempted, &proposal.sheet);
+        return Box::pin(again).await;
     }
+    let has_open_amounts = lines.deducts_payments();
     let (terminal, clock) = (streams.stderr_is_terminal, &*context.env.clock);
     let mut progress = Progress::new(streams.stderr, terminal, clock, None);
     let invoices = Invoices::read(lines, |line| {
@@ -235,6 +238,8 @@ pub async fn file(
     }
     let reporter = Reporter::new(name.clone(), progress, format);
     let mut submission = Submission::new((!dry_run).then_some(&context.cluster), reporter);
+    submission.correct_attempted = correct_attempted;
+    submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
             Ok(Outcome::Invoice(line)) => submission.add(line).await?,
@@ -297,6 +302,9 @@ struct Submission<'a> {
     cluster: Option<&'a Cluster>,
     reporter: Reporter<'a>,
     report: Report,
+    correct_attempted: bool,
+    /// The file's amounts may be what remains after payments and credits.
+    has_open_amounts: bool,
     batch: Vec<Line>,
     /// The next settled invoices to look up, with their lines. None: a dry run, or a look-up failed.
     settled: Option<BTreeMap<String, u64>>,
@@ -311,6 +319,8 @@ impl<'a> Submission<'a> {
             },
             cluster,
             reporter,
+            correct_attempted: false,
+            has_open_amounts: false,
             batch: Vec::new(),
             settled: cluster.map(|_| BTreeMap::new()),
         }
@@ -411,7 +421,7 @@ impl<'a> Submission<'a> {
         let client = cluster.client().await;
         let client =
             client.map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
-        let answer = client.submit_or_correct_invoices(invoices.clone()).await;
+        let answer = self.send(&client, &invoices).await;
         let denied = answer.as_ref().is_err_and(billing_client::is_denied);
         let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
         self.report.submitted += answer.submitted;
@@ -430,7 +440,8 @@ impl<'a> Submission<'a> {
         for refused in answer.refused {
             let position = usize::try_from(refused.position).ok();
             let line = position.and_then(|position| numbers.get(position)).copied();
-            self.refused(refused_line(line.unwrap_or_default(), refused));
+            let with_flag = self.correct_attempted;
+            self.refused(refused_line(line.unwrap_or_default(), refused, with_flag));
         }
         let is_cancelled = |status| status == v1::InvoiceStatus::Cancelled;
         match with_status(cluster, answer.corrected_invoice_ids, is_cancelled).await {
@@ -449,6 +460,58 @@ impl<'a> Submission<'a> {
         let text = self.report.text();
         self.reporter.progress.update(position, &text);
         Ok(())
+    }
+
+    /// A file with open amounts shows 50 for a debt of 80 with a transfer of 30. If the ledger has
+    /// that transfer too, only 20 would be charged. So such a file states no debt that has entries.
+    async fn send(
+        &self,
+        client: &Client,
+        invoices: &[v1::Invoice],
+    ) -> Result<v1::SubmitInvoicesResponse, Failure> {
+        let ids = Vec::from_iter(invoices.iter().map(|it| it.invoice_id.as_str()));
+        let known = if self.has_open_amounts {
+            client.get_balances(&ids, false).await?
+        } else {
+            vec![None; ids.len()]
+        };
+        let mut request = v1::StateDebtsRequest::default();
+        let (mut positions, mut withheld) = (Vec::new(), Vec::new());
+        for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
+            let known = InvoiceState::from(known.unwrap_or_default());
+            if known.awaits_debt && known.entries().iter().any(|it| !it.own && !it.struck) {
+                let invoice_id = invoice.invoice_id.clone();
+                let reason = format!(
+                    "entries wait for invoice {invoice_id}, and this file may have deducted them \
+                     already: submit it from a file with whole amounts and no open ones"
+                );
+                withheld.push(RefusedInvoice {
+                    invoice_id,
+                    reason,
+                    rejection: None,
+                    position,
+                });
+                continue;
+            }
+            let mut statement = v1::DebtStatement::new(invoice.clone(), v1::Owner::Operator);
+            statement.correct_attempted = known.entries().is_empty();
+            request.statements.push(statement);
+            positions.push(position);
+        }
+        let mut answer = if self.correct_attempted {
+            client.state_debts(request).await?
+        } else {
+            let invoices = request.statements.into_iter().filter_map(|it| it.invoice);
+            client
+                .submit_or_correct_invoices(Vec::from_iter(invoices))
+                .await?
+        };
+        for refused in &mut answer.refused {
+            let position = positions.get(refused.position as usize);
+            refused.position = position.copied().unwrap_or(u64::MAX);
+        }
+        answer.refused.extend(withheld);
+        Ok(answer)
     }
 
     /// A correction does not undo a cancellation. Only `invoice requeue` does.
@@ -505,7 +568,7 @@ impl<'a> Submission<'a> {
     }
 }
 
-fn refused_line(line: u64, refused: RefusedInvoice) -> RefusedLine {
+fn refused_line(line: u64, refused: RefusedInvoice, correct_attempted: bool) -> RefusedLine {
     let RefusedInvoice {
         invoice_id,
         reason,
@@ -515,12 +578,7 @@ fn refused_line(line: u64, refused: RefusedInvoice) -> RefusedLine {
     // A newer server has reasons that this billingctl does not know. `reason` is the server's text.
     let rejection = rejection.and_then(|rejection| Rejection::try_from(rejection).ok());
     let Message { what, next } = match &rejection {
-        Some(held @ Rejection::HeldByOther { .. }) => Message {
-            next: "a worker may be about to charge it: submit this line again after that"
-                .to_owned(),
-            ..explained(held)
-        },
-        Some(rejection) => explained(rejection),
+        Some(rejection) => of_statement(rejection, correct_attempted),
         None => Message {
             what: reason,
             next: String::new(),

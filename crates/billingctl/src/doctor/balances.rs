@@ -1,7 +1,7 @@
 //! Checks for money that is not as it seems: test payments in a ledger of real money, and payments
 //! that a customer can still complete although their invoice was closed or changed.
 
-use billing_proto::v1::ObjectToClose;
+use billing_proto::v1::{GetReportResponse, ObjectToClose, ReportGroup};
 
 use super::Check;
 use crate::text::{counted, quoted, span};
@@ -92,6 +92,21 @@ impl ObjectsToClose {
         );
         Check::warn("closing", said, next)
     }
+}
+
+/// Warns of entries that wait for their invoice, and of gaps. Says nothing if there are none.
+pub fn unmatched_money(report: &GetReportResponse) -> impl Iterator<Item = Check> {
+    let groups = [
+        (ReportGroup::Awaiting, "awaiting", "entries wait for"),
+        (ReportGroup::Gap, "gaps", "a restore has lost entries of"),
+    ];
+    groups.into_iter().filter_map(|(group, name, said)| {
+        let totals = report.currencies.iter().flat_map(|it| &it.totals);
+        let totals = totals.filter(|total| total.group() == group);
+        let count: u64 = totals.map(|total| total.count).sum();
+        let said = format!("{said} {}", counted(count, "invoice"));
+        (count > 0).then(|| Check::warn(name, said, format!("billingctl invoice list --{name}")))
+    })
 }
 
 /// Joins the names, and ends with `...` if there are fewer than `count`.

@@ -11,7 +11,7 @@ mod reviews;
 
 use crate::survey::Survey;
 
-pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments};
+pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments, unmatched_money};
 pub use certificates::{Certificate, Expiries};
 pub use check::{Check, Level, summary, summary_lines, table};
 pub use damage::damage_check;

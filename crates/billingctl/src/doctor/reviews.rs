@@ -7,7 +7,7 @@ use super::{Check, Level};
 use crate::{
     output::{
         InvoiceState,
-        invoice::{id, payments, review_next},
+        invoice::{advice_for, id, payments},
         node::invoices_in,
     },
     text::counted,
@@ -34,9 +34,10 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
             ];
         }
     };
-    let (paid, unanswered): (Vec<_>, Vec<_>) = invoices
-        .iter()
-        .partition(|invoice| !payments(invoice).is_empty());
+    let (paid, unanswered): (Vec<_>, Vec<_>) = invoices.iter().partition(|invoice| {
+        !payments(invoice).is_empty()
+            || invoice.step().is_some_and(|step| !step.entry_id.is_empty())
+    });
     let unread = invoices_in(InvoiceStatus::Review, status).saturating_sub(invoices.len() as u64);
     let alarms = match paid.as_slice() {
         [] => Check::ok("alarms", "no payment waits for an operator"),
@@ -66,7 +67,7 @@ fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceState], why: &
         .map(|invoice| format!("{} ({})", id(invoice), invoice.note))
         .collect();
     let mut next: Vec<String> = named
-        .map(|invoice| format!("{}: {}", id(invoice), review_next(invoice)))
+        .map(|invoice| format!("{}: {}", id(invoice), advice_for(invoice)))
         .collect();
     let mut said = format!(
         "{} in REVIEW for {why}: {}",

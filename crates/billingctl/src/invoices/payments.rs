@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn each_line_is_a_payment_or_reported_by_its_number() {
-        let file = "reference,invoice_id\ntransfer 1,inv-1\n\n,inv-2\ntransfer 3,inv 3\ntransfer 4,inv-1\n\"Smith, Ltd\",inv-5\ntransfer 1,inv-1\n";
+        let file = "reference,invoice_id\ntransfer 1,inv-1\n\n,inv-2\ntransfer 3,inv\t3\ntransfer 4,inv-1\n\"Smith, Ltd\",inv-5\ntransfer 1,inv-1\n";
         let read = read_payments(file.as_bytes(), &Options::default()).expect("it has a header");
         let good: Vec<_> = read
             .good
@@ -141,7 +141,7 @@ mod tests {
             broken,
             [
                 "4: reference is missing",
-                "5: invoice_id must be 1..=128 printable ASCII characters without spaces, not \"inv 3\"",
+                "5: invoice_id must be 1..=128 bytes of visible text without a space at either end, not \"inv\\t3\"",
                 "6: duplicate invoice_id inv-1, first used in line 2",
             ]
         );

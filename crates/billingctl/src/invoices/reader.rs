@@ -150,6 +150,19 @@ impl<R: Read> InvoiceLines<R> {
         self.notation.depends_on_zone
     }
 
+    /// See [`Settlement::deducts_payments`].
+    pub fn deducts_payments(&self) -> bool {
+        self.settlement.deducts_payments()
+    }
+
+    /// Whether a cell with spaces or accents may be a label such as `Summe März 2026` or
+    /// `Carried over`. Read as an id, a total of 130 below invoices of 80 and 50 would take 260.
+    fn may_be_label(&self, id: &str) -> bool {
+        let has_total = id.split(|c: char| !c.is_alphabetic()).any(is_total);
+        let lacks_number = !self.table.is_verbatim() && !id.contains(char::is_numeric);
+        (id.contains(' ') || !id.is_ascii()) && (has_total || lacks_number)
+    }
+
     /// `amounts_differ`: some invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
         let kind = self.settlement.amount_kind;
@@ -207,7 +220,9 @@ impl<R: Read> InvoiceLines<R> {
         reason: String,
     ) -> Result<Content, Unreadable> {
         // An error of a formula, such as #REF!, would pass for an id.
-        ids.retain(|id| InvoiceId::new(id).is_ok() && !is_formula_error(id));
+        ids.retain(|id| {
+            InvoiceId::new(id).is_ok() && !is_formula_error(id) && !self.may_be_label(id)
+        });
         if ids.is_empty() && self.settlement.per_item {
             return Err(Unreadable::Refused(format!(
                 "line {line} may be an item of any invoice: {reason}"
@@ -245,8 +260,8 @@ impl<R: Read> InvoiceLines<R> {
                 return Err(NotOwed::Settled(quoted(cell)));
             }
         }
-        if is_total(&id) {
-            if self.table.is_verbatim() {
+        if is_total(&id) || self.may_be_label(&id) {
+            if self.table.is_verbatim() || !is_total(&id) {
                 return Err(NotOwed::Unclear(format!(
                     "{} may be a total: delete the row, or give a new invoice another id",
                     quoted(&id)

@@ -220,6 +220,12 @@ impl Settlement {
         matches!(self.amount_kind, Some(Kind::Open | Kind::Due))
     }
 
+    /// Whether the amount of a line may be what remains after payments and credits.
+    pub fn deducts_payments(&self) -> bool {
+        let kinds = [Kind::Open, Kind::Due, Kind::PaidAmount, Kind::Credit];
+        self.amount_is_open() || kinds.into_iter().any(|kind| self.has(kind))
+    }
+
     /// Whether the items have a column of their own beside the invoice's open amount.
     pub fn repeats_invoice_amount(&self) -> bool {
         let is_total = self.amount_kind == Some(Kind::Total);

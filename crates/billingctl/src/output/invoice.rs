@@ -1,9 +1,9 @@
-//! How invoices look, and which command ends a REVIEW.
+//! How invoices look.
 
+pub use billing_explain::advice_for;
 pub use billing_explain::invoice::{id, last_decline, payments};
 use billing_explain::{
     attempt::{account, attempt_state},
-    balance::Decision,
     fields::{self, Reader, amount, balance_cells, customer_lines},
     invoice::terms,
     story::open_at_provider,
@@ -14,10 +14,7 @@ use super::{
     Card, InvoiceState, Json, Row,
     json::{object, status},
 };
-use crate::{
-    args::Format,
-    text::{decimal, quoted},
-};
+use crate::args::Format;
 
 /// A row of `charge list`: the JSON of the invoice, with the columns of its open attempt.
 pub struct ChargeRow(pub InvoiceState);
@@ -40,7 +37,7 @@ impl ChargeRow {
             terms(state).map(account).unwrap_or_default(),
             attempt.provider_object,
             state.note.clone(),
-            review_next(state),
+            advice_for(state),
         ]);
         cells
     }
@@ -97,89 +94,14 @@ pub fn invoice(
     zone: &jiff::tz::TimeZone,
     format: Format,
 ) -> Card {
-    let next = match state.status() {
-        InvoiceStatus::Review => review_next(&state),
-        _ => open_at_provider(&state).unwrap_or_default(),
+    let next = match state.step() {
+        Some(_) => advice_for(&state),
+        None => open_at_provider(&state).unwrap_or_default(),
     };
     Card {
         lines: fields::lines(&state, now_ms, zone, next, reader(format)),
         name: id(&state),
         json: state.into(),
-    }
-}
-
-/// The commands by which an operator ends a REVIEW. Empty for an invoice in another status.
-pub fn review_next(state: &InvoiceState) -> String {
-    let invoice_id = quoted(&id(state));
-    let strike = |payment: &str| {
-        let payment = quoted(payment);
-        format!("billingctl charge strike {invoice_id} --reference {payment} --evidence TEXT")
-    };
-    let accept = |payment: &str| {
-        let payment = quoted(payment);
-        format!("billingctl charge resolve {invoice_id} --charged {payment} --evidence TEXT")
-    };
-    match state.decision() {
-        None => String::new(),
-        Some(Decision::Unanswered(attempt)) => format!(
-            "look for this key at the provider, then: billingctl charge resolve {invoice_id} --key {} --not-charged --evidence TEXT, \
-             or --charged REFERENCE if money moved",
-            quoted(&attempt.idempotency_key)
-        ),
-        Some(Decision::Unpaid) => format!(
-            "billingctl invoice requeue {invoice_id} --reason TEXT, or billingctl invoice cancel {invoice_id} --reason TEXT"
-        ),
-        Some(Decision::CountedByTable(entry)) => {
-            let id = &entry.entry_id;
-            let book = format!("book {id} in the table, so that its open amount counts it");
-            let listed = "and let the query `payments` in billing.toml list it";
-            match entry.kind() {
-                v1::EntryKind::Dispute => format!("{book}; a worker then reads the new amount"),
-                _ if entry.own && state.open_minor() == 0 => {
-                    format!("{book}, {listed}; if it pays the invoice: {}", accept(id))
-                }
-                _ if entry.own => format!("{book}, {listed}"),
-                _ => format!(
-                    "{book}, {listed}; without that query, or if it pays something else: {}, then retry the invoice",
-                    strike(id)
-                ),
-            }
-        }
-        Some(Decision::Refund {
-            payment,
-            amount_minor,
-        }) => {
-            let (sum, payment) = (state.money(amount_minor), &payment.entry_id);
-            let record = match state.is_at_stripe(payment) {
-                true => {
-                    "at Stripe; a webhook or billing-worker reconcile --fix records that".into()
-                }
-                false => format!(
-                    "to the customer, then: billingctl invoice refunded {invoice_id} --payment {} --amount {} --reference TEXT",
-                    quoted(payment),
-                    decimal(amount_minor, state.currency())
-                ),
-            };
-            // The ledger accepts too much money only from a single payment.
-            let keep = match payments(state) {
-                [_] => format!("; to keep the money: {}", accept(payment)),
-                _ => String::new(),
-            };
-            format!("refund {sum} of {payment} {record}{keep}")
-        }
-        Some(Decision::Accept(payment)) => {
-            let rest = match state.open_minor() {
-                open if open == 0 || open == state.amount_minor() => String::new(),
-                _ => format!(
-                    "if the rest came another way: billingctl invoice paid {invoice_id} --reference TEXT; "
-                ),
-            };
-            let (accept, strike) = (accept(payment), strike(payment));
-            format!(
-                "{rest}if it pays the invoice: {accept}; if not: refund {payment}, then: {strike}"
-            )
-        }
-        Some(Decision::Strike(payment)) => format!("refund {payment}, then: {}", strike(payment)),
     }
 }
 

@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 
 use super::{
     InvoiceState, Json, Row,
-    invoice::{id, review_next},
+    invoice::id,
     json::{object, time},
 };
 use crate::text::quoted;
@@ -30,8 +30,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone) -> String {
     let id = quoted(&id(state));
     let command = match state.status() {
         InvoiceStatus::Failed => format!("billingctl invoice retry {id}"),
-        InvoiceStatus::Cancelled => format!("billingctl invoice requeue {id} --reason TEXT"),
-        _ => review_next(state),
+        _ => format!("billingctl invoice requeue {id} --reason TEXT"),
     };
     story::next_step(state, now_ms, zone, &command)
 }

@@ -244,7 +244,7 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
 
     let part = entry("inv-4", "pi_4", EntryKind::Payment, 3_000);
     assert_eq!(cluster.record(part).await?, InvoiceStatus::Review);
-    let advice = "the table may or may not count pi_4: book it there";
+    let advice = "the table may or may not count pi_4";
     assert_matches!(cluster.note("inv-4").await?, note if note.starts_with(advice));
 
     for (source, count) in [("", 0), ("another", 0), ("shop", 1)] {
@@ -327,6 +327,10 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
             ("payment_id", |it| it.payment_id = "pi_1".into()),
             ("payment_id", |it| it.set_kind(EntryKind::Refund)),
             ("test", |it| it.test = true),
+            ("owner", |it| it.awaited.get_or_insert_default().owner = 99),
+            ("other_invoice_ids", |it| {
+                it.other_invoice_ids = vec!["inv-2".into(); 17]
+            }),
             ("idempotency_key", |it| {
                 it.idempotency_key = "tests.1.inv-1".into()
             }),
@@ -372,7 +376,7 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
     .await;
     out_of_bounds(cluster.shown(1, &[]).await, "invoice_ids");
     out_of_bounds(cluster.shown(1, &["inv-1"; 257]).await, "invoice_ids");
-    out_of_bounds(cluster.shown(1, &["inv 1"]).await, "invoice_id");
+    out_of_bounds(cluster.shown(1, &["inv-1 "]).await, "invoice_id");
     let balance = cluster.shown(1, &["inv-1"]).await?.remove(0).balance;
     assert_eq!(
         balance.context("a balance")?.entries,

@@ -187,7 +187,7 @@ async fn an_invalid_request_is_refused_under_its_tag_and_the_stream_continues() 
     let (tag, reply) = pipe.next().await?;
     assert_eq!((tag, error(reply)?.0), (1, Code::Unimplemented));
     for wanted in [
-        get_lease("two words"),
+        get_lease("two\nlines"),
         Message::AcquireLease(acquire("", "ana")),
     ] {
         assert_eq!(wrong_field(pipe.ask(2, wanted).await?)?, "invoice_id");
@@ -336,7 +336,7 @@ async fn a_batch_is_answered_item_by_item_including_items_that_wait() -> Result<
         acquire("inv-1", "ben"),
         acquire_waiting("inv-2", "ben"),
         acquire("inv-2", "ben"),
-        acquire("two words", "ben"),
+        acquire("two\nlines", "ben"),
         acquire("inv-3", "ben"),
     ];
     pipe.send(2, Message::AcquireLeases(batch(items))).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use billing_client::{Client, Failure};
 use billing_core::{Evidence, Reference};
+use billing_explain::advice_for;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
 
 use super::{
@@ -252,9 +253,8 @@ async fn apply(
             change.accepted(action, state.status());
         }
 
-        let to_refund = state.money(state.sum(|it| it.to_refund_minor));
-        if !to_refund.is_empty() && state.open_attempt.is_none() {
-            change.outcome = Outcome::Refused(format!("{MOVED_FIRST}: refund {to_refund}"));
+        if state.sum(|it| it.to_refund_minor) > 0 && state.open_attempt.is_none() {
+            change.outcome = Outcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
         } else if state.closing_object && !wait.is_zero() {
             change.outcome = Outcome::Withdrawn;
         }

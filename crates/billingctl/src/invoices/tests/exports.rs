@@ -57,6 +57,14 @@ fn check_cases(cases: &str) {
 }
 
 #[test]
+fn an_id_may_have_spaces_and_accents_but_a_label_is_no_id() {
+    check_cases(
+        "Total | Nº17;c;8 & b;c;1 & Summe 2026;c;9 | | Nº17=800 ? may be a total
+         Total | a;c;80 & b;c;1 & Übertrag;c;81    | | a=8000 ? may be a total",
+    );
+}
+
+#[test]
 fn the_items_of_an_invoice_give_its_total_or_a_question() {
     check_cases(
         "Line Total | a;c;65 & b;c;1 & a;c;700  |              | b=100 ? --items sum for 765.00 USD

@@ -1,0 +1,105 @@
+//! States, corrects and stops debts. If a node runs a release without owners, the client uses the
+//! calls of that release where they mean the same.
+
+use billing_core::{OutOfBounds, Rejection};
+use billing_proto::{Failure, v1};
+
+use crate::{
+    balances::{if_known, needs_upgrade, out_of_bounds},
+    client::Client,
+    unary::missing,
+};
+
+crate::unary::unary! {
+    DebtService {
+        StateDebts(StateDebtsRequest) -> SubmitInvoicesResponse,
+        CancelDebt(CancelDebtRequest) -> CancelDebtResponse,
+        HoldInvoice(HoldInvoiceRequest) -> HoldInvoiceResponse,
+        SplitPayment(SplitPaymentRequest) -> SplitPaymentResponse,
+        RegisterSource(RegisterSourceRequest) -> RegisterSourceResponse,
+    }
+}
+
+impl Client {
+    /// States or corrects any number of debts. The positions of refused statements count over all
+    /// of them. After a failure it is safe to send all of them again.
+    pub async fn state_debts(
+        &self,
+        request: v1::StateDebtsRequest,
+    ) -> Result<v1::SubmitInvoicesResponse, Failure> {
+        self.send_in_parts(request.statements, statements_request)
+            .await
+    }
+
+    /// As [`Client::state_debts`] for one debt, whose refusal is [`Failure::Rejected`].
+    pub async fn state_debt(&self, statement: v1::DebtStatement) -> Result<(), Failure> {
+        let mut response = self
+            .state_debts(statements_request(vec![statement]))
+            .await?;
+        let Some(refused) = response.refused.pop() else {
+            return Ok(());
+        };
+        let rejection = refused
+            .rejection
+            .and_then(|it| Rejection::try_from(it).ok());
+        Err(rejection.map_or_else(|| missing("rejection"), Failure::Rejected))
+    }
+
+    /// As [`Client::withdraw_invoice`], with a typed reason. Until the cluster is upgraded, the
+    /// ledger keeps only the reason in words, and refuses an unknown id.
+    pub async fn cancel_debt(
+        &self,
+        request: v1::CancelDebtRequest,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        match if_known(self.change(request.clone()).await)? {
+            Some(response) => Ok(response.status()),
+            None => {
+                self.withdraw_invoice(&request.invoice_id, &request.reason)
+                    .await
+            }
+        }
+    }
+
+    /// As [`Client::postpone_invoice`], with a typed reason. Until the cluster is upgraded, the
+    /// ledger keeps only the reason in words, and refuses an id without a debt.
+    pub async fn hold_invoice(
+        &self,
+        request: v1::HoldInvoiceRequest,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        if let Some(response) = if_known(self.change(request.clone()).await)? {
+            return Ok(response.status());
+        }
+        let postpone = request.postpone.ok_or(OutOfBounds::new("postpone", "set"));
+        Ok(self
+            .change(postpone.map_err(out_of_bounds)?)
+            .await?
+            .status())
+    }
+
+    /// Gives a part of a payment to another invoice, and returns the status of that invoice. Safe
+    /// to repeat.
+    pub async fn split_payment(
+        &self,
+        request: v1::SplitPaymentRequest,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        let response = if_known(self.change(request).await)?;
+        Ok(response
+            .ok_or_else(|| needs_upgrade("SplitPayment"))?
+            .status())
+    }
+
+    /// Binds the name of a source to one table. Refused with [`Rejection::InvalidArgument`] if the
+    /// name has another identity. Safe to repeat.
+    pub async fn register_source(&self, request: v1::RegisterSourceRequest) -> Result<(), Failure> {
+        let response = if_known(self.change(request).await)?;
+        response
+            .map(drop)
+            .ok_or_else(|| needs_upgrade("RegisterSource"))
+    }
+}
+
+fn statements_request(statements: Vec<v1::DebtStatement>) -> v1::StateDebtsRequest {
+    let mut request = v1::StateDebtsRequest::default();
+    request.statements = statements;
+    request
+}

@@ -1,0 +1,154 @@
+//! Makes the sentence of a next step. It names a command for each answer to the step's question,
+//! because operators follow it to the letter.
+
+use billing_proto::v1::{self, EntryKind, NextStepKind};
+
+use crate::balance::InvoiceState;
+use crate::invoice::{id, payments};
+use crate::text::{decimal, quoted};
+
+/// What an operator does for this step, beginning in lower case and without a full stop.
+pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
+    let mut state = InvoiceState::default();
+    let bill = state.response.invoice.get_or_insert_default();
+    (bill.invoice_id, bill.currency) = (invoice_id.to_owned(), currency.to_owned());
+    sentence(&state, step)
+}
+
+/// As [`advice`], with the details that only the invoice has. Empty: it needs no operator.
+pub fn advice_for(state: &InvoiceState) -> String {
+    state
+        .step()
+        .map_or_else(String::new, |step| sentence(state, &step))
+}
+
+fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
+    let (invoice_id, entry) = (id(state), &step.entry_id);
+    let (id, reference) = (quoted(&invoice_id), quoted(entry));
+    let sum = state.money(step.amount_minor);
+    let strike_of = |entry: &str| {
+        let reference = quoted(entry);
+        format!("billingctl charge strike {id} --reference {reference} --evidence TEXT")
+    };
+    let strike = strike_of(entry);
+    let confirm = format!("billingctl charge resolve {id} --charged {reference} --evidence TEXT");
+    let requeue = format!("billingctl invoice requeue {id} --reason TEXT");
+    let is_read = state.status() != v1::InvoiceStatus::Unspecified;
+    match step.kind() {
+        NextStepKind::ResolveAttempt if is_read && state.open_attempt.is_none() => {
+            format!("{requeue}, or billingctl invoice cancel {id} --reason TEXT")
+        }
+        NextStepKind::ResolveAttempt => {
+            let attempt = state.open_attempt.as_ref();
+            format!(
+                "look for this key at the provider, then: billingctl charge resolve {id} --key {} \
+                 --not-charged --evidence TEXT, or --charged REFERENCE if money moved",
+                quoted(attempt.map_or("KEY", |it| &it.idempotency_key))
+            )
+        }
+        // A node without balances knows no amounts and no refunds.
+        NextStepKind::Refund if sum.is_empty() => format!("refund {entry}, then: {strike}"),
+        // The ledger accepts too much money only from a single payment.
+        NextStepKind::Refund if payments(state).len() == 1 => {
+            format!("{}; to keep the money: {confirm}", refund(state, step))
+        }
+        NextStepKind::Refund => refund(state, step),
+        NextStepKind::ConfirmOrStrike => {
+            // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
+            let is_early = |it: &v1::Entry| !it.own && it.currency == state.currency();
+            let does = match state.entries().iter().find(|it| it.entry_id == *entry) {
+                Some(entry) if is_early(entry) => "belongs to this invoice",
+                _ => "pays the invoice",
+            };
+            let rest = match state.open_minor() {
+                open if open == 0 || open == state.amount_minor() => String::new(),
+                _ => format!(
+                    "if the rest came another way: billingctl invoice paid {id} --reference TEXT; "
+                ),
+            };
+            format!(
+                "{rest}if {entry} {does}: {confirm}; if not: {strike}, then record it where it \
+                 belongs, or refund it if it pays nothing"
+            )
+        }
+        // The answer depends on whether the row is closed.
+        NextStepKind::ListPayment if !is_read => {
+            format!(
+                "say whether the table counts {entry}; the commands: billingctl invoice get {id}"
+            )
+        }
+        NextStepKind::ListPayment if state.row_closed => format!(
+            "the row is closed: compare {entry} with your books and refund only what was not owed, \
+             then: {confirm}"
+        ),
+        NextStepKind::ListPayment => format!(
+            "book {entry} in the table unless its open amount counts it already, and let the query \
+             `payments` in billing.toml list it; without that query, then: billingctl source counted \
+             {id} --reference {reference}; if it pays something else: {strike}"
+        ),
+        NextStepKind::CheckDispute => format!(
+            "if the row's amount includes the dispute {entry}: {requeue}; if not, book it in the \
+             table, and a worker reads the new amount"
+        ),
+        NextStepKind::RecordLostEntries => format!(
+            "a restore has lost entries of {sum}, which billingd does not charge; record each again: \
+             billingctl invoice paid {id} --reference TEXT --amount AMOUNT, or invoice credit with \
+             the same flags; if the debt was lowered instead, repeat that correction"
+        ),
+        NextStepKind::StateDebt if !entry.is_empty() => format!(
+            "{entry} took more than the debt, so a restore may have lost a correction; state the \
+             debt as your books have it, even if it is the same: by a PUT with the present \
+             revision, by billingctl invoice submit --correct-attempted, or in its row"
+        ),
+        NextStepKind::StateDebt => {
+            // If our payment of 80 were struck, the statement would let a worker take 80 again.
+            let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
+            let typed = state
+                .entries()
+                .iter()
+                .rfind(|it| is_typed(it.kind()) && !it.struck);
+            let mistake =
+                typed.map(|it| format!("; if the id is a mistake: {}", strike_of(&it.entry_id)));
+            format!(
+                "state the debt under this id: repeat the application's call, submit the invoice, \
+                 or let a worker read its row{}",
+                mistake.unwrap_or_default()
+            )
+        }
+        NextStepKind::SplitPayment => split(&invoice_id, entry, &step.other_invoice_id),
+        NextStepKind::TakeShare => split(&step.other_invoice_id, entry, &invoice_id),
+        _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
+    }
+}
+
+fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
+    // 50 are too much, and no payment has more than 30 left. The next step names the other 20.
+    let part = |it: &v1::Entry| state.kept_minor(it).min(step.amount_minor);
+    let best = state
+        .receipts()
+        .max_by_key(|it| (part(it), it.entry_id == step.entry_id));
+    let (payment, minor) = best.map_or((&step.entry_id, step.amount_minor), |it| {
+        (&it.entry_id, part(it))
+    });
+    let how = if state.is_at_stripe(payment) {
+        "at Stripe; a webhook or billing-worker reconcile --fix records that".to_owned()
+    } else {
+        format!(
+            "to the customer, then: billingctl invoice refunded {} --payment {} --amount {} --reference TEXT",
+            quoted(&id(state)),
+            quoted(payment),
+            decimal(minor, state.currency())
+        )
+    };
+    format!("refund {} of {payment} {how}", state.money(minor))
+}
+
+fn split(from: &str, payment: &str, to: &str) -> String {
+    format!(
+        "find out how much of {payment} is for invoice {to}, then: billingctl invoice split {} \
+         --payment {} --to {} --amount AMOUNT, or --amount 0 if none of it is",
+        quoted(from),
+        quoted(payment),
+        quoted(to)
+    )
+}

@@ -1,0 +1,36 @@
+//! DebtService. `commands.rs` translates the calls that are one command of the ledger.
+
+use billing_proto::v1::debt_service_server::DebtService;
+use billing_proto::{debt, v1};
+use tonic::{Request, Response, Status};
+
+use super::backend::Backend;
+use super::caller::{self, CLIENT};
+use super::commands::command_calls;
+use super::failures::out_of_bounds;
+use super::submission::Submission;
+
+pub struct Debts(pub Backend);
+
+#[tonic::async_trait]
+impl DebtService for Debts {
+    command_calls! {
+        cancel_debt(CancelDebtRequest);
+        hold_invoice(HoldInvoiceRequest);
+        split_payment(SplitPaymentRequest);
+        register_source(RegisterSourceRequest);
+    }
+
+    async fn state_debts(
+        &self,
+        request: Request<v1::StateDebtsRequest>,
+    ) -> Result<Response<v1::SubmitInvoicesResponse>, Status> {
+        let actor = caller::actor(CLIENT, request.extensions());
+        let commands = debt::statements(request.into_inner()).map_err(out_of_bounds)?;
+        let mut submission = Submission::default();
+        submission
+            .propose(&self.0, &actor, commands.collect())
+            .await?;
+        Ok(Response::new(submission.answer))
+    }
+}

@@ -1,0 +1,259 @@
+//! Translates the messages of `DebtService`, owners and next steps to and from the types of the
+//! ledger.
+
+use billing_core::limits::LISTED_INVOICES_MAX;
+use billing_core::{
+    Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, HoldInvoice, InvoiceId,
+    NextStep, NextStepKind, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
+    RegisteredSource, SourceId, SplitPayment, StateDebt, StopReason,
+};
+
+use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
+use crate::{request::ITEMS_MAX, v1};
+
+impl v1::DebtStatement {
+    /// A first statement. Set the other fields for a correction.
+    #[must_use]
+    pub fn new(invoice: v1::Invoice, owner: v1::Owner) -> Self {
+        Self {
+            invoice: Some(invoice),
+            owner: owner.into(),
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::Awaited {
+    /// `Unspecified` stands for any owner, and an empty id for any customer.
+    #[must_use]
+    pub fn new(owner: v1::Owner, customer_id: &str) -> Self {
+        Self {
+            owner: owner.into(),
+            customer_id: customer_id.to_owned(),
+        }
+    }
+}
+
+impl v1::CancelDebtRequest {
+    /// For an invoice that the ledger knows.
+    #[must_use]
+    pub fn new(invoice_id: &str, reason: &str, stop_reason: v1::StopReason) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            reason: reason.to_owned(),
+            stop_reason: stop_reason.into(),
+            even_if_unknown: false,
+        }
+    }
+}
+
+impl v1::SplitPaymentRequest {
+    /// Gives `amount_minor` of the entry to the second invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, to_invoice_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            to_invoice_id: to_invoice_id.to_owned(),
+            amount_minor,
+        }
+    }
+}
+
+impl v1::NextStep {
+    /// A step that concerns no other invoice.
+    #[must_use]
+    pub fn new(kind: v1::NextStepKind, entry_id: &str, amount_minor: i64) -> Self {
+        Self {
+            kind: kind.into(),
+            entry_id: entry_id.to_owned(),
+            amount_minor,
+            other_invoice_id: String::new(),
+        }
+    }
+}
+
+/// Reads each statement, and returns it with its invoice id as the client sent it. A statement that
+/// is out of bounds is refused by itself.
+pub fn statements(
+    request: v1::StateDebtsRequest,
+) -> Result<impl Iterator<Item = (String, Result<Command, OutOfBounds>)>, OutOfBounds> {
+    if !(1..=ITEMS_MAX).contains(&request.statements.len()) {
+        return Err(OutOfBounds::new("statements", "1..=1000 statements"));
+    }
+    Ok(request.statements.into_iter().map(|statement| {
+        let id = statement.invoice.as_ref().map(|it| it.invoice_id.clone());
+        (id.unwrap_or_default(), state_debt(statement))
+    }))
+}
+
+fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
+    let invoice = statement
+        .invoice
+        .ok_or(OutOfBounds::new("invoice", "set"))?;
+    let owner = owner(statement.owner)?.filter(|owner| *owner != Owner::Source);
+    let former_customer = value_or_none(&statement.former_customer_id, CustomerId::new);
+    Ok(Command::StateDebt(Box::new(StateDebt {
+        submit: invoice.try_into()?,
+        owner: owner.ok_or(OutOfBounds::new("owner", "OPERATOR or API"))?,
+        replaces_revision: statement.replaces_revision,
+        correct_attempted: statement.correct_attempted,
+        former_customer: former_customer.map_err(in_field("former_customer_id"))?,
+    })))
+}
+
+/// The oldest command that holds all fields of the request.
+pub fn entry_command(request: &v1::RecordEntryRequest) -> Result<Command, OutOfBounds> {
+    let (record, others) = (request.try_into()?, &request.other_invoice_ids);
+    if request.awaited.is_none() && others.is_empty() {
+        return Ok(Command::RecordEntry(Box::new(record)));
+    }
+    if others.len() > LISTED_INVOICES_MAX {
+        return Err(OutOfBounds::new("other_invoice_ids", "at most 16 ids"));
+    }
+    let others: Result<_, _> = others.iter().map(|id| InvoiceId::new(id)).collect();
+    Ok(Command::RecordMoney(Box::new(RecordMoney {
+        record,
+        awaited: request.awaited.as_ref().map(awaited).transpose()?,
+        other_invoices: others.map_err(in_field("other_invoice_ids"))?,
+    })))
+}
+
+fn awaited(awaited: &v1::Awaited) -> Result<Awaited, OutOfBounds> {
+    Ok(Awaited {
+        owner: owner(awaited.owner)?,
+        customer: value_or_none(&awaited.customer_id, CustomerId::new)?,
+    })
+}
+
+fn owner(number: i32) -> Result<Option<Owner>, OutOfBounds> {
+    match number.try_into() {
+        Ok(v1::Owner::Unspecified) => Ok(None),
+        Ok(v1::Owner::Operator) => Ok(Some(Owner::Operator)),
+        Ok(v1::Owner::Api) => Ok(Some(Owner::Api)),
+        Ok(v1::Owner::Source) => Ok(Some(Owner::Source)),
+        Err(_) => Err(OutOfBounds::new("owner", "one of Owner")),
+    }
+}
+
+pub(crate) fn owner_to_wire(owner: Option<Owner>) -> v1::Owner {
+    match owner {
+        None => v1::Owner::Unspecified,
+        Some(Owner::Operator) => v1::Owner::Operator,
+        Some(Owner::Api) => v1::Owner::Api,
+        Some(Owner::Source) => v1::Owner::Source,
+    }
+}
+
+fn stop_reason(number: i32) -> Result<Option<StopReason>, OutOfBounds> {
+    match number.try_into() {
+        Ok(v1::StopReason::Unspecified) => Ok(None),
+        Ok(v1::StopReason::RowClosed) => Ok(Some(StopReason::RowClosed)),
+        Ok(v1::StopReason::PaymentRunning) => Ok(Some(StopReason::PaymentRunning)),
+        Ok(v1::StopReason::RowRepeated) => Ok(Some(StopReason::RowRepeated)),
+        Err(_) => Err(OutOfBounds::new("stop_reason", "one of StopReason")),
+    }
+}
+
+pub(crate) fn stop_reason_to_wire(reason: Option<StopReason>) -> v1::StopReason {
+    match reason {
+        None => v1::StopReason::Unspecified,
+        Some(StopReason::RowClosed) => v1::StopReason::RowClosed,
+        Some(StopReason::PaymentRunning) => v1::StopReason::PaymentRunning,
+        Some(StopReason::RowRepeated) => v1::StopReason::RowRepeated,
+    }
+}
+
+impl TryFrom<v1::CancelDebtRequest> for CancelDebt {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::CancelDebtRequest) -> Result<CancelDebt, OutOfBounds> {
+        let invoice = InvoiceId::new(&request.invoice_id)?;
+        let reason = value_or_none(&request.reason, Evidence::new).map_err(in_field("reason"))?;
+        Ok(CancelDebt {
+            cancel: CancelInvoice { invoice, reason },
+            stop_reason: stop_reason(request.stop_reason)?,
+            even_if_unknown: request.even_if_unknown,
+        })
+    }
+}
+
+impl TryFrom<v1::HoldInvoiceRequest> for HoldInvoice {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::HoldInvoiceRequest) -> Result<HoldInvoice, OutOfBounds> {
+        let unset = |field| OutOfBounds::new(field, "set");
+        Ok(HoldInvoice {
+            postpone: (&request.postpone.ok_or(unset("postpone"))?).try_into()?,
+            stop_reason: stop_reason(request.stop_reason)?.ok_or(unset("stop_reason"))?,
+            awaited: awaited(&request.awaited.unwrap_or_default())?,
+        })
+    }
+}
+
+impl TryFrom<v1::SplitPaymentRequest> for SplitPayment {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::SplitPaymentRequest) -> Result<SplitPayment, OutOfBounds> {
+        let amount = Some(request.amount_minor).filter(|amount| *amount != 0);
+        Ok(SplitPayment {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            payment: Reference::new(&request.entry_id).map_err(in_field("entry_id"))?,
+            to: InvoiceId::new(&request.to_invoice_id).map_err(in_field("to_invoice_id"))?,
+            amount: amount.map(amount_from_wire).transpose()?,
+        })
+    }
+}
+
+impl TryFrom<v1::RegisterSourceRequest> for RegisterSource {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RegisterSourceRequest) -> Result<RegisterSource, OutOfBounds> {
+        let source = request.source.ok_or(OutOfBounds::new("source", "set"))?;
+        let former_name = value_or_none(&source.former_name, SourceId::new);
+        let replaced = value_or_none(&request.replaces_identity, Reference::new);
+        Ok(RegisterSource {
+            source: RegisteredSource {
+                name: SourceId::new(&source.name).map_err(in_field("name"))?,
+                identity: Reference::new(&source.identity).map_err(in_field("identity"))?,
+                former_name: former_name.map_err(in_field("former_name"))?,
+            },
+            replaces_identity: replaced.map_err(in_field("replaces_identity"))?,
+        })
+    }
+}
+
+impl From<&RegisteredSource> for v1::RegisteredSource {
+    fn from(source: &RegisteredSource) -> Self {
+        Self {
+            name: source.name.to_string(),
+            identity: source.identity.to_string(),
+            former_name: text_or_empty(source.former_name.as_ref()),
+        }
+    }
+}
+
+impl From<&Awaited> for v1::Awaited {
+    fn from(awaited: &Awaited) -> Self {
+        let customer = text_or_empty(awaited.customer.as_ref());
+        Self::new(owner_to_wire(awaited.owner), &customer)
+    }
+}
+
+impl From<&NextStep> for v1::NextStep {
+    fn from(step: &NextStep) -> Self {
+        let kind = match step.kind {
+            NextStepKind::ResolveAttempt => v1::NextStepKind::ResolveAttempt,
+            NextStepKind::Refund => v1::NextStepKind::Refund,
+            NextStepKind::ConfirmOrStrike => v1::NextStepKind::ConfirmOrStrike,
+            NextStepKind::ListPayment => v1::NextStepKind::ListPayment,
+            NextStepKind::CheckDispute => v1::NextStepKind::CheckDispute,
+            NextStepKind::RecordLostEntries => v1::NextStepKind::RecordLostEntries,
+            NextStepKind::StateDebt => v1::NextStepKind::StateDebt,
+            NextStepKind::SplitPayment => v1::NextStepKind::SplitPayment,
+            NextStepKind::TakeShare => v1::NextStepKind::TakeShare,
+        };
+        Self {
+            kind: kind.into(),
+            entry_id: text_or_empty(step.entry.as_ref()),
+            amount_minor: step.amount.cast_signed(),
+            other_invoice_id: text_or_empty(step.other_invoice.as_ref()),
+        }
+    }
+}
