@@ -113,6 +113,8 @@ fn generated_types_keep_their_fields_and_traits() -> Result<()> {
     let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
     let code: String = lines.flat_map(str::split_whitespace).collect();
     let code = code.replace(",>", ">").replace(",)", ")");
+    // `build.rs` adds traits in an attribute of its own.
+    let code = code.replace(")]#[derive(", ",");
     let mut types = Facts::default();
     for item in code.split("#[derive(").skip(1) {
         let (traits, item) = item.split_once(")]").context("a list of traits")?;
