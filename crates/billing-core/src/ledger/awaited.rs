@@ -179,6 +179,7 @@ impl Invoice {
         for (nth, entry) in entries.iter().enumerate() {
             // No worker charges a row before it is due. A restored table has given the id to a new debt.
             let is_older = owner == Some(Owner::Source)
+                && self.stated().and_then(|it| it.has_due_date) == Some(true)
                 && entry.own
                 && !self.is_counted(&entry.id)
                 && entry.at.is_some_and(|at| at.plus(1_000) < sum.due_at);

@@ -172,7 +172,7 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
         Question::LossNotInRow => (BookedOnly, NextStep::ReopenRow),
         Question::Rehearsal if has_booked_payment(row) => (BookedOnly, NextStep::ReopenRow),
         Question::LedgerLacksPayment if is_ours => (BookedOnly, NextStep::Fix),
-        Question::Overpaid { .. } => (NotBooked, NextStep::RunWorker),
+        Question::Overpaid { .. } | Question::PaymentLost(_) => (NotBooked, NextStep::RunWorker),
         _ if is_paid => (NotBooked, NextStep::RunWorker),
         _ => return None,
     };

@@ -63,7 +63,7 @@ impl Step {
 pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),
-        InLedger::Awaiting(awaited, entries) => plan_awaiting(awaited, entries, row),
+        InLedger::Awaiting(awaited, entries) => plan_awaiting(setup, awaited, entries, row),
         InLedger::Stated(invoice) => Pair {
             setup,
             invoice,
@@ -89,8 +89,16 @@ fn plan_new(row: &Row) -> Step {
     }
 }
 
-fn plan_awaiting(awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
+fn plan_awaiting(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
+    let has_proof = |it: &&v1::Entry| row.fence.is_some() || row.counted.contains(&it.entry_id);
     if row.owed && row.state != RowState::Paid {
+        // We charged 80, and a restored database may have given the id to the customer's next 80.
+        // The ledger tests that by the row's due date, and asks anyway if it awaits another owner.
+        let is_tested = row.due_s.is_some() || awaited.owner() == Owner::Api;
+        let unproved = entries.iter().find(|it| it.own && !has_proof(it));
+        if let Some(payment) = unproved.filter(|_| !is_tested && !setup.trust_row_ids) {
+            return Step::Ask(Question::PaymentLost(payment.entry_id.clone()));
+        }
         return match usable_debt(row) {
             Ok(debt) => Step::Report(statement(row, debt, entries)),
             Err(question) => Step::Ask(question),
@@ -98,7 +106,6 @@ fn plan_awaiting(awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Ste
     }
     // A paid row no longer shows its amount. Its fence proves that we charged it, and we charge
     // what is open: a row that has our 50 and an earlier deposit of 30 was open with 50.
-    let has_proof = |it: &&v1::Entry| row.fence.is_some() || row.counted.contains(&it.entry_id);
     let ours = entries.iter().filter(|it| it.own).filter(has_proof);
     let report = ours.min_by_key(|it| second_of(it)).and_then(|first| {
         let charged = || {

@@ -85,6 +85,8 @@ const TABLE: &str = "
     # The ledger is restored.
     unknown                                 | paid names=ours                | LedgerLacksPayment
     awaiting, ours 80                       | open 80                        | open 80
+    awaiting, ours 80                       | open 80 unfenced               | PaymentLost
+    awaiting, ours 80                       | open 80 unfenced date=1        | open 80
     awaiting, page 30, ours 50              | paid lists=page names=ours     | open 50 page
     awaiting, ours 80                       | gone unfenced                  | Nothing
 
