@@ -25,7 +25,7 @@ CREATE TABLE account_move_line (id int PRIMARY KEY, move_id int);
 CREATE TABLE account_partial_reconcile (debit_move_id int, credit_move_id int);
 CREATE TABLE account_payment (id int PRIMARY KEY, move_id int);
 CREATE TABLE payment_transaction (payment_id int, provider_reference varchar);
-INSERT INTO account_move (id, move_type, state) VALUES (10, 'entry', 'posted');
+INSERT INTO account_move VALUES (10, 'entry', 'posted', 'not_paid', 150, 0, 1, 1);
 INSERT INTO account_move_line VALUES (21, 2), (101, 10);
 INSERT INTO account_partial_reconcile VALUES (21, 101);
 INSERT INTO account_payment VALUES (1, 10);

@@ -499,8 +499,8 @@ adoptions! {
         &["--amounts=decimal", "--where=company_id = 1"],
         "1:10000:EUR 2:5000:EUR 8:80000:USD",
     ));
-    erpnext on Shop::mariadb().await? => [], ["docstatus", "\"company\""], Some((
-        &["--where=docstatus = 1 AND company = 'Oak Works'"],
+    erpnext on Shop::mariadb().await? => [], ["docstatus", "\"company\"", "Payment Entry"], Some((
+        &["--where=docstatus = 1 AND company = 'Oak Works'", "--ignore=tabPayment Entry Reference"],
         "S-1:10000:EUR S-2:5000:EUR",
     ));
     killbill on Shop::postgres(None).await? => [],

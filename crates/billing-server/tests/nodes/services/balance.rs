@@ -206,9 +206,9 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
     let note = "the bank took back 10.00 EUR; still due: 10.00 EUR";
     assert_eq!(cluster.note("inv-1").await?, note);
 
-    let again = entry("inv-2", "pi_again", EntryKind::Payment, 2_500);
+    let again = entry("inv-2", "pi_again", EntryKind::Payment, 500);
     assert_eq!(cluster.record(again).await?, InvoiceStatus::Review);
-    assert_matches!(cluster.note("inv-2").await?, note if note.contains("refund 25.00 EUR"));
+    assert_matches!(cluster.note("inv-2").await?, note if note.contains("refund 5.00 EUR"));
     let mut refund = entry("inv-2", "re_1", EntryKind::Refund, 0);
     refund.payment_id = "pi_again".into();
     assert_eq!(cluster.record(refund).await?, InvoiceStatus::Paid);

@@ -255,7 +255,7 @@ async fn every_bound_is_refused_by_field_and_bound() -> Result<()> {
             ("invoice_id", |r| r.invoice_id.clear()),
             ("invoice_id", |r| r.invoice_id = "x".repeat(129)),
             ("invoice_id", |r| r.invoice_id = "a ".into()),
-            ("invoice_id", |r| r.invoice_id = "ü".into()),
+            ("invoice_id", |r| r.invoice_id = "a\tb".into()),
             ("holder", |r| r.holder.clear()),
             ("holder", |r| r.holder = "x".repeat(129)),
             ("holder", |r| r.holder = "a\nb".into()),

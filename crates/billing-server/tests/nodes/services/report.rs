@@ -104,7 +104,7 @@ async fn members(
 async fn groups(cluster: &Cluster, at: u64) -> Result<Groups> {
     let mut groups = Groups::new();
     for currency in report(cluster, at, 0).await?.currencies {
-        ensure!(currency.totals.len() == 6, "{currency:?}");
+        ensure!(currency.totals.len() == 8, "{currency:?}");
         for total in currency.totals {
             let ids = members(cluster, at, &currency.currency, total.group()).await?;
             ensure!(ids.len() as u64 == total.count, "{total:?} has {ids:?}");

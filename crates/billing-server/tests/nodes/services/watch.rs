@@ -188,7 +188,7 @@ async fn a_watch_from_an_index_that_does_not_exist_is_refused() -> Result<()> {
     // The index after the newest record is valid. A higher one can only come from another ledger.
     watch(&cluster, 1, "", next).await?;
     calls::out_of_bounds(watch(&cluster, 1, "", next + 1).await, "from_index");
-    calls::out_of_bounds(watch(&cluster, 1, "in voice", 0).await, "invoice_id");
+    calls::out_of_bounds(watch(&cluster, 1, "in\tvoice", 0).await, "invoice_id");
     cluster.stop_all().await
 }
 

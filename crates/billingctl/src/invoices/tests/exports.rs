@@ -59,8 +59,8 @@ fn check_cases(cases: &str) {
 #[test]
 fn an_id_may_have_spaces_and_accents_but_a_label_is_no_id() {
     check_cases(
-        "Total | Nº17;c;8 & b;c;1 & Summe 2026;c;9 | | Nº17=800 ? may be a total
-         Total | a;c;80 & b;c;1 & Übertrag;c;81    | | a=8000 ? may be a total",
+        "Total | Nº17;c;8 & b;c;1 & Summe 2026;c;9 | | Nº17=800 b=100 ? may be a total
+         Total | a;c;80 & b;c;1 & Übertrag;c;81    | | a=8000 b=100 ? may be a total",
     );
 }
 
