@@ -93,6 +93,8 @@ fn compile(source: &Path, own_target: &Path) -> Result<()> {
         .args(["--target-dir", "../target"])
         .current_dir(source)
         .env("CARGO_BUILD_BUILD_DIR", own_target)
+        // Cargo would join the flags of both `.cargo/config.toml`, and compile all dependencies again.
+        .env("RUSTFLAGS", "--cfg tokio_unstable")
         // Cargo caches what a wrapper compiles under other names. So the release's crates do not
         // overwrite ours.
         .env("RUSTC_WORKSPACE_WRAPPER", "env")
