@@ -139,6 +139,7 @@ impl Forgotten {
 
 #[derive(Default)]
 struct Inner {
+    exemptions: BTreeMap<String, u64>,
     trace: Trace,
     now: Duration,
     acts: Vec<HolderAct>,
@@ -262,6 +263,15 @@ impl RunRecord {
     /// requests.
     pub fn leases_of_one_request(&self, session: &SessionId) -> Option<u64> {
         self.inner().one_request.get(session).copied()
+    }
+
+    /// Counts how often a judge has asked for less, by the name of the cause.
+    pub fn count_exemption(&self, name: String, times: u64) {
+        *self.inner().exemptions.entry(name).or_default() += times;
+    }
+
+    pub fn exemptions(&self) -> BTreeMap<String, u64> {
+        self.inner().exemptions.clone()
     }
 
     pub fn events(&self) -> u64 {

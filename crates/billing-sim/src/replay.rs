@@ -264,6 +264,8 @@ impl Replay {
             | What::SessionExpired { .. }
             | What::UpgradeFinished { .. }
             | What::EntryRecorded { .. }
+            | What::PaymentSplit { .. }
+            | What::SourceRegistered { .. }
             | What::RowChanged { .. } => {}
         }
     }

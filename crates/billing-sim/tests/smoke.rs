@@ -74,12 +74,17 @@ fn a_shop_is_repeatable() -> Result<()> {
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// The first ones are those with the most kinds of events.
-    const SEEDS: [u64; 14] = [29, 52, 35, 17, 23, 10, 18, 65, 3, 12, 15, 7, 1, 2];
+    const SEEDS: [u64; 9] = [44, 8, 1, 12, 18, 10, 3, 9, 27];
+    /// Few seeds leave an invoice undisturbed.
+    const UNDISTURBED: (&str, u64) = ("shop_stories", 45);
     let (folder, mut counts) = (tempfile::tempdir()?, BTreeMap::<String, u64>::new());
     let trace = folder.path().join("trace");
-    for seed in SEEDS {
+    let mut runs = Vec::from(SEEDS.map(|seed| ("shop", seed)));
+    // After the first seed, which names all kinds.
+    runs.insert(1, UNDISTURBED);
+    for (scenario, seed) in runs {
         let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
-            .args(["run", "shop", "--seed", &seed.to_string(), "--trace"])
+            .args(["run", scenario, "--seed", &seed.to_string(), "--trace"])
             .arg(&trace)
             .output()?;
         let said = String::from_utf8_lossy(&output.stderr);

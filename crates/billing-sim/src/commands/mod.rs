@@ -188,11 +188,12 @@ fn run_seed(run: &Run) -> ExitCode {
         }
     };
     println!(
-        "scenario={} seed={} simulated_ms={} events={} trace={}",
+        "scenario={} seed={} simulated_ms={} events={}{} trace={}",
         scenario.name,
         run.seed,
         world.elapsed().as_millis(),
         world.record.events(),
+        sweep::exemption_pairs(&world.record.exemptions()),
         world.record.hash()
     );
     result

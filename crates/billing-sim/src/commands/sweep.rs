@@ -23,12 +23,36 @@ pub struct Ended {
     pub said: String,
 }
 
-impl Ended {
-    fn simulated(&self) -> Duration {
-        let ms = value(&self.line, "simulated_ms").and_then(|ms| ms.parse().ok());
-        Duration::from_millis(ms.unwrap_or(0))
-    }
+/// The sums of the last lines of several runs.
+#[derive(Default)]
+struct Totals {
+    simulated: Duration,
+    exemptions: BTreeMap<String, u64>,
+}
 
+impl Totals {
+    fn add(&mut self, line: &str) {
+        for (key, number) in line.split_whitespace().filter_map(|it| it.split_once('=')) {
+            let number = number.parse().unwrap_or(0);
+            if let Some(name) = key.strip_prefix("exempt.") {
+                *self.exemptions.entry(name.to_owned()).or_default() += number;
+            } else if key == "simulated_ms" {
+                self.simulated += Duration::from_millis(number);
+            }
+        }
+    }
+}
+
+/// Each pair begins with a space.
+pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
+    String::from_iter(
+        counts
+            .iter()
+            .map(|(name, count)| format!(" exempt.{name}={count}")),
+    )
+}
+
+impl Ended {
     /// The property that was broken.
     #[cfg(feature = "sabotage")]
     pub fn broken(&self) -> Option<&str> {
@@ -178,10 +202,10 @@ impl Sweep {
             .filter(|seed| !done.contains_key(seed));
         let jobs = left.map(|seed| Job::new(&self.scenario, seed));
         let (began, mut shown) = (Instant::now(), Instant::now());
-        let (mut ran, mut simulated, mut failed) = (0_u64, Duration::ZERO, Vec::new());
+        let (mut ran, mut totals, mut failed) = (0_u64, Totals::default(), Vec::new());
         run_all(jobs, self.at_once, |end| {
             ran += 1;
-            simulated += end.simulated();
+            totals.add(&end.line);
             if end.held {
                 if let Some(path) = &self.resume {
                     write_done(path, &end)?;
@@ -198,16 +222,18 @@ impl Sweep {
             }
             Ok(true)
         })?;
-        let before: Duration = done.values().sum();
+        let simulated = totals.simulated;
+        done.values().for_each(|line| totals.add(line));
         let wall = began.elapsed().as_secs_f64().max(0.001);
         println!(
-            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0} failures={}{}",
+            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0}{} failures={}{}",
             self.scenario,
             ran + done.len() as u64,
             done.len(),
-            (simulated + before).as_secs_f64() / 3_600.0,
+            totals.simulated.as_secs_f64() / 3_600.0,
             simulated.as_secs_f64() / wall,
             wall,
+            exemption_pairs(&totals.exemptions),
             failed.len(),
             if failed.is_empty() {
                 String::new()
@@ -230,7 +256,7 @@ fn progress(ran: u64, of: usize, failed: usize, since: Duration) {
     );
 }
 
-fn read_done(path: &Path, scenario: &str) -> Result<BTreeMap<u64, Duration>> {
+fn read_done(path: &Path, scenario: &str) -> Result<BTreeMap<u64, String>> {
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -242,10 +268,9 @@ fn read_done(path: &Path, scenario: &str) -> Result<BTreeMap<u64, Duration>> {
         .filter(|line| value(line, "scenario") == Some(scenario))
     {
         let seed = value(line, "seed").and_then(|seed| seed.parse().ok());
-        let ms = value(line, "simulated_ms").and_then(|ms| ms.parse().ok());
         // An interrupted sweep can leave an incomplete line. Its seed is run again.
-        if let (Some(seed), Some(ms), Some(_)) = (seed, ms, value(line, "trace")) {
-            done.insert(seed, Duration::from_millis(ms));
+        if let (Some(seed), Some(_)) = (seed, value(line, "trace")) {
+            done.insert(seed, line.to_owned());
         }
     }
     Ok(done)

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{ClusterTime, Finality, What};
+use billing_core::{ClusterTime, Finality, IdempotencyKey, What};
 
 use super::{Observation, Property, Verdict, on};
 use crate::profile::Guarantees;
@@ -34,7 +34,9 @@ impl Property for DoubtNeedsEvidence {
             let sends = self.sends.entry(send.key.clone()).or_default();
             *sends += 1;
             if *sends > 1 && self.sole.contains(&send.key) {
-                let invoice = send.key.splitn(3, '.').nth(2).map(str::to_owned);
+                let invoice = IdempotencyKey::parse(&send.key)
+                    .ok()
+                    .map(|key| key.invoice.to_string());
                 let what = format!(
                     "{} ended because its only request was declined, but {} sent another one",
                     send.key, send.from

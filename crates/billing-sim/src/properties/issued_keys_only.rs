@@ -16,6 +16,8 @@ pub struct IssuedKeysOnly {
     /// A payment under an unknown key. The ledger numbers another program's payment like that, and
     /// says so in the next record.
     outside: Option<AuditRecord>,
+    /// The keys of such payments and of transfers. Only an operator's decision may name them.
+    numbered: BTreeSet<IdempotencyKey>,
 }
 
 impl Property for IssuedKeysOnly {
@@ -41,7 +43,10 @@ impl Property for IssuedKeysOnly {
                 if record.token == FencingToken::NONE && !self.issued.contains(key) =>
             {
                 self.outside = Some(record.clone());
+                self.numbered.insert(key.clone());
             }
+            What::MarkedPaid { .. } => drop(self.numbered.insert(key.clone())),
+            What::Resolved { .. } if self.numbered.contains(key) => {}
             What::TakenOver
             | What::Charged { .. }
             | What::Declined { .. }

@@ -1,6 +1,6 @@
 //! Changes that only the lease holder may make were made with the token of the current lease.
 
-use billing_core::What;
+use billing_core::{FencingToken, What};
 
 use super::{Property, Verdict, on};
 use crate::profile::Guarantees;
@@ -14,7 +14,14 @@ impl Property for StaleTokenRefused {
     }
 
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+        let is_withdrawn = step.before.attempt.iter().any(|it| it.withdrawn);
         let holders_only = match &step.record.what {
+            // No request is sent under a withdrawn attempt, and this decline does not end it.
+            What::NotCharged { proven: false, .. }
+                if is_withdrawn && step.record.token == FencingToken::NONE =>
+            {
+                false
+            }
             What::Begun
             | What::TakenOver
             | What::ObjectAttached { .. }
@@ -46,6 +53,8 @@ impl Property for StaleTokenRefused {
             | What::ObjectForgotten { .. }
             | What::UpgradeFinished { .. }
             | What::EntryRecorded { .. }
+            | What::PaymentSplit { .. }
+            | What::SourceRegistered { .. }
             | What::RowChanged { .. }
             | What::AttemptOutdated
             | What::ChargeRequested

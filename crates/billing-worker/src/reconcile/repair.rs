@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, rule};
+use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId};
 use billing_gate::{Closed, EventError, Gate, ProviderCharge};
 use billing_source::{Debt, RowState, Source};
 
@@ -97,7 +97,7 @@ impl Repairer<'_> {
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of
     /// this customer is open.
     async fn submit_row(&self, charge: &ProviderCharge) -> anyhow::Result<bool> {
-        let Some(source) = self.source.filter(|_| rule!(RestoreSubmitsRowFirst)) else {
+        let Some(source) = self.source else {
             return Ok(false);
         };
         let mut rows = source.rows(&[self.id.as_str()]).await?;

@@ -2,13 +2,15 @@
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;
-use billing_core::What;
+use billing_core::{AttemptNumber, What};
 use tokio::sync::oneshot;
 
+use super::advice::Sitting;
 use super::books::{Payment, text};
+use super::debt::{Share, Statement, Way, is_stated};
 use super::operator::Request;
 use super::recovery::restore_cluster;
-use super::state::{SecondWorker, Shop};
+use super::state::{SecondWorker, Shop, VISIT};
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
 use crate::profile::DAY;
@@ -71,9 +73,9 @@ acts! {
     /// The shop opens a void row again, or the operator requeues a cancelled invoice.
     Reopen,
     /// The shop refunds the overpayment, or else a whole payment.
- Refund,
- RefundPart,
- RestoreDatabase,
+    Refund,
+    RefundPart,
+    RestoreDatabase,
     ReturnDebit,
     LoseDispute,
     LosePartDispute,
@@ -96,6 +98,23 @@ acts! {
     PayNow,
     /// The customer confirms in a form, which may be an old one.
     PayInForm,
+    /// The customer presses "try again", and the application skips the wait after the decline.
+    TryAgain,
+    /// The application or a file names a higher amount under the same id.
+    AddFee,
+    Discount,
+    /// A copy of the application's first correction arrives.
+    LateCorrection,
+    /// One payment on the shop's page pays both invoices of a customer, and names the other one.
+    PayBoth,
+    PayBothListed,
+    /// The application calls for an invoice of the table.
+    CallForRow,
+    ReportFromOtherTable,
+    /// As `RestoreBackup`, but the operator repeats some transfers late.
+    RestoreInHaste,
+    /// The operator takes all next steps now, and not only when the shop closes.
+    FollowAdvice,
 }
 
 /// They are drawn a second time, so that they are frequent in some runs.
@@ -118,6 +137,9 @@ enum Chore {
         status: &'static str,
     },
     MendSecondWorker,
+    FirstCall {
+        debt: usize,
+    },
     UseForm {
         debt: usize,
     },
@@ -140,6 +162,8 @@ pub struct People {
     restores: u8,
     /// Numbers the transfers and credit notes.
     papers: u64,
+    /// The payments for two invoices. Only the operator refunds them, and no bank takes them back.
+    for_both: Vec<String>,
 }
 
 impl People {
@@ -150,11 +174,18 @@ impl People {
             Act::TransferPart,
             Act::Lower,
             Act::LosePartDispute,
+            Act::AddFee,
+            Act::Discount,
         ];
         People {
             amounts_change: acts.iter().any(|act| in_part.contains(act)),
             ..People::default()
         }
+    }
+
+    /// The application makes its first call only later, so money can come before it.
+    pub fn call_later(&mut self, debt: usize) {
+        self.chores.push(Chore::FirstCall { debt });
     }
 
     /// Returns false if the act is impossible now.
@@ -171,6 +202,8 @@ impl People {
                 | Act::Rehearse
                 | Act::StartWithoutSource
                 | Act::RestoreBackup
+                | Act::RestoreInHaste
+                | Act::FollowAdvice
         );
         shop.debts[debt].undisturbed &= of_the_whole_shop;
         // If both restores lose an invoice's traces, nothing ties its payment to its row.
@@ -192,15 +225,19 @@ impl People {
 
     /// `None`: the act is impossible now.
     fn attempt(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Option<Result<()>> {
-        let id = shop.debts[debt].id.clone();
+        let (id, way) = (shop.debts[debt].id.clone(), shop.debts[debt].way);
+        let sibling = shop.debts[debt].sibling;
         let truth = shop.standing(debt);
         let unpaid = Some(truth.unpaid()).filter(|unpaid| *unpaid > 0);
-        let row_open = match shop.table.as_ref().map(|table| table.open(&id)).transpose() {
+        let row_open = match shop.row_open(debt) {
             Ok(open) => open.filter(|open| *open > 0),
             Err(error) => return Some(Err(error)),
         };
         let payment = |wanted: fn(&Payment) -> bool| {
-            let among = shop.payments.of(&id).filter(|payment| wanted(payment));
+            let among = shop
+                .payments
+                .of(&id)
+                .filter(|it| wanted(it) && !self.for_both.contains(&it.id));
             shop.random.pick(&Vec::from_iter(among.cloned()))
         };
         let is_untouched = |it: &Payment| it.has_succeeded() && !it.disputed && it.refunded == 0;
@@ -220,8 +257,8 @@ impl People {
             Act::MarkPaid => {
                 let reference = self.transfer(shop, debt, unpaid?);
                 // Without an amount, the operator vouches for whatever the ledger has as due.
-                ask = Some(match self.amounts_change || shop.table.is_some() {
-                    true => record_transfer(reference, unpaid?),
+                ask = Some(match self.amounts_change || way == Way::Row {
+                    true => Request::transfer(reference, unpaid?),
                     false => Request::MarkPaid { reference },
                 });
                 Ok(())
@@ -236,23 +273,60 @@ impl People {
             Act::ChangeCard => {
                 unpaid?;
                 let method = shop.random.one_of(&["pm_card_visa", "pm_card_amex", DEBIT]);
-                shop.debts[debt].payer.payment_method = method.to_owned();
-                republish(shop, debt).and_then(|()| match shop.by_api {
-                    true => shop.call_charge(debt),
-                    false => Ok(()),
+                [debt].into_iter().chain(sibling).try_for_each(|debt| {
+                    shop.debts[debt].payer.payment_method = method.to_owned();
+                    republish(shop, debt)?;
+                    if way == Way::Api {
+                        shop.state(debt)
+                    } else {
+                        Ok(())
+                    }
                 })
             }
-            Act::CallAgain | Act::CallWithOtherAmount if !shop.by_api => return None,
-            Act::CallAgain => shop.call_charge(debt),
+            Act::CallAgain | Act::CallWithOtherAmount | Act::TryAgain if way != Way::Api => {
+                return None;
+            }
+            Act::CallForRow | Act::ReportFromOtherTable
+                if row_open.is_none() || !is_stated(shop.world.records(), &id) =>
+            {
+                return None;
+            }
+            Act::CallAgain | Act::CallForRow => call(shop, debt, 0, None),
+            Act::ReportFromOtherTable => {
+                ask = Some(Request::ReportFromOtherTable(shop.invoice(debt)));
+                Ok(())
+            }
+            Act::TryAgain => {
+                let records = shop.world.records().iter().filter(|it| it.is_of(&id));
+                let last = records
+                    .filter_map(|it| it.record.key.as_ref())
+                    .next_back()?;
+                call(shop, debt, 0, Some(last.number))
+            }
+            Act::AddFee | Act::Discount => {
+                let mut next = shop.debts[debt].statement().clone();
+                let change = part_of(shop, unpaid?.min(next.amount))?;
+                match act {
+                    Act::AddFee => next.amount += change,
+                    _ => next.amount -= change,
+                }
+                correct(shop, debt, next)?
+            }
+            Act::LateCorrection => {
+                let first = shop.application.corrections.get(&debt)?.clone();
+                shop.application.state(shop.world, debt, &id, first)
+            }
+            Act::PayBoth | Act::PayBothListed => {
+                self.pay_both(shop, sibling?, debt, act == Act::PayBothListed)?
+            }
+            Act::FollowAdvice => follow_advice(shop),
             Act::CallWithOtherAmount => {
                 // As the first call, it would be the invoice.
                 shop.world
                     .records()
                     .iter()
                     .find(|seen| seen.is_of(&id) && seen.record.what == What::ChargeRequested)?;
-                let (nth, debt) = (debt, &shop.debts[debt]);
-                shop.application
-                    .charge(shop.world, nth, debt, debt.billed + DOLLAR)
+                call(shop, debt, 1, None)
             }
             Act::PayNow => {
                 self.chores.push(Chore::UseForm { debt });
@@ -260,7 +334,16 @@ impl People {
                     .pay_now(shop.world, debt, &shop.debts[debt])
             }
             Act::PayInForm => pay_in_form(shop, debt, shop.random.one_of(&IN_FORM))?,
-            Act::NewCustomer if shop.by_api => return None,
+            Act::NewCustomer if sibling.is_some() => return None,
+            Act::NewCustomer if way == Way::Api => {
+                unpaid?;
+                self.papers += 1;
+                let mut next = shop.debts[debt].statement().clone();
+                next.customer = format!("cus_new_{}", self.papers);
+                shop.debts[debt].payer.payment_method = "pm_card_visa".to_owned();
+                let added = shop.world.provider.add_customer(&next.customer);
+                added.and(correct(shop, debt, next)?)
+            }
             Act::NewCustomer => {
                 unpaid?;
                 self.papers += 1;
@@ -270,7 +353,7 @@ impl People {
                 row_open?;
                 close_row(shop, debt, act == Act::Delete)
             }
-            Act::Lower if shop.table.is_none() => {
+            Act::Lower if way != Way::Row => {
                 let amount = part_of(shop, unpaid?)?;
                 self.papers += 1;
                 let (id, kind) = (format!("credit-{}", self.papers), EntryKind::CreditNote);
@@ -335,7 +418,7 @@ impl People {
                 Ok(())
             }
             // Faults may end it early. The reconciliation at the end must succeed.
-            Act::Reconcile => shop.start_reconcile().map(drop),
+            Act::Reconcile => shop.start_reconcile(shop.debts[debt].seller).map(drop),
             Act::Rehearse => {
                 // A ledger cannot know that it is live before its first live attempt.
                 let mut records = shop.world.records().iter();
@@ -348,14 +431,23 @@ impl People {
                 self.chores.push(Chore::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithoutSource)
             }
-            Act::RestoreBackup => {
+            Act::RestoreBackup | Act::RestoreInHaste => {
                 self.fetch_backup();
                 // A restore takes long, so a run has one at most.
                 let backup = self.backup.take().filter(|_| self.restores == 0)?;
                 self.restores += 1;
-                restore_cluster(shop, &backup.file, backup.requests)
+                restore_cluster(
+                    shop,
+                    &backup.file,
+                    backup.requests,
+                    act == Act::RestoreInHaste,
+                )
             }
         };
+        // A closed invoice takes no share, so the whole excess goes back to the customer.
+        if matches!(act, Act::Void | Act::Delete | Act::Cancel) {
+            shop.debts[debt].share = None;
+        }
         if let Some(request) = ask {
             shop.operator.ask(&id, request);
         }
@@ -363,18 +455,41 @@ impl People {
     }
 
     fn pay_on_page(&mut self, shop: &Shop, debt: usize, amount: u64) -> Result<()> {
-        let (invoice, payer) = (&shop.debts[debt].id, &shop.debts[debt].payer);
-        let form = format!(
-            "amount={amount}&currency=usd&customer={}&payment_method={}&confirm=true\
-             &metadata[invoice_id]={invoice}",
-            payer.provider_customer.as_deref().unwrap_or_default(),
-            shop.random.one_of(&["pm_card_amex", "pm_card_amex", DEBIT]),
-        );
-        let intent = (shop.world.provider).execute("POST", "/v1/payment_intents", &form)?;
-        let id = text(&intent["id"]).to_owned();
-        (shop.world).note(format_args!("{invoice} gets {amount} with {id}"));
+        let method = shop.random.one_of(&["pm_card_amex", "pm_card_amex", DEBIT]);
+        let id = pay(shop, debt, &shop.debts[debt].id, amount, method)?;
         self.chores.push(Chore::BookPayment { debt, id });
         Ok(())
+    }
+
+    /// `None`: one of the two is not a stated debt that lacks its whole amount.
+    fn pay_both(
+        &mut self,
+        shop: &mut Shop,
+        first: usize,
+        second: usize,
+        is_listed: bool,
+    ) -> Option<Result<()>> {
+        let whole = |nth: usize| {
+            let debt = &shop.debts[nth];
+            let is_open = debt.share.is_none() && is_stated(shop.world.records(), &debt.id);
+            Some(debt.statement().amount)
+                .filter(|it| is_open && *it == shop.standing(nth).chargeable())
+        };
+        let (amount, paid_invoice) = (whole(second)?, shop.debts[first].id.clone());
+        let named = match is_listed {
+            true => format!("{paid_invoice},{}", shop.debts[second].id),
+            false => paid_invoice.clone(),
+        };
+        let paid = pay(shop, first, &named, whole(first)? + amount, "pm_card_amex");
+        Some(paid.map(|payment| {
+            self.for_both.push(payment.clone());
+            shop.debts[second].share = Some(Share {
+                payment,
+                paid_invoice,
+                amount,
+                is_listed,
+            });
+        }))
     }
 
     /// Returns the reference.
@@ -412,7 +527,16 @@ impl People {
             self.do_chores(&mut shop, true)?;
         }
         shop.end_faults()?;
-        shop.close()
+        let mut sitting = Sitting::default();
+        loop {
+            let findings = shop.settle()?;
+            for ending in shop.endings(&findings)? {
+                ending.check_settled()?;
+            }
+            if !sitting.follow(&mut shop, &findings)? {
+                return shop.close(&findings);
+            }
+        }
     }
 
     /// Does half of the chores, or all of them.
@@ -432,7 +556,7 @@ impl People {
                 Chore::BookTransfer { debt, reference } => {
                     let amount = shop.debts[debt].transfers[&reference];
                     if !book(shop, debt, &reference, amount)? {
-                        let request = record_transfer(reference, amount);
+                        let request = Request::transfer(reference, amount);
                         shop.operator.ask(&shop.debts[debt].id, request);
                     }
                 }
@@ -442,6 +566,7 @@ impl People {
                 Chore::UseForm { debt } => {
                     pay_in_form(shop, debt, shop.random.one_of(&IN_FORM)).transpose()?;
                 }
+                Chore::FirstCall { debt } => shop.state(debt)?,
                 Chore::MendSecondWorker => shop.start_second_worker(SecondWorker::LikeTheFirst)?,
             }
             shop.read_books()?;
@@ -475,15 +600,53 @@ impl People {
     }
 }
 
-fn record_transfer(id: String, amount: u64) -> Request {
-    let kind = EntryKind::Transfer;
-    Request::Record { id, kind, amount }
+/// The operator first ends the faults, and lets billingd catch up with the table and the provider.
+fn follow_advice(shop: &mut Shop) -> Result<()> {
+    let fault_kinds = std::mem::take(&mut shop.fault_kinds);
+    shop.end_faults()?;
+    shop.mend_workers()?;
+    shop.reconcile()?;
+    shop.run_for(2 * VISIT)?;
+    let findings = shop.reconcile()?;
+    Sitting::default().follow(shop, &findings)?;
+    shop.fault_kinds = fault_kinds;
+    Ok(())
+}
+
+fn call(shop: &mut Shop, debt: usize, too_much: u64, after: Option<AttemptNumber>) -> Result<()> {
+    (shop.application).charge(shop.world, debt, &shop.debts[debt], too_much, after)
+}
+
+/// The shop sends another statement, in the same way as the first one.
+fn correct(shop: &mut Shop, nth: usize, next: Statement) -> Option<Result<()>> {
+    let debt = &mut shop.debts[nth];
+    if debt.way == Way::Row || debt.sibling.is_some() || debt.statements.contains(&next) {
+        return None;
+    }
+    debt.wanted = debt.statements.len();
+    debt.statements.push(next);
+    debt.needs_call = debt.way == Way::Api;
+    Some(shop.state(nth))
+}
+
+/// The debt's customer pays on the shop's page. Returns the payment's id.
+fn pay(shop: &Shop, debt: usize, named: &str, amount: u64, method: &str) -> Result<String> {
+    let customer = shop.debts[debt].payer.provider_customer.as_deref();
+    let form = format!(
+        "amount={amount}&currency=usd&customer={}&payment_method={method}&confirm=true\
+         &metadata[invoice_id]={named}",
+        customer.unwrap_or_default()
+    );
+    let intent = (shop.world.provider).execute("POST", "/v1/payment_intents", &form)?;
+    let id = text(&intent["id"]).to_owned();
+    (shop.world).note(format_args!("{named} gets {amount} with {id}"));
+    Ok(id)
 }
 
 /// Draws a part of `whole`. `None`: it is too small.
 fn part_of(shop: &Shop, whole: u64) -> Option<u64> {
     let most = (whole / DOLLAR).checked_sub(1).filter(|most| *most > 0)?;
-    Some((1 + shop.random.below(most)) * DOLLAR)
+    shop.part.or(Some((1 + shop.random.below(most)) * DOLLAR))
 }
 
 fn post(shop: &Shop, path: &str, form: &str) -> Result<()> {
@@ -563,19 +726,14 @@ fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
 
 /// The shop books money on its row, or corrects its own booking. Returns false if the row does not
 /// owe that much, or there is no table.
-fn book(shop: &mut Shop, debt: usize, reference: &str, amount: u64) -> Result<bool> {
-    let (Some(table), debt) = (&mut shop.table, &mut shop.debts[debt]) else {
+fn book(shop: &mut Shop, nth: usize, reference: &str, amount: u64) -> Result<bool> {
+    let (Some(table), debt) = (shop.table_of(nth), &shop.debts[nth]) else {
         return Ok(false);
     };
-    let id = &debt.id;
-    let is_new = !table.booked(id)?.contains(reference);
-    if !(debt.booked.contains(reference) || (is_new && (1..=table.open(id)?).contains(&amount))) {
+    let is_new = !table.booked(&debt.id)?.contains(reference);
+    let fits = is_new && (1..=table.open(&debt.id)?).contains(&amount);
+    if !(fits || debt.booked.contains(reference)) {
         return Ok(false);
     }
-    table.change(format!(
-        "REPLACE INTO payments VALUES ('{id}', '{reference}', {amount})"
-    ))?;
-    (shop.world).note(format_args!("the shop books {reference} on {id}: {amount}"));
-    debt.booked.insert(reference.to_owned());
-    Ok(true)
+    shop.book(nth, reference).map(|_| true)
 }

@@ -1,19 +1,22 @@
-//! The shop's own application. It calls the API of any worker, repeats a call that says so, and
-//! sometimes hangs up.
+//! The shop's own application. It calls the API of any worker, takes the next step that each
+//! refusal names, and sometimes hangs up.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1::InvoiceStatus;
-use billing_core::{AmountMinor, AuditRecord, Currency, CustomerId, InvoiceId, MethodId, What};
+use billing_core::{
+    AmountMinor, AttemptNumber, AuditRecord, Currency, CustomerId, InvoiceId, MethodId, What,
+};
 use billing_gate::PaymentForm;
-use billing_worker::api::{Api, ApiError, ChargeCall, Reason};
+use billing_worker::api::{self, Api, ApiError, ChargeCall, NextStep, Reason};
 use futures::future::{AbortHandle, Abortable, Aborted};
 use tokio::sync::oneshot;
 
 use super::books::Payments;
-use super::debt::Debt;
+use super::debt::{Debt, Statement};
 use crate::machines::worker::Worker;
 use crate::properties::broken;
 use crate::random::SeededRandom;
@@ -28,8 +31,19 @@ const FORM_TRIES_MAX: usize = 3;
 enum Answer {
     /// For a charge of this amount.
     Charge(u64, Result<InvoiceStatus, ApiError>),
+    Stated(Result<(), ApiError>),
     /// With the number of its attempt, or of a later one.
     Form(Result<(PaymentForm, u32), ApiError>),
+}
+
+impl Answer {
+    fn error(&self) -> Option<&ApiError> {
+        match self {
+            Answer::Charge(_, result) => result.as_ref().err(),
+            Answer::Stated(result) => result.as_ref().err(),
+            Answer::Form(result) => result.as_ref().err(),
+        }
+    }
 }
 
 /// A secret that a customer has got.
@@ -42,6 +56,7 @@ pub struct Form {
 
 struct RunningCall {
     debt: usize,
+    is_statement: bool,
     abort: AbortHandle,
     answer: oneshot::Receiver<Result<Answer, Aborted>>,
 }
@@ -54,6 +69,8 @@ pub struct Application {
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
     calls: u64,
+    /// The first correction of each debt, with the revision that it replaces.
+    pub corrections: BTreeMap<usize, (Statement, u32)>,
 }
 
 impl Application {
@@ -61,19 +78,60 @@ impl Application {
         self.running.is_empty()
     }
 
+    pub fn is_stating(&self) -> bool {
+        self.running.iter().any(|call| call.is_statement)
+    }
+
     /// The application is stopped, as the operator does before a restore.
     pub fn hang_up(&mut self) {
         self.running.drain(..).for_each(|call| call.abort.abort());
+        self.corrections.clear();
     }
 
-    pub fn charge(&mut self, world: &World, nth: usize, debt: &Debt, amount: u64) -> Result<()> {
+    /// `PUT /v1/invoices/{id}`.
+    pub fn state(
+        &mut self,
+        world: &World,
+        nth: usize,
+        id: &str,
+        (statement, revision): (Statement, u32),
+    ) -> Result<()> {
+        let debt = api::Debt::new(
+            InvoiceId::new(id)?,
+            CustomerId::new(&statement.customer)?,
+            AmountMinor::new(statement.amount)?,
+            Currency::new("USD")?,
+        );
+        self.corrections.entry(nth).or_insert((statement, revision));
+        let state = move |api: Api| {
+            let debt = debt.clone();
+            async move { api.state_debt(debt, revision).await.map(drop) }
+        };
+        self.start(world, nth, usize::MAX, state, Answer::Stated)?;
+        if let Some(call) = self.running.last_mut() {
+            call.is_statement = true;
+        }
+        Ok(())
+    }
+
+    /// `too_much`: what the call adds to the amount by mistake.
+    pub fn charge(
+        &mut self,
+        world: &World,
+        nth: usize,
+        debt: &Debt,
+        too_much: u64,
+        after_attempt: Option<AttemptNumber>,
+    ) -> Result<()> {
+        let amount = debt.statement().amount + too_much;
         let mut call = ChargeCall::new(
             InvoiceId::new(&debt.id)?,
-            CustomerId::new(&debt.customer)?,
+            CustomerId::new(&debt.statement().customer)?,
             AmountMinor::new(amount)?,
             Currency::new("USD")?,
         );
         call.method = Some(MethodId::new(&debt.payer.payment_method)?);
+        call.after_attempt = after_attempt;
         call.caller_retries = self.caller_retries;
         // As with a timestamp, no two calls have the same details.
         call.set_metadata("call", &self.calls.to_string())?;
@@ -134,6 +192,7 @@ impl Application {
         let answer = world.start_as_operator(|_| Abortable::new(repeat, registration))?;
         self.running.push(RunningCall {
             debt,
+            is_statement: false,
             abort,
             answer,
         });
@@ -163,7 +222,7 @@ impl Application {
 
     /// Takes the answers that have come, and checks the property `answers_are_true`. Returns their
     /// names for the counts.
-    pub fn listen(&mut self, world: &World, debts: &[Debt]) -> Result<Vec<&'static str>> {
+    pub fn listen(&mut self, world: &World, debts: &mut [Debt]) -> Result<Vec<&'static str>> {
         let mut answers = Vec::new();
         self.running
             .retain_mut(|call| match call.answer.try_recv() {
@@ -175,17 +234,18 @@ impl Application {
             });
         let mut names = Vec::new();
         for (nth, answer) in answers {
-            let (debt, payments) = (&debts[nth], Payments::read(&world.provider)?);
+            let (debt, payments) = (&mut debts[nth], Payments::read(&world.provider)?);
             let (name, is_true) = judge(&answer, debt, &payments);
-            let said = match &answer {
-                Answer::Charge(_, Err(error)) | Answer::Form(Err(error)) => error.to_string(),
-                Answer::Charge(_, Ok(_)) | Answer::Form(Ok(_)) => format!("{answer:?}"),
-            };
+            let said = answer.error().map_or_else(
+                || format!("{answer:?}"),
+                |it| format!("{it}: {:?}", it.next_step),
+            );
             world.note(format_args!("{name} about {}: {said}", debt.id));
             if !is_true {
                 let what = format!("the provider's books contradict this {name}: {said}");
                 return Err(broken("answers_are_true", Some(&debt.id), what));
             }
+            self.take_next_step(world, nth, debt, &answer)?;
             if let Answer::Form(Ok((secret, attempt))) = answer {
                 let debt = nth;
                 self.forms.push(Form {
@@ -198,15 +258,42 @@ impl Application {
         }
         Ok(names)
     }
+
+    /// After a step that makes no call here, `needs_call` leads to one some days later.
+    fn take_next_step(
+        &mut self,
+        world: &World,
+        nth: usize,
+        debt: &mut Debt,
+        answer: &Answer,
+    ) -> Result<()> {
+        match (answer, answer.error().map(|it| it.next_step)) {
+            (Answer::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
+            (Answer::Stated(_), None) => {
+                debt.needs_call = true;
+                self.charge(world, nth, debt, 0, None)?;
+            }
+            (_, None | Some(NextStep::UseOtherMethod)) => debt.needs_call = false,
+            (_, Some(NextStep::CorrectDebt | NextStep::StateDebt)) => {
+                let shown = answer.error().and_then(|it| it.invoice.as_ref());
+                let revision = shown.map_or(0, |it| it.revision);
+                self.state(world, nth, &debt.id, (debt.statement().clone(), revision))?;
+            }
+            // The shop drops a correction that has come too late.
+            (_, Some(NextStep::AskOperator | NextStep::StopCollecting)) => {
+                debt.wanted = debt.accepted
+            }
+            (_, Some(step)) => {
+                let what = format!("a valid call is told: {step}");
+                return Err(broken("answers_are_true", Some(&debt.id), what));
+            }
+        }
+        Ok(())
+    }
 }
 
-/// Another worker may have the right key, or read the table.
 fn is_worth_a_repeat(error: &ApiError) -> bool {
-    use Reason::{InvoiceFromTable, OtherAccount, Unavailable, Unresolved};
-    matches!(
-        error.reason,
-        Unresolved | Unavailable | OtherAccount | InvoiceFromTable
-    )
+    [NextStep::RepeatCall, NextStep::CallOtherWorker].contains(&error.next_step)
 }
 
 fn is_unresolved(error: &ApiError) -> bool {
@@ -227,7 +314,7 @@ fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bo
         .chain(papers.copied())
         .sum::<u64>();
     match answer {
-        Answer::Charge(amount, Ok(_)) if *amount != debt.billed => {
+        Answer::Charge(amount, Ok(_)) if debt.statements.iter().all(|it| it.amount != *amount) => {
             ("answer to a wrong amount", false)
         }
         Answer::Charge(_, Ok(InvoiceStatus::Paid)) => ("answer paid", covered >= debt.total),
@@ -245,6 +332,7 @@ fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bo
             let is_exempt = matches!(error.reason, Reason::InvoiceDiffers | Reason::InReview);
             ("answer refused", is_exempt || !is_unresolved(error))
         }
-        Answer::Form(Err(_)) => ("answer refused", true),
+        Answer::Stated(Ok(())) => ("answer stated", true),
+        Answer::Form(Err(_)) | Answer::Stated(Err(_)) => ("answer refused", true),
     }
 }

@@ -11,6 +11,7 @@ use crate::machines::provider::ProviderMachine;
 #[derive(Debug, Clone)]
 pub struct Payment {
     pub id: String,
+    /// The first one, if it lists several.
     pub invoice: String,
     pub amount: u64,
     pub status: String,
@@ -86,9 +87,10 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
     let is_debit = |part: &&Value| {
         part["status"] == "succeeded" && part["payment_method_details"]["type"] == "us_bank_account"
     };
+    let mut invoices = text(&intent["metadata"]["invoice_id"]).split(',');
     Payment {
         id: text(&intent["id"]).to_owned(),
-        invoice: text(&intent["metadata"]["invoice_id"]).to_owned(),
+        invoice: invoices.next().unwrap_or_default().to_owned(),
         amount: intent["amount"].as_u64().unwrap_or_default(),
         status: text(&intent["status"]).to_owned(),
         ours: intent["metadata"]["idempotency_key"].is_string(),

@@ -7,18 +7,60 @@ use std::time::Duration;
 use billing_core::{EntryKind, Evidence, What};
 use billing_gate::Payer;
 
-use super::books::Payments;
+use super::books::{Payment, Payments};
 use crate::replay::SeenRecord;
 
 /// The reason that the operator gives. It tells an operator's cancellation from a worker's.
 pub const BY_OPERATOR: &str = "the operator has decided so";
 
-/// An invoice of the shop. Each one has a customer of its own.
+/// How a debt reaches the ledger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    File,
+    Row,
+    Api,
+}
+
+/// Who owes how much, before any payment or credit note.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Statement {
+    /// In the ledger. With the API it is the provider's id.
+    pub customer: String,
+    pub amount: u64,
+}
+
+/// The part of another invoice's payment that the customer has meant for this one.
+pub struct Share {
+    pub payment: String,
+    pub paid_invoice: String,
+    pub amount: u64,
+    /// The payment lists both invoices.
+    pub is_listed: bool,
+}
+
+/// An invoice of the shop.
 pub struct Debt {
     pub id: String,
-    /// In the ledger. With the API it is the provider's id, and otherwise that of the invoice.
-    pub customer: String,
-    pub billed: u64,
+    pub way: Way,
+    pub seller: u64,
+    /// The customer's other invoice.
+    pub sibling: Option<usize>,
+    /// The first statement and its corrections. No two are equal.
+    pub statements: Vec<Statement>,
+    /// The index of the newest statement that a ledger has taken. No restore or late request lowers it.
+    pub accepted: usize,
+    /// The index of the statement that the shop sends.
+    pub wanted: usize,
+    /// The application has no result of a charge for that statement.
+    pub needs_call: bool,
+    /// It stays the other invoice's money until the operator splits the payment.
+    pub share: Option<Share>,
+    /// What the operator has given to the other invoice, by payment.
+    pub moved: BTreeMap<String, u64>,
+    /// The refunds that did not pass the provider.
+    pub refunded_by_hand: u64,
+    /// The transfers of which billingd was told, whatever it has answered.
+    pub reported: BTreeSet<String>,
     /// The price, which the shop may lower in its table.
     pub total: u64,
     /// In unix seconds.
@@ -51,7 +93,7 @@ pub struct Standing {
     pub price_least: u64,
     /// Payments and transfers, less what banks took back.
     pub paid: u64,
-    /// Bank debits that have not ended.
+    /// Bank debits that have not ended, and a share that waits for the operator.
     pub running: u64,
     pub refunded: u64,
     /// The refunds that may have given back an overpayment. These, and no others, are owed again
@@ -80,14 +122,82 @@ impl Standing {
     }
 }
 
+/// The customer and amount, if this record states or corrects that invoice.
+pub fn statement_in(seen: &SeenRecord, invoice: &str) -> Option<Statement> {
+    match &seen.record.what {
+        What::Submitted {
+            customer, amount, ..
+        }
+        | What::Corrected {
+            customer, amount, ..
+        } if seen.is_of(invoice) => Some(Statement {
+            customer: customer.to_string(),
+            amount: amount.get(),
+        }),
+        _ => None,
+    }
+}
+
+pub fn is_stated(records: &[SeenRecord], invoice: &str) -> bool {
+    records.iter().any(|it| statement_in(it, invoice).is_some())
+}
+
+impl Share {
+    /// Whether the provider or the ledger shows that the payment may be meant for `invoice`.
+    fn is_visible(&self, invoice: &str, records: &[SeenRecord]) -> bool {
+        let recorded = records.iter().position(|seen| match &seen.record.what {
+            What::Charged { reference } => reference.as_str() == self.payment,
+            _ => false,
+        });
+        let before = &records[..recorded.unwrap_or(0)];
+        self.is_listed || (is_stated(before, invoice) && is_stated(before, &self.paid_invoice))
+    }
+}
+
 impl Debt {
+    pub fn statement(&self) -> &Statement {
+        &self.statements[self.wanted]
+    }
+
+    /// A correction changes the true debt once a ledger has taken it. False: the record undoes one.
+    pub fn note_correction(&mut self, seen: &SeenRecord) -> bool {
+        let taken = statement_in(seen, &self.id);
+        let nth = self
+            .statements
+            .iter()
+            .position(|it| Some(it) == taken.as_ref());
+        if let Some(nth) = nth.filter(|nth| *nth > self.accepted) {
+            (self.accepted, self.wanted) = (nth, self.wanted.max(nth));
+            self.total = self.statements[nth].amount;
+            if self.way == Way::Api {
+                self.payer.provider_customer = taken.map(|it| it.customer);
+            }
+        }
+        nth.is_none_or(|nth| nth == self.accepted)
+    }
+
+    /// What this payment or transfer has brought for this invoice.
+    pub fn worth_of(&self, id: &str, payments: &Payments) -> u64 {
+        let transfer = self.transfers.get(id).copied();
+        let paid = transfer.or(payments.find(id).map(Payment::paid));
+        paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
+    }
+
     pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> Standing {
         let (recorded, cancelled_with) = self.requests_in(records);
         let mut money: BTreeMap<_, _> = (self.transfers.iter())
-            .filter(|(id, _)| recorded.contains(*id) || self.booked.contains(*id))
+            .filter(|(id, _)| {
+                [&recorded, &self.booked, &self.reported]
+                    .iter()
+                    .any(|it| it.contains(*id))
+            })
             .map(|(id, amount)| (id, *amount))
             .collect();
-        money.extend(payments.of(&self.id).map(|it| (&it.id, it.paid())));
+        money.extend(
+            payments
+                .of(&self.id)
+                .map(|it| (&it.id, self.worth_of(&it.id, payments))),
+        );
         let credit_notes = self.credit_notes.iter();
         let credited = credit_notes.filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
         let total = self.total.saturating_sub(credited.sum());
@@ -105,11 +215,19 @@ impl Debt {
         };
         let running = payments.of(&self.id).filter(|it| it.is_running());
         let refunded: u64 = payments.of(&self.id).map(|it| it.refunded).sum();
+        let refunded = refunded + self.refunded_by_hand;
+        let share = self
+            .share
+            .iter()
+            .filter(|it| it.is_visible(&self.id, records));
         Standing {
             price,
             price_least,
             paid: money.values().sum(),
-            running: running.map(|payment| payment.amount).sum(),
+            running: running
+                .map(|payment| payment.amount)
+                .chain(share.map(|it| it.amount))
+                .sum(),
             refunded,
             excess_refunded: refunded.min(self.overpaid_most),
             cancelled: cancelled_with.is_some(),
@@ -156,12 +274,26 @@ impl Debt {
             .sum()
     }
 
-    /// What was billed, less the transfers and credit notes in these records.
+    /// The last statement in these records, less the transfers and credit notes that still count.
     pub fn rest_after(&self, records: &[SeenRecord]) -> u64 {
-        let (recorded, _) = self.requests_in(records);
+        let (mut recorded, _) = self.requests_in(records);
+        for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
+            if let What::PaymentStruck { reference, .. } = &seen.record.what {
+                recorded.remove(reference.as_str());
+            }
+        }
         let papers = self.transfers.iter().chain(&self.credit_notes);
         let amounts = papers.filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
-        self.billed.saturating_sub(amounts.sum())
+        let stated = records
+            .iter()
+            .rev()
+            .find_map(|it| statement_in(it, &self.id));
+        // A row states only what is open.
+        let stated = stated.as_ref().filter(|_| self.way != Way::Row);
+        stated
+            .unwrap_or(&self.statements[0])
+            .amount
+            .saturating_sub(amounts.sum())
     }
 
     /// The most that could be charged at some moment since `since`.

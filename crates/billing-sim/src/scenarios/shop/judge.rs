@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, InvoiceStatus};
-use billing_core::{IdempotencyKey, What};
+use billing_client::v1::{self, InvoiceStatus, NextStepKind};
+use billing_core::{IdempotencyKey, ObjectId, What};
 
 use super::application::Form;
-use super::books::{Payment, Payments};
-use super::debt::{Debt, Standing};
+use super::books::{Payments, text};
+use super::debt::{Debt, Standing, Way, statement_in};
+use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
 
@@ -22,6 +23,7 @@ struct Confirmation {
     worker: String,
     key: IdempotencyKey,
     amount: u64,
+    customer: String,
 }
 
 /// Property 1, `charges_what_is_owed`.
@@ -44,11 +46,13 @@ impl ChargesWhatIsOwed {
                 continue;
             }
             let path = format!("/v1/payment_intents/{intent}");
-            let amount = world.provider.execute("GET", &path, "")?["amount"].as_u64();
+            let intent = world.provider.execute("GET", &path, "")?;
+            let amount = intent["amount"].as_u64();
             self.waiting.push_back(Confirmation {
                 at,
                 worker: worker.to_owned(),
                 key: IdempotencyKey::parse(key)?,
+                customer: text(&intent["customer"]).to_owned(),
                 amount: amount.context("a PaymentIntent without an amount")?,
             });
         }
@@ -65,6 +69,10 @@ impl ChargesWhatIsOwed {
             let invoice = sent.key.invoice.as_str();
             let debt = debts.iter().find(|debt| debt.id == invoice);
             let (granted, begun) = lease_and_begin(world, &sent).unwrap_or_default();
+            let mut before = world.records()[..begun].iter().rev();
+            let stated = before.find_map(|it| statement_in(it, invoice));
+            let is_payer = stated.is_none_or(|it| it.customer == sent.customer);
+            let debt = debt.filter(|it| it.way != Way::Api || is_payer);
             let owed = debt.map_or(0, |debt| {
                 // The ledger also knows what was recorded between the grant and the begin.
                 let in_ledger = debt.rest_after(&world.records()[..begun]);
@@ -72,8 +80,8 @@ impl ChargesWhatIsOwed {
             });
             if sent.amount > owed {
                 let what = format!(
-                    "{} asks for {} at {:?}. At most {owed} was owed under its lease of {granted:?}",
-                    sent.worker, sent.amount, sent.at
+                    "{} asks {} for {} at {:?}. At most {owed} was owed under its lease of {granted:?}",
+                    sent.worker, sent.customer, sent.amount, sent.at
                 );
                 return Err(broken("charges_what_is_owed", Some(invoice), what));
             }
@@ -88,7 +96,7 @@ fn confirmation_in(line: &str) -> Option<(&str, &str, &str)> {
     let request = line.strip_prefix("provider hears POST /v1/payment_intents/")?;
     let (intent, rest) = request.split_once("/confirm from ")?;
     let (worker, key) = rest.split_once(" key=")?;
-    Some((intent, worker, key.split_once(':')?.0))
+    Some((intent, worker, key.rsplit_once(':')?.0))
 }
 
 /// The grant of the sender's first lease under which it could send this key, and the number of
@@ -114,23 +122,42 @@ fn lease_and_begin(world: &World, sent: &Confirmation) -> Option<(Duration, usiz
         })
 }
 
-/// A debt at the end of a run.
+/// A fact that was out of billingd's reach. None of them excuses a charge or a refund.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exemption {
+    /// Without a `payments` query, a transfer of 80 has closed a row, and the customer has also paid
+    /// 80 that the shop has not booked. The row looks as if that payment had closed it.
+    HiddenTransfer,
+    /// A restore of the database has lost billingd's result, so the row may be another debt under
+    /// the same id. `reconcile` must name the invoice.
+    LostResult,
+    /// A restore of the ledger has lost that a customer got the secret of the invoice's object.
+    LostSecret,
+}
+
+impl Exemption {
+    pub const ALL: [Self; 3] = [Self::HiddenTransfer, Self::LostResult, Self::LostSecret];
+}
+
+/// A debt of which billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
     pub truth: Standing,
     pub payments: &'a Payments,
     /// What billingd tells the operator. `None`: the ledger does not have the invoice.
     pub said: Option<v1::InvoiceBalance>,
-    /// The open amount of its row. `None`: the shop has no table.
+    /// The open amount of its row. `None`: it is not from a table.
     pub row_open: Option<u64>,
-    /// The payments that `billing.toml` lists as counted. `None`: it has no such query.
-    pub listed: Option<BTreeSet<String>>,
-    pub is_deleted: bool,
-    /// The shop's database has no result of billingd for the invoice.
-    pub lacks_result: bool,
+    pub table: Option<&'a Table>,
+    /// The payments and transfers that the row counts.
+    pub in_row: BTreeSet<String>,
+    /// The invoice's object, by the audit log.
+    pub object: Option<&'a ObjectId>,
     /// A restore has lost records of the invoice.
     pub was_lost: bool,
-    /// `reconcile` names the invoice.
+    /// The id was cancelled before a statement said whose debt it is.
+    pub was_cancelled_early: bool,
+    /// `reconcile` names its row.
     pub has_finding: bool,
     /// The objects that a ledger has known, also one that was lost.
     pub attached: &'a BTreeSet<String>,
@@ -139,47 +166,68 @@ pub struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Checks the properties of a finished run.
-    pub fn check(&self) -> Result<()> {
-        let checks = [
-            ("overpayment_in_review", self.overpayment_in_review()),
-            ("paid_means_paid", self.paid_means_paid()),
-            ("closed_is_not_payable", self.closed_is_not_payable()),
-            ("secret_ends", self.secret_ends()),
-            ("every_debt_ends", self.every_debt_ends()),
-        ];
-        for (property, wrong) in checks {
-            let is_about_sums = ["overpayment_in_review", "every_debt_ends"].contains(&property);
-            let is_left_to_person = is_about_sums && self.has_finding && self.row_proves_nothing();
-            if let Some(wrong) = wrong.filter(|_| !is_left_to_person) {
-                let (status, truth) = (self.status(), &self.truth);
-                let words = self.invoice().map(|said| (&said.note, &said.reason));
-                let v1::Balance {
-                    due_minor: due,
-                    to_refund_minor: to_refund,
-                    ..
-                } = self.balance();
-                let what = format!(
-                    "{wrong}: {status:?} {words:?} with {due} due and {to_refund} to refund, and truly {truth:?}"
-                );
-                return Err(broken(property, Some(&self.debt.id), what));
-            }
-        }
-        Ok(())
+    /// Checks what billingd tells the operator. No exemption applies.
+    pub fn check_advice(&self) -> Result<()> {
+        self.require("overpayment_in_review", self.refund_is_owed())?;
+        self.require("questions_have_causes", self.question_has_cause())
     }
 
-    /// No program can tell what the row says about this invoice, so `reconcile` must ask a person.
-    fn row_proves_nothing(&self) -> bool {
-        // After a restore of the database, only the due date of an open row shows that its id was
-        // not given to another debt. The ledger lacks that date if it was restored too, or if the
-        // row was read in the second in which it became due.
-        let due_at = self.invoice().and_then(|it| it.invoice.as_ref()?.due_at);
-        let lacks_date = self.was_lost || due_at.is_some_and(|at| at.nanos != 0);
-        let may_be_other = self.lacks_result && (self.row_open == Some(0) || lacks_date);
-        // A paid row may have been moved to an archive before the bank took its payment back.
-        let mut payments = self.payments.of(&self.debt.id);
-        let may_be_archived = self.is_deleted && payments.any(|it| it.lost > 0);
-        may_be_other || may_be_archived
+    /// Checks what must hold once the workers have drained, before any help by the operator.
+    pub fn check_settled(&self) -> Result<()> {
+        self.check_advice()?;
+        self.require("paid_means_paid", self.paid_means_paid())?;
+        self.require("closed_is_not_payable", self.closed_is_not_payable())?;
+        let is_done = self.status() == InvoiceStatus::Paid && self.row_open.unwrap_or(0) == 0;
+        let wrong = self.debt.undisturbed && !is_done;
+        self.require(
+            "every_debt_ends",
+            wrong.then(|| "it was undisturbed, and is not paid and booked".to_owned()),
+        )
+    }
+
+    /// Checks the result of the operator's steps, and returns the exemptions that it needs.
+    pub fn check_end(&self) -> Result<Vec<Exemption>> {
+        let mut needed = Vec::new();
+        if self.secret_ends(None).is_some() {
+            self.require(
+                "secret_ends",
+                self.secret_ends(self.object.filter(|_| self.was_lost)),
+            )?;
+            needed.push(Exemption::LostSecret);
+        }
+        let check_sums = |hidden| {
+            self.require("overpayment_in_review", self.excess_is_refunded(hidden))?;
+            self.require("every_debt_ends", self.every_debt_ends())
+        };
+        let lacks_result = self
+            .table
+            .is_some_and(|it| it.lost_results.contains(&self.debt.id));
+        match check_sums(0) {
+            Ok(()) => {}
+            Err(_) if check_sums(self.hidden()).is_ok() => needed.push(Exemption::HiddenTransfer),
+            Err(_) if lacks_result && self.has_finding => needed.push(Exemption::LostResult),
+            Err(error) => return Err(error),
+        }
+        Ok(needed)
+    }
+
+    fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
+        let Some(wrong) = wrong else { return Ok(()) };
+        let (status, step, truth) = (self.status(), self.step(), &self.truth);
+        let (due, to_refund) = (self.balance().due_minor, self.balance().to_refund_minor);
+        let step = step.map(|it| (it.kind(), &it.entry_id, it.amount_minor));
+        let what = format!(
+            "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
+        );
+        Err(broken(property, Some(&self.debt.id), what))
+    }
+
+    fn step(&self) -> Option<&v1::NextStep> {
+        self.said.as_ref()?.next_step.as_ref()
+    }
+
+    fn lists_payments(&self) -> bool {
+        self.table.is_some_and(Table::lists_payments)
     }
 
     fn invoice(&self) -> Option<&v1::GetInvoiceResponse> {
@@ -195,97 +243,60 @@ impl Ending<'_> {
         (self.invoice()).map_or(InvoiceStatus::Unspecified, |said| said.status())
     }
 
-    /// billingd asks a person about a real payment that it truly cannot place: the table may count
-    /// it and does not say so, or a restore has lost what explained it.
-    fn has_true_doubt(&self) -> bool {
-        let is_unclear = |id: &String| {
-            let payment = self.payments.find(id).filter(|it| it.has_succeeded());
-            let is_real = payment.is_some() || self.debt.transfers.contains_key(id);
-            // After a dispute, the shop may also have booked a payment of billingd by hand.
-            let has_loss = self.payments.of(&self.debt.id).any(|it| it.lost > 0);
-            let is_outside = has_loss || payment.is_none_or(|payment| !payment.ours);
-            let is_listed = self.listed.iter().any(|listed| listed.contains(id));
-            let may_be_counted = is_outside && self.row_open.is_some() && !is_listed;
-            is_real && (may_be_counted || self.was_lost)
+    /// A program that asked about everything would never take wrong money.
+    fn question_has_cause(&self) -> Option<String> {
+        let (step, debt) = (self.step()?, self.debt);
+        let (id, payment) = (&step.entry_id, self.payments.find(&step.entry_id));
+        let has_loss = self.payments.of(&debt.id).any(|it| it.lost > 0);
+        let has_cause = match step.kind() {
+            NextStepKind::Refund => step.amount_minor > 0,
+            NextStepKind::ListPayment => {
+                // After a dispute, the shop may also have booked a payment of billingd by hand.
+                let is_outside = has_loss || payment.is_none_or(|it| !it.ours);
+                let is_listed = self.lists_payments() && self.in_row.contains(id);
+                let is_unclear = (is_outside && !is_listed) || self.was_lost;
+                debt.way == Way::Row && debt.worth_of(id, self.payments) > 0 && is_unclear
+            }
+            NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
+            NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
+            NextStepKind::StateDebt => self.was_lost || debt.needs_call || debt.way == Way::Row,
+            NextStepKind::ConfirmOrStrike => self.was_lost || self.was_cancelled_early,
+            NextStepKind::RecordLostEntries => self.was_lost,
+            // Stripe can always say how an attempt has ended.
+            _ => false,
         };
-        let mut entries = self.balance().entries.into_iter();
-        entries.any(|entry| {
-            let is_of_unclear = self.listed.is_none() && is_unclear(&entry.payment_id);
-            entry.doubtful && (is_unclear(&entry.entry_id) || is_of_unclear)
-        }) || self.doubts_booked_loss()
+        (!has_cause).then(|| "nothing calls for this step".to_owned())
     }
 
-    /// billingd has the row's amount, and asks whether that includes a dispute which the shop has
-    /// booked itself. It would look the same if the shop had not.
-    fn doubts_booked_loss(&self) -> bool {
-        let balance = self.balance();
-        let is_booked = |it: &&v1::Entry| it.doubtful && self.debt.booked.contains(&it.payment_id);
-        let disputes = balance.entries.iter().filter(is_booked);
-        let lost: i64 = disputes.map(|it| it.amount_minor).sum();
-        let counted = balance.entries.iter().filter(|it| it.counted_by_source);
-        let counted = counted.filter_map(|it| {
-            let at_provider = self.payments.find(&it.entry_id).map(Payment::paid);
-            at_provider.or(self.debt.transfers.get(&it.entry_id).copied())
-        });
-        let open = (balance.owed_minor - lost)
-            .unsigned_abs()
-            .checked_sub(counted.sum());
-        lost > 0 && self.row_open == open
-    }
-
-    /// The transfers that only the table has, if its row is paid and it lists no payments. No program
-    /// can tell whether these or a payment at the provider have closed the row.
+    /// The sum of the transfers of [`Exemption::HiddenTransfer`].
     fn hidden(&self) -> u64 {
-        let is_paid = self.row_open == Some(0) && self.debt.closed_with.is_none();
-        self.only_in_table() * u64::from(is_paid && self.listed.is_none())
+        let debt = self.debt;
+        let is_paid = self.row_open == Some(0) && debt.closed_with.is_none();
+        let is_hidden = |id| debt.booked.contains(id) && !debt.reported.contains(id);
+        let hidden = debt
+            .transfers
+            .iter()
+            .filter_map(|(id, sum)| is_hidden(id).then_some(sum));
+        hidden.sum::<u64>() * u64::from(is_paid && !self.lists_payments())
     }
 
-    /// The sum of the transfers that the shop has booked.
-    fn only_in_table(&self) -> u64 {
-        let transfers = self.debt.transfers.iter();
-        let booked = transfers.filter_map(|(id, sum)| self.debt.booked.contains(id).then_some(sum));
-        booked.sum()
-    }
-
-    /// The row is paid, and a bank has taken back a payment that the shop may have booked itself, or
-    /// a restore has lost that the row was open. No program can tell whether the row still counts
-    /// the lost money, so `reconcile` must ask.
-    fn is_unsure_of_loss(&self) -> bool {
-        let is_paid = self.row_open == Some(0) && self.debt.closed_with.is_none();
-        let may_count = |id| {
-            self.listed
-                .as_ref()
-                .is_none_or(|listed| listed.contains(id))
-        };
-        let lost = || self.payments.of(&self.debt.id).filter(|it| it.lost > 0);
-        let unknown =
-            lost().map(|it| it.lost).sum::<u64>() + self.truth.unpaid_most() + self.only_in_table();
-        is_paid
-            && self.has_finding
-            && lost().any(|it| (!it.ours && may_count(&it.id)) || self.was_lost)
-            && self.balance().due_minor.unsigned_abs() <= unknown
-    }
-
-    /// The sum is never too high. It may be too low only while a payment is in doubt.
-    fn overpayment_in_review(&self) -> Option<String> {
-        // The shop keeps what the customer had paid at the closing, so the ledger may let a later
-        // payment replace a lost one.
-        let is_closed = self.truth.cancelled || self.debt.closed_with.is_some();
-        let lost: u64 = self.payments.of(&self.debt.id).map(|it| it.lost).sum();
-        let replaced = lost * u64::from(is_closed);
-        let excess = self
-            .truth
-            .excess_over(self.truth.price + self.hidden() + replaced);
-        let least = if self.has_true_doubt() { 0 } else { excess };
+    /// After payments of 80 and 30 for a debt of 80, billingd may name 30 at most, and only in a REVIEW.
+    fn refund_is_owed(&self) -> Option<String> {
         let given_back = self.truth.refunded.saturating_sub(self.debt.gifts);
-        let to_refund = least
-            ..=self
-                .truth
-                .paid
-                .saturating_sub(self.truth.price_least + given_back);
-        let is_right = to_refund.contains(&self.balance().to_refund_minor.unsigned_abs())
-            && (excess == 0 || self.status() == InvoiceStatus::Review);
-        (self.said.is_some() && !is_right).then(|| format!("the customer must get {excess} back"))
+        let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
+        let advised = self.step().filter(|it| it.kind() == NextStepKind::Refund);
+        let named = advised
+            .map_or(0, |it| it.amount_minor)
+            .max(self.balance().to_refund_minor);
+        let is_final = [InvoiceStatus::Paid, InvoiceStatus::Cancelled].contains(&self.status());
+        (named.unsigned_abs() > most || (named > 0 && is_final))
+            .then(|| format!("a REVIEW may name {most} to refund"))
+    }
+
+    /// A row that was closed before it was due has never been billingd's invoice.
+    fn excess_is_refunded(&self, hidden: u64) -> Option<String> {
+        let excess = self.truth.excess_over(self.truth.price + hidden);
+        (self.said.is_some() && excess > 0).then(|| format!("the customer must get {excess} back"))
     }
 
     fn paid_means_paid(&self) -> Option<String> {
@@ -307,24 +318,20 @@ impl Ending<'_> {
         Some(format!("{} can still be paid", payable.id))
     }
 
-    /// All customer attempts have ended. After a restore, the recorded object may keep a secret that
-    /// the ledger does not know of.
-    fn secret_ends(&self) -> Option<String> {
-        let recorded = self.said.as_ref().filter(|_| self.was_lost);
-        let recorded = recorded.map(|said| said.provider_object.as_str());
+    /// All customer attempts have ended.
+    fn secret_ends(&self, except: Option<&ObjectId>) -> Option<String> {
+        let except = except.map(ObjectId::as_str);
         let has_secret = |id: &str| self.forms.iter().any(|it| it.secret.object.as_str() == id);
         let mut payable = self.payments.of(&self.debt.id).filter(|it| it.is_payable());
-        let open = payable.find(|it| has_secret(&it.id) && recorded != Some(&it.id))?;
+        let open = payable.find(|it| has_secret(&it.id) && except != Some(&it.id))?;
         Some(format!("the customer can still pay {}", open.id))
     }
 
     fn every_debt_ends(&self) -> Option<String> {
         let (truth, status) = (&self.truth, self.status());
         let payments = || self.payments.of(&self.debt.id);
-        if self.debt.undisturbed && (status != InvoiceStatus::Paid || self.row_open > Some(0)) {
-            return Some("it was undisturbed, and is not paid and booked".to_owned());
-        }
         let wrong = match status {
+            _ if self.step().is_some() => "its step does not help",
             InvoiceStatus::Paid if self.row_open > Some(0) && !self.has_finding => {
                 "its row is open, and reconcile does not say so"
             }
@@ -338,7 +345,6 @@ impl Ending<'_> {
                 (by_us && !is_closed && truth.excess_refunded == 0)
                     .then_some("billingd has collected it")?
             }
-            InvoiceStatus::Failed if self.is_unsure_of_loss() => return None,
             InvoiceStatus::Failed
                 if !(truth.unpaid().max(1)..=truth.unpaid_most())
                     .contains(&self.balance().due_minor.unsigned_abs()) =>
@@ -350,10 +356,7 @@ impl Ending<'_> {
                     || truth.excess_refunded > 0;
                 (!has_reason).then_some("no payment was refused, and none has gone back")?
             }
-            InvoiceStatus::Review => {
-                let has_reason = self.balance().to_refund_minor > 0 || self.has_true_doubt();
-                (!has_reason).then_some("nothing needs a review")?
-            }
+            InvoiceStatus::Review => "it has no next step",
             InvoiceStatus::Pending
             | InvoiceStatus::Processing
             | InvoiceStatus::Charging

@@ -3,6 +3,7 @@
 //! the shop's true debts judge the result. See docs/internals/testing.md.
 
 mod acts;
+mod advice;
 mod application;
 mod books;
 mod debt;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use self::acts::{Act, DOLLAR, METHODS, People};
+use self::debt::Way;
 use self::state::{Keeping, Shop, VISIT, Webhooks};
 use crate::faults::Kind;
 use crate::profile::DAY;
@@ -28,7 +30,7 @@ use crate::world::{World, WorldSettings};
 const VISITS: u64 = 14;
 const DEBTS_MAX: usize = 8;
 /// The trace ends with a count of each act and of these, also if it is zero.
-const COUNTED: [&str; 16] = [
+const COUNTED: [&str; 18] = [
     "answer paid",
     "answer processing",
     "answer declined",
@@ -44,7 +46,9 @@ const COUNTED: [&str; 16] = [
     "ends Paid",
     "ends Cancelled",
     "ends Failed",
-    "ends Review",
+    "answer stated",
+    "step Refund",
+    "step ListPayment",
 ];
 
 pub fn settings(_: &SeededRandom) -> WorldSettings {
@@ -64,11 +68,18 @@ pub fn run(world: &mut World) -> Result<()> {
         Keeping::TableWithPayments,
         Keeping::Api,
         Keeping::ApiWithOwnRetries,
+        Keeping::Columns,
+        Keeping::TableAndApi,
+        Keeping::TwoSellers,
     ];
     let webhooks = [Webhooks::Prompt, Webhooks::Unreliable, Webhooks::Absent];
     let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
     let mut acts = some_of(&random, acts::ALL, &[2, 3, 6]);
     acts.extend(some_of(&random, acts::OF_APPLICATION, &[0, 6, 6]));
+    // Among so many acts hardly an invoice stays undisturbed, so some runs have only faults.
+    if shop.world.seed.is_multiple_of(25) {
+        acts.clear();
+    }
     shop.fault_kinds = some_of(&random, &Kind::ALL, &[0, 1, 3]);
     let faults = &shop.fault_kinds;
     (shop.world).note(format_args!("acts: {acts:?}, faults: {faults:?}"));
@@ -81,7 +92,7 @@ pub fn run(world: &mut World) -> Result<()> {
     let mut people = People::new(&acts);
     for _ in 0..VISITS {
         for _ in 0..random.below(3) {
-            bill_someone(&mut shop)?;
+            bill_someone(&mut shop, &mut people)?;
         }
         if random.below(4) == 0 {
             people.back_up(&mut shop)?;
@@ -102,14 +113,23 @@ fn some_of<T: Copy>(random: &SeededRandom, all: &[T], sixths: &[u64]) -> Vec<T> 
     all.filter(|_| random.below(6) < share).collect()
 }
 
-fn bill_someone(shop: &mut Shop) -> Result<()> {
-    if shop.debts.len() == DEBTS_MAX {
+fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {
+    if shop.debts.len() >= DEBTS_MAX {
         return Ok(());
     }
     let method = shop.random.one_of(&METHODS);
-    let total = (20 + shop.random.below(80)) * DOLLAR;
     let due_in = shop.random.one_of(&[Duration::ZERO, Duration::ZERO, DAY]);
-    shop.bill(method, total, due_in)
+    let mut sibling = None;
+    for _ in 0..shop.random.one_of(&[1, 1, 1, 2]) {
+        let total = (20 + shop.random.below(80)) * DOLLAR;
+        let debt = shop.bill(method, total, due_in, sibling)?;
+        match shop.debts[debt].way {
+            Way::Api if shop.random.below(3) == 0 => people.call_later(debt),
+            _ => shop.state(debt)?,
+        }
+        sibling = Some(debt);
+    }
+    Ok(())
 }
 
 /// People act at random moments, and often just when a worker has leased their invoice.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use billing_client::{Client, Failure, v1};
+use billing_client::{Client, Failure, Rejection, v1};
 use billing_core::CustomerId;
 use billing_gate::{Endpoint, Gate, GateConfig, Payers, Profile, SHIPPED, SecretKey};
 use billing_worker::reconcile::{self, Period, Report, Steps};
@@ -21,10 +21,16 @@ use crate::record::RunRecord;
 use crate::scenarios::steps::until_done;
 use crate::world::World;
 
+/// Unlike [`BY_OPERATOR`], this reason changes no true debt.
+const AS_ADVISED: &str = "billingd has advised it";
+
 /// A request about an invoice.
 #[derive(Debug, Clone)]
 pub enum Request {
+    /// `billingctl invoice submit --correct-attempted`.
     Submit(v1::Invoice),
+    /// A worker of version 0.3 has found a row with this id in another database.
+    ReportFromOtherTable(v1::Invoice),
     /// `billingctl invoice paid`, for all that is due.
     MarkPaid {
         reference: String,
@@ -39,27 +45,100 @@ pub enum Request {
     Requeue,
     Retry,
     ForceRelease,
+    Refunded {
+        id: String,
+        payment: String,
+        amount: u64,
+    },
+    Confirm {
+        key: String,
+        entry: String,
+    },
+    Strike(String),
+    Counted(String),
+    Split {
+        payment: String,
+        to: String,
+        amount: u64,
+    },
+    CancelAsAdvised,
+    RequeueAsAdvised,
 }
 
 impl Request {
+    pub fn transfer(id: String, amount: u64) -> Request {
+        let kind = v1::EntryKind::Transfer;
+        Request::Record { id, kind, amount }
+    }
+
     async fn send(&self, client: &Client, invoice: &str) -> Result<(), Failure> {
+        let record = async |id: &str, kind, amount: u64, payment: &str| {
+            let mut entry = v1::RecordEntryRequest::new(invoice, id, kind);
+            (entry.amount_minor, entry.currency) = (amount.cast_signed(), "USD".to_owned());
+            entry.payment_id = payment.to_owned();
+            entry.awaited = payment.is_empty().then(v1::Awaited::default);
+            client.record_entry(entry).await.map(drop)
+        };
         match self {
-            Request::Submit(bill) => client
-                .submit_invoices([bill.clone()], |_| {})
-                .await
-                .map(drop),
+            Request::Submit(bill) => {
+                let mut statement = v1::DebtStatement::new(bill.clone(), v1::Owner::Operator);
+                statement.correct_attempted = true;
+                client.state_debt(statement).await
+            }
+            Request::ReportFromOtherTable(bill) => {
+                let rows = vec![v1::Row::new(bill.clone())];
+                client.report_rows("other-table", rows).await.map(drop)
+            }
             Request::MarkPaid { reference } => {
-                client.mark_invoice_paid(invoice, reference).await.map(drop)
+                match client.mark_invoice_paid(invoice, reference).await {
+                    Err(Failure::Rejected(
+                        Rejection::NotFound { .. } | Rejection::NotSubmitted { .. },
+                    )) => record(reference, v1::EntryKind::Transfer, 0, "").await,
+                    marked => marked.map(drop),
+                }
             }
-            Request::Record { id, kind, amount } => {
-                let mut entry = v1::RecordEntryRequest::new(invoice, id, *kind);
-                entry.amount_minor = amount.cast_signed();
-                client.record_entry(entry).await.map(drop)
+            Request::Record { id, kind, amount } => record(id, *kind, *amount, "").await,
+            Request::Refunded {
+                id,
+                payment,
+                amount,
+            } => record(id, v1::EntryKind::Refund, *amount, payment).await,
+            Request::Cancel => {
+                let mut cancel =
+                    v1::CancelDebtRequest::new(invoice, BY_OPERATOR, v1::StopReason::Unspecified);
+                cancel.even_if_unknown = true;
+                client.cancel_debt(cancel).await.map(drop)
             }
-            Request::Cancel => client
-                .withdraw_invoice(invoice, BY_OPERATOR)
+            Request::Confirm { key, entry } => {
+                let charged = Some(v1::resolve_charge_request::Charged {
+                    reference: entry.clone(),
+                    ..Default::default()
+                });
+                client
+                    .resolve_charge(invoice, key, charged, AS_ADVISED)
+                    .await
+                    .map(drop)
+            }
+            Request::Strike(id) => client
+                .strike_payment(invoice, id, AS_ADVISED)
                 .await
                 .map(drop),
+            Request::Counted(id) => client.count_payment(invoice, id).await.map(drop),
+            Request::Split {
+                payment,
+                to,
+                amount,
+            } => {
+                let split =
+                    v1::SplitPaymentRequest::new(invoice, payment, to, amount.cast_signed());
+                client.split_payment(split).await.map(drop)
+            }
+            Request::CancelAsAdvised => {
+                client.withdraw_invoice(invoice, AS_ADVISED).await.map(drop)
+            }
+            Request::RequeueAsAdvised => {
+                client.requeue_invoice(invoice, AS_ADVISED).await.map(drop)
+            }
             Request::Requeue => client.requeue_invoice(invoice, BY_OPERATOR).await.map(drop),
             Request::Retry => client.retry_invoice(invoice, BY_OPERATOR).await.map(drop),
             Request::ForceRelease => client.force_release(invoice, BY_OPERATOR).await.map(drop),
@@ -98,8 +177,13 @@ impl Operator {
     }
 
     /// Starts the next request when the last one has its answer.
-    pub fn work(&mut self, world: &World) -> Result<()> {
-        self.current.take_if(|answer| answer.try_recv().is_ok());
+    pub fn work(&mut self, world: &World, debts: &mut [Debt]) -> Result<()> {
+        if self.current.take_if(|it| it.try_recv().is_ok()).is_some()
+            && let Some((invoice, Request::Record { id, .. })) = self.made.last()
+            && let Some(debt) = debts.iter_mut().find(|it| it.id == *invoice)
+        {
+            debt.reported.insert(id.clone());
+        }
         if self.current.is_some() {
             return Ok(());
         }
@@ -122,8 +206,12 @@ impl Operator {
 
     /// The shipped profile for Stripe, with the live key or the test key.
     pub fn gate(&self, debts: &[Debt], live: bool) -> Result<GateConfig> {
-        let payer =
-            |debt: &Debt| anyhow::Ok((CustomerId::new(&debt.customer)?, debt.payer.clone()));
+        let payer = |debt: &Debt| {
+            anyhow::Ok((
+                CustomerId::new(&debt.statement().customer)?,
+                debt.payer.clone(),
+            ))
+        };
         let (url, key) = match live {
             true => (
                 format!("https://{PROVIDER}:{PROVIDER_PORT}"),
@@ -190,7 +278,11 @@ pub async fn read(client: Client, invoices: Vec<String>) -> Vec<Option<v1::Invoi
 
 /// Writes what a comparison has changed and found to the trace.
 pub fn note_report(record: &RunRecord, report: &Report) {
-    for (verb, findings) in [("fixes", &report.fixes), ("finds", &report.findings)] {
+    for (verb, findings) in [
+        ("fixes", &report.fixes),
+        ("finds", &report.findings),
+        ("lists", &report.notices),
+    ] {
         for finding in findings {
             record.note(format_args!("reconcile {verb} {finding}"));
         }

@@ -3,20 +3,27 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::Client;
-use billing_core::{InvoiceId, What};
-use billing_worker::recover::Recovery;
+use billing_client::{Client, v1::EntryKind};
+use billing_core::What;
+use billing_worker::reconcile::NextStep;
 
+use super::debt::Way;
 use super::operator::{self, Request};
-use super::state::{SecondWorker, Shop, VISIT};
+use super::state::{Shop, VISIT};
 use crate::profile::DAY;
 use crate::properties::broken;
 use crate::scenarios::restore::{backup_length, lose_all, restore};
 use crate::scenarios::steps::until_done;
 
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. The workers
-/// start again at once, as under systemd. The other faults pause.
-pub fn restore_cluster(shop: &mut Shop, backup: &[u8], requests_kept: usize) -> Result<()> {
+/// start again at once, as under systemd. The other faults pause. `in_haste`: the operator repeats
+/// the transfers of invoices that billingd has collected only after charges have begun.
+pub fn restore_cluster(
+    shop: &mut Shop,
+    backup: &[u8],
+    requests_kept: usize,
+    in_haste: bool,
+) -> Result<()> {
     let fault_kinds = std::mem::take(&mut shop.fault_kinds);
     shop.end_faults()?;
     let kept = backup_length(backup)?;
@@ -29,8 +36,7 @@ pub fn restore_cluster(shop: &mut Shop, backup: &[u8], requests_kept: usize) -> 
     let lost = shop.world.records()[kept_len..].iter();
     let lost = lost.flat_map(|seen| &seen.record.invoice);
     shop.lost.extend(lost.map(ToString::to_string));
-    shop.second_worker = SecondWorker::LikeTheFirst;
-    shop.restart_workers()?;
+    shop.mend_workers()?;
     shop.run_for(Duration::from_millis(200))?;
     shop.skip(DAY, false)?;
 
@@ -42,53 +48,65 @@ pub fn restore_cluster(shop: &mut Shop, backup: &[u8], requests_kept: usize) -> 
     shop.skip(DAY / 24, false)?;
     shop.run_for(VISIT)?;
     workers_have_waited(shop, kept_len)?;
-    recover(shop)?;
-
-    let lost_requests = shop.operator.made.split_off(requests_kept);
-    let called = if shop.by_api {
-        0..shop.debts.len()
-    } else {
-        0..0
+    let mut requests = shop.operator.made.split_off(requests_kept);
+    let is_ready = recover(shop)?;
+    repeat_corrections(shop)?;
+    ensure!(is_ready || recover(shop)?, "recover does not get ready");
+    let is_collected = |id: &str| {
+        shop.payments
+            .of(id)
+            .any(|it| it.ours && it.has_succeeded() && !it.disputed)
     };
-    // A transfer or a cancellation needs its invoice.
-    called.clone().for_each(|debt| shop.submit(debt));
-    for (invoice, request) in lost_requests {
-        let is_repeated = !matches!(request, Request::Retry | Request::ForceRelease);
-        if is_repeated && !is_in_adopted_amount(shop, &invoice, &request) {
-            shop.operator.ask(&invoice, request);
-        }
-    }
-    shop.wait_until("the operator is done", |shop| shop.operator.is_idle())?;
+    let late = Vec::from_iter(requests.extract_if(.., |(id, request)| {
+        in_haste
+            && is_collected(id)
+            && matches!(
+                request,
+                Request::Record {
+                    kind: EntryKind::Transfer,
+                    ..
+                }
+            )
+    }));
+    repeat(shop, requests)?;
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
     shop.done("charges are allowed", job)?;
-    for debt in called {
-        shop.call_charge(debt)?;
+    for debt in 0..shop.debts.len() {
+        shop.debts[debt].needs_call = shop.debts[debt].way == Way::Api;
+        shop.state(debt)?;
     }
+    if in_haste {
+        shop.run_for(2 * VISIT)?;
+    }
+    repeat(shop, late)?;
     shop.fault_kinds = fault_kinds;
     Ok(())
 }
 
-/// Whether `recover` has created the invoice for what remained after this transfer or credit note.
-/// Then the manual says not to repeat it, and the debt is that rest from now on.
-fn is_in_adopted_amount(shop: &mut Shop, invoice: &str, request: &Request) -> bool {
-    let records = shop.world.records().iter().filter(|it| it.is_of(invoice));
-    let mut amounts = records.filter_map(|seen| match seen.record.what {
-        What::Submitted { amount, .. } => Some(amount.get()),
-        _ => None,
-    });
-    let debt = shop.debts.iter_mut().find(|debt| debt.id == invoice);
-    let (Request::Record { id, .. }, None, Some(debt), Some(rest)) =
-        (request, &shop.table, debt, amounts.next_back())
-    else {
-        return false;
-    };
-    if rest < debt.billed {
-        debt.total = rest;
-        debt.transfers.remove(id);
-        debt.credit_notes.remove(id);
+/// States the debts that were corrected, and those that a split needs. The others can wait.
+fn repeat_corrections(shop: &mut Shop) -> Result<()> {
+    for (nth, said) in shop.read_invoices()?.into_iter().enumerate() {
+        let debt = &mut shop.debts[nth];
+        debt.wanted = debt.accepted;
+        if debt.accepted > 0 || debt.sibling.is_some() {
+            shop.restate(nth, said.map_or(0, |it| it.revision))?;
+        }
     }
-    rest < debt.billed
+    shop.wait_until("the debts are stated", |it| !it.application.is_stating())
+}
+
+fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
+    use Request::{ForceRelease, ReportFromOtherTable, Retry, Submit};
+    for (invoice, request) in requests {
+        if !matches!(
+            request,
+            Retry | ForceRelease | Submit(_) | ReportFromOtherTable(_)
+        ) {
+            shop.operator.ask(&invoice, request);
+        }
+    }
+    shop.wait_for_operator()
 }
 
 /// Since the restore, only the ledger's own time-outs have changed an invoice.
@@ -116,32 +134,22 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
     Err(broken("workers_wait_after_restore", invoice, what))
 }
 
-/// Submits the invoices that `billing-worker recover` asks for, and runs it again. The command may
-/// ask only about an invoice with several payments: a single payment shows the amount.
-fn recover(shop: &mut Shop) -> Result<()> {
-    let mut recovery = run_recover(shop)?;
-    let findings = recovery.report.findings.iter();
-    let asked = findings.filter(|it| it.detail.contains("submit the invoice again"));
-    let ids = asked.filter_map(|it| it.invoice_id.as_ref());
-    let ids = ids.filter(|id| shop.payments.of(id.as_str()).count() > 1);
-    let debt_of = |id: &InvoiceId| shop.debts.iter().position(|debt| debt.id == id.as_str());
-    let debts = Vec::from_iter(ids.filter_map(debt_of));
-    if !recovery.ready && !debts.is_empty() {
-        debts.into_iter().for_each(|debt| shop.submit(debt));
-        shop.wait_until("the operator is done", |shop| shop.operator.is_idle())?;
-        recovery = run_recover(shop)?;
+/// Runs `billing-worker recover` for each seller. False: it first needs a lost change of payer.
+fn recover(shop: &mut Shop) -> Result<bool> {
+    let mut is_ready = true;
+    for seller in shop.sellers() {
+        let (gate, source) = (
+            shop.operator.gate(&shop.debts, true)?,
+            shop.source("recover", seller),
+        );
+        let job =
+            (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
+        let recovery = shop.done("recover ends", job)??;
+        operator::note_report(&shop.world.record, &recovery.report);
+        let mut steps = recovery.report.findings.iter().flat_map(|it| &it.next_step);
+        let has_step = steps.any(|it| *it == NextStep::RepeatCorrection);
+        ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
+        is_ready &= recovery.ready;
     }
-    ensure!(recovery.ready, "recover does not get ready: {recovery}");
-    Ok(())
-}
-
-fn run_recover(shop: &mut Shop) -> Result<Recovery> {
-    let (gate, source) = (
-        shop.operator.gate(&shop.debts, true)?,
-        shop.source("recover"),
-    );
-    let job = (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
-    let recovery = shop.done("recover ends", job)??;
-    operator::note_report(&shop.world.record, &recovery.report);
-    Ok(recovery)
+    Ok(is_ready)
 }

@@ -2,6 +2,7 @@
 //! judges each payment that billingd starts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, InvoiceStatus};
 use billing_core::What;
 use billing_gate::Payer;
+use billing_worker::reconcile::Finding;
+use billing_worker::reconcile::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost};
 use futures::future::{AbortHandle, Abortable};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -16,14 +19,16 @@ use tokio::sync::oneshot;
 
 use super::application::Application;
 use super::books::{Payments, text};
-use super::debt::{Debt, Standing};
-use super::judge::{ChargesWhatIsOwed, Ending};
+use super::debt::{Debt, Standing, Statement, Way, statement_in};
+use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
 use super::operator::{self, Operator, Request};
-use super::table::Table;
+use super::table::{Mapping, Table};
 use crate::faults::{Faults, Kind};
 use crate::machines::webhook_sender::WebhookSender;
 use crate::machines::worker::SourceFiles;
+use crate::machines::worker_name;
 use crate::profile::{DAY, id_at_provider};
+use crate::properties::broken;
 use crate::random::SeededRandom;
 use crate::scenarios::steps::bill;
 use crate::world::World;
@@ -54,6 +59,12 @@ pub enum Keeping {
     Api,
     /// The same, and only the application retries.
     ApiWithOwnRetries,
+    /// A table with a `billing.toml` of version 1.
+    Columns,
+    /// Every second customer is charged through the API, and the others from a table.
+    TableAndApi,
+    /// One table has the customers of two sellers. Each seller has a worker.
+    TwoSellers,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,8 +91,9 @@ pub struct Shop<'w> {
     pub table: Option<Table>,
     pub operator: Operator,
     pub application: Application,
-    /// The application charges the invoices.
-    pub by_api: bool,
+    keeping: Keeping,
+    /// The amount of each act that concerns a part. `None`: it is drawn.
+    pub part: Option<u64>,
     pub faults: Faults,
     /// The faults that occur now.
     pub fault_kinds: Vec<Kind>,
@@ -89,7 +101,7 @@ pub struct Shop<'w> {
     pub counts: BTreeMap<String, u64>,
     /// The invoices whose lease was granted in the last step.
     pub just_leased: Vec<usize>,
-    pub second_worker: SecondWorker,
+    second_worker: SecondWorker,
     /// The invoices of which a restore has lost records.
     pub lost: BTreeSet<String>,
     pub reconciliations: Vec<AbortHandle>,
@@ -110,8 +122,15 @@ impl<'w> Shop<'w> {
         world.guarantees.one_charge = false;
         world.note(format_args!("the shop: {keeping:?}, {webhooks:?}"));
         let folder = TempDir::new()?;
-        let table = matches!(keeping, Keeping::Table | Keeping::TableWithPayments)
-            .then(|| Table::create(folder.path(), keeping == Keeping::TableWithPayments));
+        let mapping = match keeping {
+            Keeping::Files | Keeping::Api | Keeping::ApiWithOwnRetries => None,
+            Keeping::Columns => Some(Mapping::Columns),
+            Keeping::Table => Some(Mapping::Queries),
+            Keeping::TableWithPayments | Keeping::TableAndApi | Keeping::TwoSellers => {
+                Some(Mapping::QueriesWithPayments)
+            }
+        };
+        let table = mapping.map(|mapping| Table::create(folder.path(), mapping));
         let mut shop = Shop {
             random: SeededRandom::new(world.seed, "shop"),
             debts: Vec::new(),
@@ -119,7 +138,8 @@ impl<'w> Shop<'w> {
             table: table.transpose()?,
             operator: Operator::new(world, folder.path())?,
             application: Application::default(),
-            by_api: matches!(keeping, Keeping::Api | Keeping::ApiWithOwnRetries),
+            keeping,
+            part: None,
             faults: Faults::default(),
             fault_kinds: Vec::new(),
             counts: BTreeMap::new(),
@@ -140,7 +160,61 @@ impl<'w> Shop<'w> {
         };
         shop.application.caller_retries = keeping == Keeping::ApiWithOwnRetries;
         shop.restart_workers()?;
+        if keeping == Keeping::TwoSellers {
+            shop.name_refused_seller()?;
+        }
         Ok(shop)
+    }
+
+    /// Both files have the default name. The refusal of one worker tells the operator to set `name`.
+    fn name_refused_seller(&mut self) -> Result<()> {
+        let mut refused = None;
+        self.wait_until("one seller's worker is refused", |shop| {
+            let lines = shop.world.record.lines();
+            let line = lines.iter().find(|(_, line)| line.contains("Set `name`"));
+            refused = line.and_then(|(_, line)| {
+                shop.sellers()
+                    .find(|it| line.starts_with(&worker_name(*it)))
+            });
+            refused.is_some()
+        })?;
+        self.table.as_mut().context("no table")?.named_seller = refused;
+        self.restart_workers()
+    }
+
+    pub fn sellers(&self) -> RangeInclusive<u64> {
+        1..=1 + u64::from(self.keeping == Keeping::TwoSellers)
+    }
+
+    /// The table, if the debt is one of its rows.
+    pub fn table_of(&self, debt: usize) -> Option<&Table> {
+        self.table
+            .as_ref()
+            .filter(|_| self.debts[debt].way == Way::Row)
+    }
+
+    /// `None`: the debt is not from the table.
+    pub fn row_open(&self, debt: usize) -> Result<Option<u64>> {
+        let table = self.table_of(debt);
+        table.map(|it| it.open(&self.debts[debt].id)).transpose()
+    }
+
+    /// The shop books what this payment or transfer is worth now. False: that changes nothing.
+    pub fn book(&mut self, debt: usize, reference: &str) -> Result<bool> {
+        let debt = &mut self.debts[debt];
+        let (id, amount) = (&debt.id, debt.worth_of(reference, &self.payments));
+        (self.world).note(format_args!("the shop books {reference} on {id}: {amount}"));
+        debt.booked.insert(reference.to_owned());
+        let table = self.table.as_mut().context("no table")?;
+        table.book(id, reference, amount)
+    }
+
+    pub fn ask(&mut self, debt: usize, request: Request) {
+        self.operator.ask(&self.debts[debt].id, request);
+    }
+
+    pub fn wait_for_operator(&mut self) -> Result<()> {
+        self.wait_until("the operator is done", |it| it.operator.is_idle())
     }
 
     pub fn count(&mut self, event: &str, times: u64) {
@@ -151,18 +225,58 @@ impl<'w> Shop<'w> {
         self.debts[debt].standing(&self.payments, self.world.records())
     }
 
-    /// Bills a new customer with this payment method.
-    pub fn bill(&mut self, method: &str, total: u64, due_in: Duration) -> Result<()> {
-        let id = format!("inv-{}", self.debts.len() + 1);
-        let customer = id_at_provider(&id);
-        self.world.provider.add_customer(&customer)?;
-        self.world
-            .note(format_args!("the shop bills {id}: {total}, {method}"));
-        let due_in = if self.by_api { Duration::ZERO } else { due_in };
+    /// Bills a new customer with this payment method, or the customer of `sibling`. Returns the debt,
+    /// which [`Shop::state`] then sends.
+    pub fn bill(
+        &mut self,
+        method: &str,
+        total: u64,
+        due_in: Duration,
+        sibling: Option<usize>,
+    ) -> Result<usize> {
+        let new = self.debts.len();
+        let id = match new % 3 {
+            2 => format!("Nº 2026/{}", new + 1),
+            _ => format!("inv-{}", new + 1),
+        };
+        let person = sibling.unwrap_or(new) as u64;
+        let way = match self.keeping {
+            Keeping::Files => Way::File,
+            Keeping::Api | Keeping::ApiWithOwnRetries => Way::Api,
+            Keeping::TableAndApi if person % 2 == 1 => Way::Api,
+            _ => Way::Row,
+        };
+        let name = format!("buyer-{}", person + 1);
+        let customer = id_at_provider(&name);
+        match sibling {
+            Some(first) => {
+                (self.debts[first].sibling, self.debts[first].undisturbed) = (Some(new), false)
+            }
+            None => self.world.provider.add_customer(&customer)?,
+        }
+        (self.world).note(format_args!(
+            "the shop bills {id} to {name}: {total}, {method}, {way:?}"
+        ));
+        let (name, due_in) = match way {
+            Way::Api => (customer.clone(), Duration::ZERO),
+            Way::File | Way::Row => (name, due_in),
+        };
         self.debts.push(Debt {
-            customer: if self.by_api { &customer } else { &id }.clone(),
             id,
-            billed: total,
+            way,
+            seller: 1 + person % self.sellers().end(),
+            sibling,
+            statements: vec![Statement {
+                customer: name,
+                amount: total,
+            }],
+            accepted: 0,
+            wanted: 0,
+            needs_call: way == Way::Api,
+            share: None,
+            moved: BTreeMap::new(),
+            refunded_by_hand: 0,
+            reported: BTreeSet::new(),
             total,
             due_s: self.world.true_wall_ms() / 1_000 + due_in.as_secs(),
             payer: Payer {
@@ -173,55 +287,68 @@ impl<'w> Shop<'w> {
             credit_notes: BTreeMap::new(),
             booked: BTreeSet::new(),
             closed_with: None,
-            undisturbed: method == "pm_card_visa",
+            undisturbed: method == "pm_card_visa" && sibling.is_none(),
             overpaid_most: 0,
             gifts: 0,
             history: Vec::new(),
         });
-        let new = self.debts.len() - 1;
         self.publish(new)?;
-        if self.by_api {
-            self.call_charge(new)?;
-        } else if self.table.is_none() {
-            self.submit(new);
-        }
-        self.read_books()
+        self.read_books().map(|()| new)
     }
 
-    pub fn submit(&mut self, debt: usize) {
-        let debt = &self.debts[debt];
-        let mut bill = bill(&debt.id, &debt.customer, debt.billed);
-        bill.due_at.get_or_insert_default().seconds = debt.due_s.cast_signed();
-        self.operator.ask(&debt.id, Request::Submit(bill));
-    }
-
-    /// The application asks for the whole debt, with the customer's present payment method.
-    pub fn call_charge(&mut self, nth: usize) -> Result<()> {
+    /// Submits the debt or calls for its charge. A worker finds a row by itself.
+    pub fn state(&mut self, nth: usize) -> Result<()> {
         let debt = &self.debts[nth];
-        self.application.charge(self.world, nth, debt, debt.billed)
+        match debt.way {
+            Way::File => self.ask(nth, Request::Submit(self.invoice(nth))),
+            Way::Api => self.application.charge(self.world, nth, debt, 0, None)?,
+            Way::Row => {}
+        }
+        Ok(())
     }
 
-    /// Writes the debt's row. Without a table, gives the workers the new list of payers.
+    /// States the debt as a correction of this revision.
+    pub fn restate(&mut self, nth: usize, revision: u32) -> Result<()> {
+        let debt = &self.debts[nth];
+        let correction = (debt.statement().clone(), revision);
+        match debt.way {
+            Way::Api => self
+                .application
+                .state(self.world, nth, &debt.id, correction),
+            Way::File | Way::Row => self.state(nth),
+        }
+    }
+
+    pub fn invoice(&self, debt: usize) -> v1::Invoice {
+        let debt = &self.debts[debt];
+        let mut bill = bill(
+            &debt.id,
+            &debt.statement().customer,
+            debt.statement().amount,
+        );
+        bill.due_at.get_or_insert_default().seconds = debt.due_s.cast_signed();
+        bill
+    }
+
+    /// Writes the debt's row. Without one, gives the workers the new list of payers.
     pub fn publish(&mut self, debt: usize) -> Result<()> {
-        let (Some(table), debt) = (&mut self.table, &self.debts[debt]) else {
-            return self.restart_workers();
-        };
-        let status = debt.closed_with.as_ref().map_or("sent", |_| "void");
-        table.change(format!(
-            "REPLACE INTO invoices VALUES ('{id}', '{id}', {}, {}, '{status}', '{}', '{}')",
-            debt.total,
-            debt.due_s,
-            debt.payer.provider_customer.as_deref().unwrap_or_default(),
-            debt.payer.payment_method,
-            id = debt.id,
-        ))
+        match (&mut self.table, &self.debts[debt]) {
+            (Some(table), debt) if debt.way == Way::Row => table.publish(debt),
+            _ => self.restart_workers(),
+        }
     }
 
-    pub fn source(&self, program: &str) -> Option<SourceFiles> {
-        self.table.as_ref().map(|table| table.source(program))
+    pub fn source(&self, program: &str, seller: u64) -> Option<SourceFiles> {
+        Some(self.table.as_ref()?.source(program, seller))
     }
 
-    pub fn restart_workers(&mut self) -> Result<()> {
+    /// Starts both workers rightly. That also ends the long pause after a scan during which days passed.
+    pub fn mend_workers(&mut self) -> Result<()> {
+        self.second_worker = SecondWorker::LikeTheFirst;
+        self.restart_workers()
+    }
+
+    fn restart_workers(&mut self) -> Result<()> {
         self.start_worker(1, SecondWorker::LikeTheFirst)?;
         self.start_second_worker(self.second_worker)
     }
@@ -238,7 +365,7 @@ impl<'w> Shop<'w> {
         worker.reconfigure(self.operator.gate(&self.debts, live)?);
         worker.serve_api();
         worker.set_source(match how {
-            SecondWorker::LikeTheFirst => self.source(name),
+            SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),
             SecondWorker::WithoutSource => None,
             SecondWorker::WithTestKey => self.table.as_ref().map(Table::copy).transpose()?,
         });
@@ -259,16 +386,17 @@ impl<'w> Shop<'w> {
             self.count("fault", 1);
             self.next_fault = self.world.elapsed() + self.random.between_ms(500, 12_000);
         }
-        self.operator.work(self.world)?;
+        let was_busy = !self.operator.is_idle();
+        self.operator.work(self.world, &mut self.debts)?;
         self.world.run_for(LOOK_EVERY)?;
         self.first_property.listen(self.world, &self.payments)?;
         let has_records = self.read_records()?;
         if self.send_events()? {
             self.read_books()?;
-        } else if has_records {
+        } else if has_records || was_busy {
             self.note_debts();
         }
-        for answer in self.application.listen(self.world, &self.debts)? {
+        for answer in self.application.listen(self.world, &mut self.debts)? {
             self.count(answer, 1);
         }
         let judged = self.first_property.check(self.world, &self.debts)?;
@@ -318,6 +446,14 @@ impl<'w> Shop<'w> {
                 continue;
             };
             has_records = true;
+            if !self.debts[debt].note_correction(seen) {
+                let what = "an older statement has replaced a correction".to_owned();
+                return Err(broken(
+                    "corrections_stand",
+                    Some(&self.debts[debt].id),
+                    what,
+                ));
+            }
             if !self.lost.contains(&self.debts[debt].id) {
                 self.application
                     .check_secrets(self.world, debt, &seen.record)?;
@@ -398,43 +534,70 @@ impl<'w> Shop<'w> {
         self.faults.cure_all(self.world)?;
         let has_leader = |shop: &Shop| shop.world.current_leader().is_some();
         self.wait_until("a node leads", has_leader)?;
-        self.wait_until("the operator is done", |shop| shop.operator.is_idle())
+        self.wait_for_operator()
     }
 
-    /// Lets the workers drain, runs `reconcile --fix`, and checks all properties.
-    pub fn close(mut self) -> Result<()> {
+    /// Lets the workers drain and runs `reconcile --fix`. Returns the findings.
+    pub fn settle(&mut self) -> Result<Vec<Finding>> {
         self.drain()?;
         let known = self.world.records().len();
-        let mut with_findings = self.reconcile()?;
-        if self.has_changed_after(known) {
-            self.drain()?;
-            with_findings = self.reconcile()?;
+        let findings = self.reconcile()?;
+        if !self.has_changed_after(known) {
+            return Ok(findings);
         }
-        for (debt, said) in self.read_invoices()?.into_iter().enumerate() {
-            let (truth, debt) = (self.standing(debt), &self.debts[debt]);
-            let row_open = self.table.as_ref().map(|table| table.open(&debt.id));
-            let listing = self.table.as_ref().filter(|table| table.lists_payments);
-            let listed = listing.map(|table| table.booked(&debt.id)).transpose()?;
-            let has_row = self.table.as_ref().map(|it| it.has_row(&debt.id));
-            let has_result = self.table.as_ref().map(|it| it.has_result(&debt.id));
-            let ending = Ending {
-                is_deleted: has_row.transpose()? == Some(false),
-                lacks_result: has_result.transpose()? == Some(false),
+        self.drain()?;
+        self.reconcile()
+    }
+
+    /// What billingd says about each debt, beside the truth.
+    pub fn endings(&mut self, findings: &[Finding]) -> Result<Vec<Ending<'_>>> {
+        let mut endings = Vec::new();
+        for (nth, said) in self.read_invoices()?.into_iter().enumerate() {
+            let (debt, table) = (&self.debts[nth], self.table_of(nth));
+            let about_rows = findings
+                .iter()
+                .filter(|it| [RowLost, ReusedId, NotBooked, BookedOnly].contains(&it.kind));
+            let mut named = about_rows.flat_map(|it| &it.invoice_id);
+            let records = self.world.records().iter().filter(|it| it.is_of(&debt.id));
+            let mut early = records.take_while(|it| statement_in(it, &debt.id).is_none());
+            let replayed = self.world.replay().invoice(&debt.id);
+            endings.push(Ending {
                 debt,
-                truth,
+                truth: self.standing(nth),
                 payments: &self.payments,
                 said,
-                row_open: row_open.transpose()?,
-                listed,
+                table,
+                row_open: self.row_open(nth)?,
+                in_row: table
+                    .map(|it| it.booked(&debt.id))
+                    .transpose()?
+                    .unwrap_or_default(),
+                was_cancelled_early: early
+                    .any(|it| matches!(it.record.what, What::InvoiceCancelled { .. })),
                 was_lost: self.lost.contains(&debt.id),
-                has_finding: with_findings.contains(&debt.id),
+                has_finding: named.any(|id| id.as_str() == debt.id),
+                object: replayed.and_then(|it| it.object.as_ref()),
                 attached: &self.attached,
                 forms: &self.application.forms,
-            };
-            ending.check()?;
-            let (status, undisturbed) = (ending.status(), debt.undisturbed);
+            });
+        }
+        Ok(endings)
+    }
+
+    /// Checks all properties of a settled shop whose operator has taken every step.
+    pub fn close(mut self, findings: &[Finding]) -> Result<()> {
+        let (mut exemptions, mut ends) = (Vec::new(), Vec::new());
+        for ending in self.endings(findings)? {
+            exemptions.extend(ending.check_end()?);
+            ends.push((ending.status(), ending.debt.undisturbed));
+        }
+        for (status, undisturbed) in ends {
             self.count(&format!("ends {status:?}"), 1);
             self.count("undisturbed", undisturbed.into());
+        }
+        for kind in Exemption::ALL {
+            let times = exemptions.iter().filter(|it| **it == kind).count();
+            (self.world.record).count_exemption(format!("{kind:?}"), times as u64);
         }
         for (event, count) in &self.counts {
             self.world.note(format_args!("counted {event}: {count}"));
@@ -465,12 +628,15 @@ impl<'w> Shop<'w> {
             let known = self.world.records().len();
             self.run_for(VISIT)?;
             let has_changed = self.has_changed_after(known);
-            let said = self.read_invoices()?;
-            let has_ended = said
-                .iter()
-                .flatten()
-                .flat_map(|said| &said.invoice)
-                .all(|said| ended.contains(&said.status()));
+            let mut has_ended = true;
+            for (debt, said) in self.read_invoices()?.into_iter().enumerate() {
+                let said = said.unwrap_or_default();
+                let is_final = said.invoice.map(|it| ended.contains(&it.status()));
+                if self.debts[debt].needs_call && is_final != Some(true) {
+                    self.state(debt)?;
+                }
+                has_ended &= is_final != Some(false) || said.next_step.is_some();
+            }
             quiet_visits = u32::from(has_ended && !has_changed && self.application.is_idle())
                 * (quiet_visits + 1);
             if quiet_visits == 2 {
@@ -481,23 +647,29 @@ impl<'w> Shop<'w> {
         self.wait_until("the workers have accepted every webhook", is_delivered)
     }
 
-    /// Returns the invoices that the report names.
-    pub fn reconcile(&mut self) -> Result<BTreeSet<String>> {
-        let job = self.start_reconcile()?;
-        self.done("reconcile ends", job)?
+    /// Returns the findings of all sellers.
+    pub fn reconcile(&mut self) -> Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        for seller in self.sellers() {
+            let job = self.start_reconcile(seller)?;
+            findings.extend(self.done("reconcile ends", job)??);
+        }
+        Ok(findings)
     }
 
-    pub fn start_reconcile(&mut self) -> Result<oneshot::Receiver<Result<BTreeSet<String>>>> {
+    pub fn start_reconcile(
+        &mut self,
+        seller: u64,
+    ) -> Result<oneshot::Receiver<Result<Vec<Finding>>>> {
         let gate = self.operator.gate(&self.debts, true)?;
-        let (source, record) = (self.source("reconcile"), self.world.record.clone());
+        let (source, record) = (self.source("reconcile", seller), self.world.record.clone());
         let (handle, registration) = AbortHandle::new_pair();
         self.reconciliations.push(handle);
         self.world.start_as_operator(async move |client| {
             let report = operator::reconcile(client, gate, source);
             let report = Abortable::new(report, registration).await??;
             operator::note_report(&record, &report);
-            let invoices = report.findings.iter().flat_map(|it| &it.invoice_id);
-            Ok(invoices.map(ToString::to_string).collect())
+            Ok(report.findings)
         })
     }
 

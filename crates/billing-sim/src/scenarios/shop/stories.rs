@@ -9,11 +9,13 @@ use billing_client::v1::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, 
 use billing_core::What;
 
 use self::Step::{
-    Backup, Bill, BillDueIn, Chores, Days, Declines, Do, Expect, Resume, Stall, Stop, TestKey,
-    UseForm, Work,
+    Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
+    Part, Resume, Stall, Stop, TestKey, UseForm, Work,
 };
 use super::acts::{Act, DEBIT, DOLLAR, POOR, People, pay_in_form};
-use super::state::Keeping::{self, Api, ApiWithOwnRetries, Files, Table, TableWithPayments};
+use super::state::Keeping::{
+    self, Api, ApiWithOwnRetries, Columns, Files, Table, TableAndApi, TableWithPayments, TwoSellers,
+};
 use super::state::Webhooks::{self, Absent, Prompt};
 use super::state::{SecondWorker, Shop, VISIT};
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION as ASKS;
@@ -30,6 +32,14 @@ enum Step {
     Bill(&'static str),
     /// The same with a card that works, due in so many days.
     BillDueIn(u32),
+    /// A second invoice, of 50, for the same customer.
+    BillAgain(&'static str),
+    /// With a card that works. The application makes no call yet.
+    BillSilently,
+    /// billingd has taken this many payments for the invoice.
+    Charged(usize),
+    /// From now on, a part is this many dollars.
+    Part(u64),
     Do(Act),
     /// The workers run for a few seconds.
     Work,
@@ -167,6 +177,76 @@ const STORIES: &[(Keeping, Webhooks, &[Step])] = &[
     ]),
     // 33. The customer pays a failed row in a form.
     (Table, Absent, &[Bill(ASKS), Work, Do(Act::PayNow), Work, UseForm, Days(1), Work, Work, Expect(Paid)]),
+    // 34. The application adds a fee and then gives a discount. A copy of the fee comes late.
+    (Api, Absent, &[
+        Bill(POOR), Work, Work, Do(Act::AddFee), Work, Work, Do(Act::Discount), Work, Work,
+        Do(Act::LateCorrection), Work, Work, Do(Act::ChangeCard),
+    ]),
+    // 35. A part is transferred before the first call.
+    (Api, Absent, &[BillSilently, Do(Act::TransferPart), Chores, Work, Do(Act::CallAgain), Work, Work, Expect(Paid)]),
+    // 36. A restore loses that invoice, and the call is repeated before the transfer.
+    (Api, Absent, &[
+        Backup, BillSilently, Do(Act::TransferPart), Chores, Work, Do(Act::CallAgain), Work, Work,
+        Do(Act::RestoreInHaste), Expect(Paid), Charged(1),
+    ]),
+    // 37. Another database and the application name the id of a row.
+    (TableWithPayments, Absent, &[
+        Bill(POOR), Work, Do(Act::ReportFromOtherTable), Do(Act::CallForRow), Work, Do(Act::NewCustomer),
+    ]),
+    // 38. One payment is for two invoices, and names the first.
+    (Api, Prompt, &[
+        Bill(POOR), BillAgain(POOR), Work, Work, Do(Act::PayBoth), Work, Do(Act::ChangeCard), Work, Work,
+        Expect(Review), Do(Act::FollowAdvice), Expect(Paid), Charged(0),
+    ]),
+    // 39. It lists two rows, no webhook comes, and a restore loses the split.
+    (TableWithPayments, Absent, &[
+        Bill(POOR), BillAgain(POOR), Work, Backup, Do(Act::PayBothListed), Do(Act::ChangeCard), Days(2), Work,
+        Do(Act::FollowAdvice), Expect(Paid), Do(Act::RestoreBackup),
+    ]),
+    // 40. The customer presses "try again" seven times, and the schedule goes on.
+    (Api, Absent, &[
+        Bill(POOR), Work, Work, Do(Act::TryAgain), Work, Do(Act::TryAgain), Work, Do(Act::TryAgain), Work,
+        Do(Act::TryAgain), Work, Do(Act::TryAgain), Work, Do(Act::TryAgain), Work, Do(Act::TryAgain), Work,
+        Work, Declines(8), Expect(Pending),
+    ]),
+    // 41. A credit note arrives while a debit runs, which the bank then refuses for good.
+    (Files, Absent, &[
+        Bill("pm_usBankAccount_debitNotAuthorized"), Work, Do(Act::Lower), Work, Days(5), Work, Work, Expect(Failed),
+    ]),
+    // 42. The application names another payer after a decline, and a restore loses that.
+    (Api, Absent, &[
+        Bill(POOR), Work, Work, Backup, Do(Act::NewCustomer), Work, Work, Expect(Paid), Do(Act::RestoreBackup),
+    ]),
+    // 43. A restore loses a fee that was charged.
+    (Files, Absent, &[
+        Bill(POOR), Work, Backup, Do(Act::AddFee), Do(Act::NewCustomer), Days(2), Work, Work, Expect(Paid),
+        Do(Act::RestoreBackup), Expect(Paid),
+    ]),
+    // 44. It loses an invoice of which the customer has paid a part on the shop's page.
+    (Api, Absent, &[
+        Backup, BillSilently, Do(Act::PayPartOnPage), Days(5), Do(Act::CallAgain), Work, Work, Expect(Paid),
+        Do(Act::RestoreBackup), Work, Work, Expect(Paid),
+    ]),
+    // 45. It loses a row's payment and an application's.
+    (TableAndApi, Absent, &[Backup, Bill(VISA), Bill(VISA), Work, Work, Do(Act::RestoreBackup)]),
+    // 46. Two sellers share a table.
+    (TwoSellers, Absent, &[Backup, Bill(VISA), Bill(VISA), Bill(POOR), Work, Work, Expect(Pending), Do(Act::RestoreBackup)]),
+    // 47. A table of version 1 counts a part payment, and the operator says so.
+    (Columns, Prompt, &[
+        Bill(POOR), Work, Do(Act::PayPartOnPage), Days(4), Chores, Work, Expect(Review), Do(Act::NewCustomer),
+        Do(Act::FollowAdvice), Days(2), Work, Work, Expect(Paid),
+    ]),
+    // 48. A row of 79 takes 50 and 29. Another 29 and 1 arrive, which add up to the stated 80 with the 50.
+    (Table, Prompt, &[
+        Bill(ASKS), Work, Part(1), Do(Act::Lower), Work, Part(50), Do(Act::PayPartOnPage), Days(5), Chores, Work,
+        Do(Act::Transfer), Do(Act::Transfer), Part(1), Do(Act::PayPartOnPage), Chores, Days(5), Work, Work,
+        Expect(Review),
+    ]),
+    // 49. billingd charges the rest after a deposit. The bank takes the deposit back, and a transfer replaces it.
+    (TableWithPayments, Prompt, &[
+        BillDueIn(9), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::LoseDispute), Days(5), Work, Work,
+        Expect(Paid), Chores, Chores, Work, Work, Expect(Failed), Do(Act::Transfer), Chores, Work, Work, Expect(Paid),
+    ]),
 ];
 
 pub fn run(world: &mut World) -> Result<()> {
@@ -185,11 +265,25 @@ pub fn run(world: &mut World) -> Result<()> {
 fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
     let debt = shop.debts.len().saturating_sub(1);
     let failed = |shop: &Shop, what| broken("story_holds", Some(&shop.debts[debt].id), what);
+    let mut bill = |method, dollars: u64, days: u32, sibling| {
+        let debt = shop.bill(method, dollars * DOLLAR, days * DAY, sibling)?;
+        shop.state(debt)
+    };
     match step {
-        Bill(method) => shop.bill(method, 80 * DOLLAR, Duration::ZERO)?,
-        BillDueIn(days) => shop.bill(VISA, 80 * DOLLAR, days * DAY)?,
+        Bill(method) => bill(method, 80, 0, None)?,
+        BillDueIn(days) => bill(VISA, 80, days, None)?,
+        BillAgain(method) => bill(method, 50, 0, Some(debt))?,
+        BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
+        Charged(wanted) => {
+            let payments = shop.payments.of(&shop.debts[debt].id);
+            let found = payments.filter(|it| it.ours && it.has_succeeded()).count();
+            if found != wanted {
+                return Err(failed(shop, format!("it was charged {found} times")));
+            }
+        }
         Do(act) if people.act(shop, act, debt)? => {}
         Do(act) => return Err(failed(shop, format!("{act:?} is impossible"))),
+        Part(dollars) => shop.part = Some(dollars * DOLLAR),
         Work => shop.run_for(VISIT)?,
         Days(days) => shop.skip(days * DAY, true)?,
         Chores => {

@@ -7,76 +7,169 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use rusqlite::{Connection, OptionalExtension};
 
+use super::debt::Debt;
 use crate::machines::worker::SourceFiles;
 
 const SCHEMA: &str = "
     CREATE TABLE invoices (
         id TEXT PRIMARY KEY, customer TEXT, total INTEGER, due INTEGER, status TEXT,
-        stripe_customer TEXT, method TEXT);
-    CREATE TABLE payments (invoice_id TEXT, reference TEXT PRIMARY KEY, amount INTEGER);";
+        stripe_customer TEXT, method TEXT, seller INTEGER,
+        rest INTEGER, paid_with TEXT, paid_at INTEGER, fence INTEGER);
+    CREATE TABLE payments (
+        invoice_id TEXT, reference TEXT, amount INTEGER, PRIMARY KEY (invoice_id, reference));";
 
 /// What remains to be paid of the row `i`.
 const OPEN: &str =
     "i.total - (SELECT coalesce(sum(amount), 0) FROM payments WHERE invoice_id = i.id)";
 
+/// `billing.toml` of version 1, without its database.
+const COLUMNS: &str = r#"version = 1
+    table = "invoices"
+    amounts = "minor"
+    currency = "USD"
+    ignore = ["total"]
+    status = { open = ["sent"], paid = "paid" }
+    results = { reference = "paid_with", paid_at = "paid_at", fence = "fence" }
+    [columns]
+    id = "id"
+    customer = "customer"
+    amount = "rest"
+    status = "status"
+    due = "due"
+    provider_customer = "stripe_customer"
+    payment_method = "method""#;
+
+/// The kind of `billing.toml`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mapping {
+    Columns,
+    Queries,
+    QueriesWithPayments,
+}
+
 pub struct Table {
     file: PathBuf,
     connection: Connection,
-    /// `billing.toml` has the query `payments`.
-    pub lists_payments: bool,
+    mapping: Mapping,
+    /// The seller whose file has a `name`.
+    pub named_seller: Option<u64>,
+    /// The invoices of which a restore has lost what billingd had written.
+    pub lost_results: BTreeSet<String>,
     /// The shop's own statements since the backup. `None`: there is no backup.
     since_backup: Option<Vec<String>>,
 }
 
 impl Table {
-    pub fn create(folder: &Path, lists_payments: bool) -> Result<Table> {
+    pub fn create(folder: &Path, mapping: Mapping) -> Result<Table> {
         let file = folder.join("shop.db");
         let connection = connect(&file)?;
         connection.execute_batch(SCHEMA)?;
         Ok(Table {
             file,
             connection,
-            lists_payments,
+            mapping,
+            named_seller: None,
+            lost_results: BTreeSet::new(),
             since_backup: None,
         })
     }
 
+    pub fn lists_payments(&self) -> bool {
+        self.mapping == Mapping::QueriesWithPayments
+    }
+
     /// The source of the program with this name.
-    pub fn source(&self, program: &str) -> SourceFiles {
-        self.source_in(&self.file, program)
+    pub fn source(&self, program: &str, seller: u64) -> SourceFiles {
+        self.source_in(&self.file, program, seller)
     }
 
     /// A copy of the database, for a rehearsal.
     pub fn copy(&self) -> Result<SourceFiles> {
         let copy = self.file.with_extension("copy");
         replace(&self.file, &copy)?;
-        Ok(self.source_in(&copy, "rehearsal"))
+        Ok(self.source_in(&copy, "rehearsal", 1))
     }
 
-    fn source_in(&self, file: &Path, program: &str) -> SourceFiles {
-        let payments = match self.lists_payments {
+    fn source_in(&self, file: &Path, program: &str, seller: u64) -> SourceFiles {
+        let payments = match self.lists_payments() {
             true => "payments = 'SELECT reference FROM payments WHERE invoice_id = :id'",
             false => "",
         };
-        let mapping = format!(
+        let name = match self.named_seller == Some(seller) {
+            true => "name = 'other-seller'",
+            false => "",
+        };
+        let queries = format!(
             r#"version = 2
             amounts = "minor"
             owed = """SELECT i.id, i.customer, {OPEN} AS amount, 'USD' AS currency, i.due,
                 i.stripe_customer AS provider_customer, i.method AS payment_method
-                FROM invoices i WHERE i.status = 'sent' AND {OPEN} > 0"""
+                FROM invoices i WHERE i.seller = {seller} AND i.status = 'sent' AND {OPEN} > 0"""
             state = """SELECT CASE WHEN i.status <> 'sent' THEN i.status WHEN {OPEN} > 0 THEN 'open'
                 ELSE 'paid' END AS state FROM invoices i WHERE i.id = :id"""
             on_paid = ["INSERT INTO payments VALUES (:id, :reference, :amount)"]
             on_returned = ["UPDATE payments SET amount = amount - :amount WHERE reference = :reference"]
             {payments}
-            [database]
-            sqlite = '{}'"#,
-            file.display()
+            {name}"#
         );
+        let text = match self.mapping {
+            Mapping::Columns => COLUMNS,
+            Mapping::Queries | Mapping::QueriesWithPayments => &queries,
+        };
         SourceFiles {
-            mapping,
+            mapping: format!("{text}\n[database]\nsqlite = '{}'", file.display()),
             state_file: file.with_file_name(format!("{program}.state")),
         }
+    }
+
+    /// Writes the debt's row, and leaves billingd's columns alone.
+    pub fn publish(&mut self, debt: &Debt) -> Result<()> {
+        let Debt {
+            id,
+            total,
+            due_s,
+            seller,
+            payer,
+            ..
+        } = debt;
+        let status = debt
+            .closed_with
+            .as_ref()
+            .map_or("iif(status = 'paid', 'paid', 'sent')", |_| "'void'");
+        self.change(format!(
+            "INSERT OR IGNORE INTO invoices (id, customer, due, seller, rest)
+            VALUES ('{id}', '{}', {due_s}, {seller}, {total});
+            UPDATE invoices SET total = {total}, status = {status}, stripe_customer = '{}',
+            method = '{}' WHERE id = '{id}'",
+            debt.statement().customer,
+            payer.provider_customer.as_deref().unwrap_or_default(),
+            payer.payment_method
+        ))?;
+        self.update_columns(id)
+    }
+
+    /// Books money, or corrects its booking. False: the table has it already.
+    pub fn book(&mut self, invoice: &str, reference: &str, amount: u64) -> Result<bool> {
+        let values = format!("('{invoice}', '{reference}', {amount})");
+        let same = format!(
+            "SELECT reference FROM payments WHERE (invoice_id, reference, amount) = {values}"
+        );
+        let is_new = self.texts(&same)?.is_empty();
+        self.change(format!("REPLACE INTO payments VALUES {values}"))?;
+        self.update_columns(invoice).map(|()| is_new)
+    }
+
+    /// With version 1 the shop stores the rest and the status. A row that billingd has paid stays paid
+    /// until the shop corrects that payment.
+    fn update_columns(&mut self, invoice: &str) -> Result<()> {
+        if self.mapping != Mapping::Columns {
+            return Ok(());
+        }
+        self.change(format!(
+            "UPDATE invoices AS i SET rest = iif({OPEN} > 0, {OPEN}, rest),
+            status = iif({OPEN} > 0, 'sent', 'paid') WHERE id = '{invoice}' AND status <> 'void'
+            AND (status = 'sent' OR paid_with IS NULL OR paid_with IN (SELECT reference FROM payments))"
+))
     }
 
     /// Runs a statement of the shop. It must give the same result when it is repeated.
@@ -95,28 +188,28 @@ impl Table {
         Ok(u64::try_from(open.optional()?.unwrap_or(0)).unwrap_or(0))
     }
 
-    pub fn has_row(&self, invoice: &str) -> Result<bool> {
-        self.finds("SELECT 1 FROM invoices WHERE id = ?1", invoice)
-    }
-
-    /// Whether billingd's own table knows the invoice. A restore of the database can lose that.
-    pub fn has_result(&self, invoice: &str) -> Result<bool> {
-        self.finds(
-            "SELECT 1 FROM billingd_results WHERE invoice_id = ?1",
-            invoice,
-        )
-    }
-
-    fn finds(&self, query: &str, invoice: &str) -> Result<bool> {
-        Ok(self.connection.prepare(query)?.exists([invoice])?)
+    fn texts(&self, query: &str) -> Result<BTreeSet<String>> {
+        let mut query = self.connection.prepare(query)?;
+        let texts = query.query_map([], |row| row.get(0))?;
+        Ok(texts.collect::<Result<_, _>>()?)
     }
 
     /// The references of the payments that the shop or billingd has booked.
     pub fn booked(&self, invoice: &str) -> Result<BTreeSet<String>> {
-        let query = "SELECT reference FROM payments WHERE invoice_id = ?1";
-        let mut query = self.connection.prepare(query)?;
-        let references = query.query_map([invoice], |row| row.get(0))?;
-        Ok(references.collect::<Result<_, _>>()?)
+        self.texts(&format!(
+            "SELECT reference FROM payments WHERE invoice_id = '{invoice}' UNION
+            SELECT paid_with FROM invoices WHERE id = '{invoice}' AND paid_with IS NOT NULL"
+        ))
+    }
+
+    /// The invoices for which billingd has written a result.
+    fn results(&self) -> Result<BTreeSet<String>> {
+        let own_table =
+            self.texts("SELECT name FROM sqlite_schema WHERE name = 'billingd_results'")?;
+        self.texts(match own_table.is_empty() {
+            true => "SELECT id FROM invoices WHERE fence IS NOT NULL",
+            false => "SELECT invoice_id FROM billingd_results",
+        })
     }
 
     pub fn back_up(&mut self) -> Result<()> {
@@ -130,9 +223,11 @@ impl Table {
         let Some(statements) = &self.since_backup else {
             return Ok(false);
         };
+        let before = self.results()?;
         replace(&self.file.with_extension("backup"), &self.file)?;
         self.connection = connect(&self.file)?;
         self.connection.execute_batch(&statements.join(";"))?;
+        self.lost_results.extend(&before - &self.results()?);
         Ok(true)
     }
 }

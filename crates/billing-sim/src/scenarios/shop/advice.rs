@@ -1,0 +1,282 @@
+//! The operator does what the next step of each invoice and finding says, and answers each question
+//! from the shop's books. The operator repairs nothing without such a step.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use billing_client::v1::{self, EntryKind, NextStepKind};
+use billing_worker::reconcile::{Finding, NextStep};
+
+use super::debt::Way;
+use super::operator::Request;
+use super::state::{Shop, VISIT};
+use super::table::Table;
+use crate::properties::broken;
+
+/// One sitting of the operator, who takes no step twice in it.
+#[derive(Default)]
+pub struct Sitting {
+    taken: BTreeSet<String>,
+}
+
+impl Sitting {
+    /// Takes steps until no new one comes. Returns whether there was any.
+    pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
+        let had_steps = self.take_one_each(shop, findings)?;
+        if had_steps {
+            shop.mend_workers()?;
+        }
+        let mut has_steps = had_steps;
+        while has_steps {
+            shop.wait_for_operator()?;
+            shop.run_for(VISIT)?;
+            let findings = shop.reconcile()?;
+            has_steps = self.take_one_each(shop, &findings)?;
+        }
+        Ok(had_steps)
+    }
+
+    fn take_one_each(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
+        let (known, mut invoices) = (self.taken.len(), Vec::new());
+        for ending in shop.endings(findings)? {
+            ending.check_advice()?;
+            invoices.push(ending.said.unwrap_or_default());
+        }
+        for (debt, said) in invoices.iter().enumerate() {
+            let id = shop.debts[debt].id.clone();
+            let mut is_new = |step: String| {
+                let line = format!("advice on {id}, row closed {}: {step}", said.row_closed);
+                let is_new = self.taken.insert(line.clone());
+                if is_new {
+                    shop.world.note(format_args!("{line}"));
+                }
+                is_new
+            };
+            let named = findings
+                .iter()
+                .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id));
+            let steps = named.flat_map(|it| &it.next_step);
+            let mut steps = steps.filter(|it| !matches!(it, NextStep::Ledger { .. }));
+            if let Some(step) = said.next_step.iter().find(|it| is_new(format!("{it:?}"))) {
+                shop.count(&format!("step {:?}", step.kind()), 1);
+                Desk { shop, debt, said }.answer(step)?;
+            } else if let Some(step) = steps.find(|it| is_new(format!("{it:?}"))) {
+                Desk { shop, debt, said }.repair(step)?;
+            }
+            shop.read_books()?;
+        }
+        Ok(self.taken.len() > known)
+    }
+}
+
+/// The operator with one invoice on the screen.
+struct Desk<'a, 'w> {
+    shop: &'a mut Shop<'w>,
+    debt: usize,
+    said: &'a v1::InvoiceBalance,
+}
+
+impl Desk<'_, '_> {
+    fn answer(&mut self, step: &v1::NextStep) -> Result<()> {
+        let (debt, entry, amount) = (self.debt, &step.entry_id, step.amount_minor.unsigned_abs());
+        let truth = self.shop.standing(debt);
+        let excess = truth.excess_over(truth.price);
+        match step.kind() {
+            NextStepKind::Refund => self.refund(entry, amount)?,
+            NextStepKind::ConfirmOrStrike if excess < amount => self.confirm(entry)?,
+            NextStepKind::ConfirmOrStrike => {
+                self.ask(Request::Strike(entry.clone()));
+                self.refund(entry, amount)?;
+            }
+            NextStepKind::ListPayment if !self.said.row_closed => {
+                self.shop.book(debt, entry)?;
+                let has_query = self.shop.table.iter().any(Table::lists_payments);
+                if !has_query && self.shop.row_open(debt)? > Some(0) {
+                    self.ask(Request::Counted(entry.clone()));
+                }
+            }
+            NextStepKind::StateDebt if entry.is_empty() => self.state_debt()?,
+            NextStepKind::StateDebt => self.shop.restate(debt, self.said.revision)?,
+            NextStepKind::ListPayment => {
+                self.refund(entry, excess)?;
+                self.confirm(entry)?;
+            }
+            NextStepKind::CheckDispute => {
+                if !self.book_losses()? {
+                    self.ask(Request::RequeueAsAdvised);
+                }
+            }
+            NextStepKind::RecordLostEntries => self.record_transfers(),
+            NextStepKind::SplitPayment | NextStepKind::TakeShare => self.split(step)?,
+            _ => return Err(self.cannot_take(step)),
+        }
+        Ok(())
+    }
+
+    fn repair(&mut self, step: &NextStep) -> Result<()> {
+        let debt = self.debt;
+        let is_given_up = self.shop.debts[debt].closed_with.is_some();
+        match step {
+            NextStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
+            NextStep::RepeatCorrection => self.shop.restate(debt, self.said.revision)?,
+            NextStep::RestoreRow => self.shop.publish(debt)?,
+            NextStep::BookPayment => {
+                for entry in self.entries().iter().filter(|it| it.own && !it.struck) {
+                    self.shop.book(debt, &entry.entry_id)?;
+                }
+            }
+            NextStep::CancelInvoice | NextStep::ReopenRow if is_given_up => {
+                self.ask(Request::CancelAsAdvised)
+            }
+            NextStep::ReopenRow => {
+                if !self.book_losses()? {
+                    self.record_transfers();
+                }
+            }
+            // Workers and `--fix` run after each step. A row that is not due is not collected yet.
+            NextStep::Fix
+            | NextStep::Wait
+            | NextStep::RunWorker
+            | NextStep::IdentifyPayment { .. } => {}
+            // The shop takes no discount back, so the judge sees the row as it is.
+            NextStep::CorrectRow => {}
+            _ => return Err(self.cannot_take(step)),
+        }
+        Ok(())
+    }
+
+    fn cannot_take(&self, step: impl std::fmt::Debug) -> anyhow::Error {
+        let id = &self.shop.debts[self.debt].id;
+        broken(
+            "questions_have_causes",
+            Some(id),
+            format!("nothing calls for {step:?}"),
+        )
+    }
+
+    fn ask(&mut self, request: Request) {
+        self.shop.ask(self.debt, request);
+    }
+
+    /// `billingctl charge resolve --charged`, which uses the invoice's newest key.
+    fn confirm(&mut self, entry: &str) -> Result<()> {
+        let id = &self.shop.debts[self.debt].id;
+        let records = self.shop.world.records().iter().filter(|it| it.is_of(id));
+        let key = records
+            .flat_map(|it| &it.record.key)
+            .max_by_key(|it| it.number);
+        let (key, entry) = (key.context("no key")?.to_string(), entry.to_owned());
+        self.ask(Request::Confirm { key, entry });
+        Ok(())
+    }
+
+    fn entries(&self) -> Vec<v1::Entry> {
+        self.said.balance.clone().unwrap_or_default().entries
+    }
+
+    /// Gives `amount` back, from the payment `first` as far as it reaches.
+    fn refund(&mut self, first: &str, mut amount: u64) -> Result<()> {
+        let mut entries = self.entries();
+        entries.retain(|it| !it.struck && it.kind() != EntryKind::CreditNote);
+        entries.sort_by_key(|it| it.entry_id != first);
+        for entry in entries.iter().filter(|it| it.payment_id.is_empty()) {
+            let payment = entry.entry_id.clone();
+            let returns = entries.iter().filter(|it| it.payment_id == payment);
+            let gone = entry.moved_minor + returns.map(|it| it.amount_minor).sum::<i64>();
+            let part = amount.min((entry.amount_minor - gone).try_into().unwrap_or(0));
+            if part == 0 {
+                continue;
+            }
+            amount -= part;
+            let form = format!("payment_intent={payment}&amount={part}");
+            let provider = &self.shop.world.provider;
+            // The provider refunds no transfer and no disputed payment.
+            if entry.kind() == EntryKind::Transfer
+                || provider.execute("POST", "/v1/refunds", &form).is_err()
+            {
+                let by_hand = &mut self.shop.debts[self.debt].refunded_by_hand;
+                *by_hand += part;
+                let id = format!("refund-{by_hand}");
+                self.ask(Request::Refunded {
+                    id,
+                    payment,
+                    amount: part,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// No worker reads a closed row. The operator submits its invoice with all that the row counts.
+    fn state_debt(&mut self) -> Result<()> {
+        let debt = &self.shop.debts[self.debt];
+        if debt.way != Way::Row || self.shop.row_open(self.debt)? > Some(0) {
+            return self.shop.state(self.debt);
+        }
+        let mut invoice = self.shop.invoice(self.debt);
+        invoice.amount_minor = debt.total.cast_signed();
+        if debt.closed_with.is_some() {
+            self.ask(Request::Cancel);
+        }
+        self.record_transfers();
+        self.ask(Request::Submit(invoice));
+        Ok(())
+    }
+
+    /// Records the transfers that only the table has.
+    fn record_transfers(&mut self) {
+        let debt = &self.shop.debts[self.debt];
+        for (id, amount) in debt
+            .transfers
+            .iter()
+            .filter(|it| debt.booked.contains(it.0))
+        {
+            self.shop
+                .operator
+                .ask(&debt.id, Request::transfer(id.clone(), *amount));
+        }
+    }
+
+    /// Takes what banks took back out of the row. False: the row includes that already.
+    fn book_losses(&mut self) -> Result<bool> {
+        let table = self.shop.table_of(self.debt).context("it has no row")?;
+        let mut has_changed = false;
+        for id in table.booked(&self.shop.debts[self.debt].id)? {
+            if self.shop.payments.find(&id).is_some_and(|it| it.lost > 0) {
+                has_changed |= self.shop.book(self.debt, &id)?;
+            }
+        }
+        Ok(has_changed)
+    }
+
+    /// Of 130, the customer has meant 50 for the other invoice. It gets them, as far as it lacks them.
+    fn split(&mut self, step: &v1::NextStep) -> Result<()> {
+        let other = self.shop.debts[self.debt].sibling.context("no sibling")?;
+        let (from, to) = match step.kind() {
+            NextStepKind::SplitPayment => (self.debt, other),
+            _ => (other, self.debt),
+        };
+        let (payment, unpaid) = (step.entry_id.clone(), self.shop.standing(to).unpaid());
+        let debts = &mut self.shop.debts;
+        if let Some(share) = debts[to].share.take_if(|it| it.payment == payment) {
+            let amount = share
+                .amount
+                .min(unpaid)
+                .min(step.amount_minor.unsigned_abs());
+            debts[from].moved.insert(payment.clone(), amount);
+            debts[to].transfers.insert(payment.clone(), amount);
+            debts[to].reported.insert(payment.clone());
+        }
+        let amount = debts[from].moved.get(&payment).copied().unwrap_or(0);
+        let to = debts[to].id.clone();
+        self.shop.ask(
+            from,
+            Request::Split {
+                payment,
+                to,
+                amount,
+            },
+        );
+        Ok(())
+    }
+}
