@@ -239,8 +239,6 @@ mod switch {
         NoRefundByGuess,
         /// After a restore, the rows whose attempts were used up in the lost log are submitted again.
         RestoreSubmitsLostFailures,
-        /// After a restore, a row is submitted before another program's payment of it is recorded.
-        RestoreSubmitsRowFirst,
         /// A request for another amount, currency or customer than the invoice's gets no attempt.
         RequestComparedWithInvoice,
         /// A request for a declined payment method gets no attempt before the schedule allows one.
