@@ -69,7 +69,7 @@ impl NextStep {
             NextStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
             NextStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
             NextStep::RestoreRow => "restore the row with its id".to_owned(),
-            NextStep::CorrectRow => "change the row back to the invoice that was charged".to_owned(),
+            NextStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
             NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
             NextStep::BookPayment => "book the payment in the application".to_owned(),
             NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
