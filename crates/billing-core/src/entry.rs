@@ -84,7 +84,7 @@ pub(crate) enum Doubt {
     /// This ledger charged less than is due, so a restore has lost a transfer or a credit note. Ends
     /// when nothing is due.
     Short,
-    /// It has waited for another owner, customer or currency than the one that was stated.
+    /// The statement has another owner, customer or currency than the entry has waited for.
     OtherDebt,
     /// This ledger charged more than the debt, so a restore may have lost a correction.
     AboveDebt,

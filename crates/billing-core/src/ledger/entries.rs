@@ -60,7 +60,7 @@ impl Invoice {
         !self.is_counted(&entry.id) && (is_part || is_remainder) && rule!(UncountedPaymentReviewed)
     }
 
-    /// The amount of an entry that names none: what is due, or else the gap.
+    /// The amount of an entry that names none: the amount due, or else the gap.
     fn rest(&self) -> u64 {
         let balance = self.balance();
         if balance.due > 0 {

@@ -114,7 +114,7 @@ impl Ledger {
         }
     }
 
-    /// The other invoices of the same customer, and those that the invoice's payments list. Every
+    /// The other invoices of the same customer, and the invoices that its payments list. Every
     /// node has the same ones in memory, and finds them in the same order.
     fn neighbours<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
         let customer = invoice.submission.as_ref().map(|sum| sum.customer.clone());

@@ -80,8 +80,8 @@ impl KnownInvoices {
 }
 
 impl Gate {
-    /// The invoice that has the charge or would get it: one of those that its metadata lists, or
-    /// else the one that it names, which the ledger may lack.
+    /// The invoice that has the charge or would get it: an invoice that its metadata lists, or
+    /// else the invoice that it names, which the ledger may lack.
     pub async fn invoice_of(
         &self,
         ledger: &impl LedgerPort,

@@ -380,7 +380,7 @@ pub struct Payment {
     pub customer: Option<String>,
     /// Made by a billingd cluster: this one, or another on the same account.
     pub by_billingd: bool,
-    /// What was asked for, in ISO 4217's minor unit. 0: unreadable.
+    /// The requested amount, in ISO 4217's minor unit. 0: unreadable.
     pub amount_minor: u64,
     pub state: PaymentState,
 }

@@ -59,7 +59,7 @@ pub struct Debt {
     pub moved: BTreeMap<String, u64>,
     /// The refunds that did not pass the provider.
     pub refunded_by_hand: u64,
-    /// The transfers of which billingd was told, whatever it has answered.
+    /// The transfers that the shop has reported to billingd, even if billingd refused them.
     pub reported: BTreeSet<String>,
     /// The price, which the shop may lower in its table.
     pub total: u64,
@@ -288,7 +288,7 @@ impl Debt {
             .iter()
             .rev()
             .find_map(|it| statement_in(it, &self.id));
-        // A row states only what is open.
+        // A row states only its open amount.
         let stated = stated.as_ref().filter(|_| self.way != Way::Row);
         stated
             .unwrap_or(&self.statements[0])
