@@ -287,7 +287,7 @@ impl From<&EntryView> for v1::Entry {
             test: entry.test,
             own: entry.own,
             struck: entry.struck,
-            doubtful: entry.doubtful,
+            doubtful: entry.in_question,
             counted_by_source: entry.counted_by_source,
             moved_minor: sum_to_wire(entry.moved),
             split_from: text_or_empty(entry.split_from.as_ref()),

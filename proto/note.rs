@@ -63,8 +63,8 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     if balance.gap > 0 {
         notes.push(format!("no entry covers {}", money(balance.gap)));
     }
-    let doubtful = view.entries.iter().filter(|it| it.doubtful && is_dated);
-    notes.extend(doubtful.map(|entry| question(view, entry)));
+    let in_question = view.entries.iter().filter(|it| it.in_question && is_dated);
+    notes.extend(in_question.map(|entry| question(view, entry)));
     if balance.disputed > 0 && view.status != InvoiceStatus::Paid {
         notes.push(format!("the bank took back {}", money(balance.disputed)));
     }
@@ -77,7 +77,7 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
 /// Whether a report of the invoice's row can end the doubt about this entry.
 fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     let invoiced = view.bill.as_ref().map(|bill| bill.currency);
-    entry.doubtful && view.source.is_some() && entry.currency == invoiced
+    entry.in_question && view.source.is_some() && entry.currency == invoiced
 }
 
 /// What is unclear about an entry. `billing-explain` says what to do about it.

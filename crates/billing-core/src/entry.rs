@@ -63,16 +63,16 @@ pub struct Entry {
     pub(crate) test: bool,
     pub(crate) own: bool,
     pub(crate) struck: bool,
-    pub(crate) doubt: Option<Doubt>,
+    pub(crate) question: Option<Question>,
     /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
     pub(crate) excess: u64,
     /// For a dispute or a struck payment: the row has changed since, so its amount includes the loss.
-    pub(crate) booked: bool,
+    pub(crate) loss_counted: bool,
 }
 
 /// Why an operator must look at a payment, even if the sums fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Doubt {
+pub(crate) enum Question {
     /// It came before the invoice, so it may belong to another debt with the same id.
     NotSubmitted,
     /// The provider took another amount than the attempt's, or another currency.
@@ -170,7 +170,7 @@ pub struct EntryView {
     /// It does not count: an operator has struck it, or the bank took all of it back.
     pub struck: bool,
     /// A person must decide about this payment.
-    pub doubtful: bool,
+    pub in_question: bool,
     /// The amount of the invoice's row counts this payment.
     pub counted_by_source: bool,
     /// The part that an operator has given to other invoices.

@@ -7,7 +7,7 @@ use super::state::Phase;
 use super::*;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};
-use crate::entry::{Doubt, Entry, EntryKind};
+use crate::entry::{Question, Entry, EntryKind};
 
 impl Awaited {
     fn fits(&self, other: &Self) -> bool {
@@ -45,7 +45,7 @@ impl Ledger {
                 let entries = invoice.change().entries_mut().iter_mut();
                 for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
                     // A webhook may have reported the payment first, as an unexpected one.
-                    entry.doubt = (!fits).then_some(Doubt::OtherDebt);
+                    entry.question = (!fits).then_some(Question::OtherDebt);
                 }
             });
             invoice.status_reply()
@@ -129,7 +129,7 @@ impl Ledger {
         self.change_money(invoice, Cause::Answer, |_, invoice| {
             let changed = invoice.change();
             for known in changed.entries_mut().iter_mut() {
-                known.doubt.take_if(|_| known.id == entry.id);
+                known.question.take_if(|_| known.id == entry.id);
             }
             if entry.own {
                 changed.open_gap();
@@ -189,9 +189,9 @@ impl Invoice {
                 && entry.currency.is_none_or(|it| it == sum.currency)
                 && (entry.kind != EntryKind::CreditNote || takes_credit);
             if entry.kind.payment().is_none() && !fits {
-                self.entries_mut()[nth].doubt = Some(Doubt::OtherDebt);
+                self.entries_mut()[nth].question = Some(Question::OtherDebt);
             } else if self.is_above_debt(entry) {
-                self.entries_mut()[nth].doubt = Some(Doubt::AboveDebt);
+                self.entries_mut()[nth].question = Some(Question::AboveDebt);
             }
         }
     }
@@ -218,7 +218,7 @@ impl Invoice {
     /// The owner has repeated the debt on purpose, so an excess is to be refunded.
     pub(super) fn confirm_debt(&mut self) {
         for entry in self.entries_mut() {
-            entry.doubt.take_if(|doubt| *doubt == Doubt::AboveDebt);
+            entry.question.take_if(|question| *question == Question::AboveDebt);
         }
     }
 
@@ -228,7 +228,7 @@ impl Invoice {
         let entries = self.entries();
         let charged = entries.iter().filter(|it| {
             let is_mistake = it.struck && self.taken_from(&entries, it).1 == 0;
-            it.own && !is_mistake && it.doubt != Some(Doubt::OtherDebt)
+            it.own && !is_mistake && it.question != Some(Question::OtherDebt)
         });
         let Some(last) = charged
             .max_by_key(|it| it.at)

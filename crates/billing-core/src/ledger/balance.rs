@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::state::{Attempt, Invoice, ProviderObject};
-use crate::entry::{Balance, Closing, Decision, Doubt, Entry, EntryKind, EntryView};
+use crate::entry::{Balance, Closing, Decision, Question, Entry, EntryKind, EntryView};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::reply::{AttemptState, ReviewReason};
 use crate::rule;
@@ -71,8 +71,8 @@ impl Invoice {
     /// gone back without its knowledge. Then the debt stands.
     pub(super) fn closed_by(&self) -> Option<&[Reference]> {
         let ids = self.extension.row.as_ref()?.closed_by.as_deref()?;
-        let is_unbooked_loss = |entry: &Entry| match &entry.kind {
-            _ if entry.booked => false,
+        let is_uncounted_loss = |entry: &Entry| match &entry.kind {
+            _ if entry.loss_counted => false,
             EntryKind::Dispute { payment } => {
                 !entry.struck && ids.contains(payment) && !ids.contains(&entry.id)
             }
@@ -80,7 +80,7 @@ impl Invoice {
             EntryKind::CreditNote | EntryKind::Refund { .. } => false,
         };
         let is_stale = self.closing().is_none_or(|closing| !closing.is_void)
-            && self.entries().iter().any(is_unbooked_loss)
+            && self.entries().iter().any(is_uncounted_loss)
             && rule!(StaleRowKeepsDebt);
         (!is_stale).then_some(ids)
     }
@@ -152,11 +152,11 @@ impl Invoice {
             let amount = self.amount_of(entry);
             if entry.kind == EntryKind::CreditNote && !entry.struck {
                 balance.credited += amount;
-                is_debt_unsure |= entry.doubt.is_some();
+                is_debt_unsure |= entry.question.is_some();
             }
             // The table has subtracted a payment that it counts, and not added this part again yet.
             if let EntryKind::Dispute { payment } = &entry.kind
-                && !(entry.struck || entry.booked)
+                && !(entry.struck || entry.loss_counted)
                 && row.is_some_and(|row| row.counted.contains(payment))
             {
                 counted += amount;
@@ -176,7 +176,7 @@ impl Invoice {
             };
             // The table has subtracted it, so it is no part of the open amount.
             if row.is_some_and(|row| row.counted.contains(&entry.id))
-                && !(entry.struck && entry.booked)
+                && !(entry.struck && entry.loss_counted)
                 && rule!(CountedPaymentNotSubtractedAgain)
             {
                 counted += paid.saturating_sub(excess);
@@ -191,12 +191,12 @@ impl Invoice {
                 counted_at_close += paid;
             }
             // If the row counts it, it was owed. A refund must not rest on a guess.
-            if entry.doubt == Some(Doubt::Uncounted) {
+            if entry.question == Some(Question::Uncounted) {
                 match self.may_have_closed_with(entry) {
                     true => perhaps_closed_with += paid,
                     false => perhaps_owed += paid,
                 }
-            } else if matches!(entry.doubt, Some(Doubt::OtherDebt | Doubt::AboveDebt)) {
+            } else if matches!(entry.question, Some(Question::OtherDebt | Question::AboveDebt)) {
                 is_debt_unsure = true;
             } else if !is_given_up && self.is_counted(&entry.id) {
                 // `counted` lacks this part, and it must not be refunded twice.
@@ -237,28 +237,28 @@ impl Invoice {
     /// Why an operator must decide about the money of this invoice. None: no need.
     pub fn review_reason(&self, balance: &Balance) -> Option<ReviewReason> {
         let entries = self.entries();
-        let doubt = entries
+        let question = entries
             .iter()
-            .find_map(|it| it.doubt.filter(|_| !it.struck));
+            .find_map(|it| it.question.filter(|_| !it.struck));
         let overpaid = balance.to_refund > 0 && rule!(OverpaymentReviewed);
-        match doubt {
+        match question {
             _ if overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
             _ if overpaid && self.charges.len() > 1 => Some(ReviewReason::SecondCharge),
-            Some(Doubt::NotSubmitted | Doubt::OtherDebt) => Some(ReviewReason::NotSubmitted),
-            Some(Doubt::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
-            Some(Doubt::OtherSum | Doubt::Uncounted | Doubt::Short | Doubt::AboveDebt) => {
+            Some(Question::NotSubmitted | Question::OtherDebt) => Some(ReviewReason::NotSubmitted),
+            Some(Question::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
+            Some(Question::OtherSum | Question::Uncounted | Question::Short | Question::AboveDebt) => {
                 Some(ReviewReason::OtherSum)
             }
             None => (overpaid || self.share_question().is_some()).then_some(ReviewReason::OtherSum),
         }
     }
 
-    /// Whether all that is unclear is if the row's amount has booked a dispute.
-    pub fn doubts_only_disputes(&self) -> bool {
+    /// Whether all that is unclear is if the row's amount counts a dispute.
+    pub fn questions_only_disputes(&self) -> bool {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
-        let mut doubtful = entries.iter().filter(|it| it.doubt.is_some() && !it.struck);
-        doubtful.clone().next().is_some()
-            && doubtful.all(|it| it.kind.payment().is_some())
+        let mut in_question = entries.iter().filter(|it| it.question.is_some() && !it.struck);
+        in_question.clone().next().is_some()
+            && in_question.all(|it| it.kind.payment().is_some())
             && self.share_question().is_none()
             && self.balance().to_refund == 0
     }
@@ -310,7 +310,7 @@ impl Invoice {
             test: entry.test,
             own: entry.own,
             struck: entry.struck,
-            doubtful: entry.doubt.is_some() && !entry.struck,
+            in_question: entry.question.is_some() && !entry.struck,
             moved: self.moved_from(&entry.id),
             split_from: self.split_from(&entry.id),
             counted_by_source: self.is_counted(&entry.id),

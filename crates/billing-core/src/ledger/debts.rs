@@ -7,7 +7,7 @@ use super::state::{Phase, Submission};
 use super::*;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{Owner, Stated};
-use crate::entry::Doubt;
+use crate::entry::Question;
 
 /// Refusals of an amount or a currency. They say nothing about the payment method.
 const AMOUNT_REFUSALS: &[&str] = &[
@@ -32,7 +32,7 @@ impl Ledger {
             let is_asked = invoice
                 .entries()
                 .iter()
-                .any(|it| it.doubt == Some(Doubt::AboveDebt));
+                .any(|it| it.question == Some(Question::AboveDebt));
             if is_asked && invoice.stated().is_some_and(|it| debt.replaces(it)) {
                 ledger.change_money(invoice, Cause::Other, |_, it| it.change().confirm_debt());
             }

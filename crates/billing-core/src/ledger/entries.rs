@@ -6,7 +6,7 @@ use super::rebalance::Cause;
 use super::state::{Charge, Phase};
 use super::*;
 use crate::command::{Charged, RecordEntry, StrikePayment};
-use crate::entry::{Decision, Doubt, Entry, EntryKind};
+use crate::entry::{Decision, Question, Entry, EntryKind};
 use crate::money::Money;
 use crate::rejection::Bound;
 use crate::reply::{AttemptState, ReviewReason};
@@ -17,7 +17,7 @@ pub(super) struct Keyed {
     pub number: AttemptNumber,
     pub token: FencingToken,
     /// The report claims to be the outcome of that attempt, as SettleCharge does. A payment that
-    /// does not fit the attempt is then doubtful.
+    /// does not fit the attempt is then in question.
     pub as_outcome: bool,
 }
 
@@ -70,9 +70,9 @@ impl Invoice {
         }
     }
 
-    fn end_doubts(&mut self) {
+    fn end_entry_questions(&mut self) {
         for entry in self.entries_mut() {
-            entry.doubt = None;
+            entry.question = None;
         }
     }
 
@@ -90,14 +90,14 @@ impl Invoice {
     }
 
     /// `made_by`: the attempt that has made the payment, if the ledger expected it.
-    fn doubt_about(
+    fn question_about(
         &self,
         entry: &Entry,
         keyed: Option<Keyed>,
         made_by: Option<AttemptNumber>,
-    ) -> Option<Doubt> {
+    ) -> Option<Question> {
         let Some(sum) = &self.submission else {
-            return (!self.awaits_debt() || self.is_given_up()).then_some(Doubt::NotSubmitted);
+            return (!self.awaits_debt() || self.is_given_up()).then_some(Question::NotSubmitted);
         };
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
@@ -116,15 +116,15 @@ impl Invoice {
             .is_some_and(|currency| currency != sum.currency)
             || (is_outcome && !is_as_asked)
         {
-            Some(Doubt::OtherSum)
+            Some(Question::OtherSum)
         } else if as_outcome && !is_expected && self.charges.is_empty() && !self.is_given_up() {
-            Some(Doubt::AttemptNotOpen)
+            Some(Question::AttemptNotOpen)
         } else if (!is_as_asked || !(is_expected || as_outcome)) && self.is_above_debt(entry) {
-            Some(Doubt::AboveDebt)
+            Some(Question::AboveDebt)
         } else if entry.own {
-            (!is_as_asked).then_some(Doubt::Short)
+            (!is_as_asked).then_some(Question::Short)
         } else {
-            self.may_be_counted(entry).then_some(Doubt::Uncounted)
+            self.may_be_counted(entry).then_some(Question::Uncounted)
         }
     }
 }
@@ -192,9 +192,9 @@ impl Ledger {
             test: record.test,
             own: false,
             struck: false,
-            doubt: None,
+            question: None,
             excess: 0,
-            booked: false,
+            loss_counted: false,
         }
     }
 
@@ -266,11 +266,11 @@ impl Ledger {
             // Today's rules apply to a record of an earlier release too.
             invoice.adopt(owner);
         }
-        entry.doubt = invoice
-            .doubt_about(&entry, keyed, made_by)
+        entry.question = invoice
+            .question_about(&entry, keyed, made_by)
             .filter(|_| !is_the_rest);
-        let cause = match entry.doubt {
-            Some(Doubt::Uncounted | Doubt::Short | Doubt::AboveDebt) | None => Cause::Payment,
+        let cause = match entry.question {
+            Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => Cause::Payment,
             Some(_) => Cause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
@@ -344,7 +344,7 @@ impl Ledger {
                 changed.end_waits(ledger.scalars.now);
                 for entry in changed.entries_mut().iter_mut().filter(|it| it.id == *id) {
                     entry.own = true;
-                    entry.doubt.take_if(|doubt| *doubt == Doubt::Uncounted);
+                    entry.question.take_if(|question| *question == Question::Uncounted);
                 }
                 let reference = id.clone();
                 let (what, none) = (What::Charged { reference }, FencingToken::NONE);
@@ -432,7 +432,7 @@ impl Ledger {
         paid.entries_mut();
         paid.owe_again();
         paid.unstrike(&record.id);
-        paid.end_doubts();
+        paid.end_entry_questions();
         if paid.rest() == 0 && !paid.awaits_debt() {
             Self::check_not_charged(invoice)?;
             return Err(invalid(
@@ -537,7 +537,7 @@ impl Ledger {
             && !invoice.has_closed_row();
         let has_fallen = invoice.extension.row.iter().any(|row| row.open.is_some());
         let may_be_counted = invoice.is_counted(&payment.id)
-            || (has_fallen && payment.doubt == Some(Doubt::Uncounted));
+            || (has_fallen && payment.question == Some(Question::Uncounted));
         // A worker books the disputes of our own payments.
         if is_dispute
             && is_open
@@ -545,7 +545,7 @@ impl Ledger {
             && may_be_counted
             && rule!(UncountedPaymentReviewed)
         {
-            entry.doubt = Some(Doubt::Uncounted);
+            entry.question = Some(Question::Uncounted);
         }
         self.change_money(invoice, Cause::Other, |ledger, invoice| {
             ledger.audit_entry(invoice, &entry);
@@ -611,7 +611,7 @@ impl Ledger {
         // No worker reports the row of a PAID invoice, and an open one is charged what its row says.
         let waits_for_row = changed.phase != Phase::Paid;
         for entry in changed.entries_mut().iter_mut().filter(|it| it.id == *id) {
-            (entry.struck, entry.booked) = (true, waits_for_row);
+            (entry.struck, entry.loss_counted) = (true, waits_for_row);
         }
         let number = changed.strike(id, evidence);
         if let (Some(Decision::Accepted { owed }), Some(_)) = (changed.decision(), number)
@@ -630,8 +630,8 @@ impl Ledger {
     /// payment too many must still be refunded or struck, and a part payment stays a part.
     pub(super) fn accept_payments(&mut self, invoice: &mut Taken) {
         let balance = invoice.balance();
-        let is_part = |it: &Entry| matches!(it.doubt, Some(Doubt::Uncounted | Doubt::Short));
-        let is_early = |it: &Entry| it.doubt == Some(Doubt::OtherDebt) && !it.struck;
+        let is_part = |it: &Entry| matches!(it.question, Some(Question::Uncounted | Question::Short));
+        let is_early = |it: &Entry| it.question == Some(Question::OtherDebt) && !it.struck;
         // A confirmation answers neither question, and would give up the rest.
         if invoice.share_question().is_some() || invoice.entries().iter().any(is_early) {
             return;
@@ -642,7 +642,7 @@ impl Ledger {
             && invoice
                 .entries()
                 .iter()
-                .any(|it| it.doubt == Some(Doubt::Uncounted));
+                .any(|it| it.question == Some(Question::Uncounted));
         if (invoice.charges.len() > 1 && balance.to_refund > 0 && !is_asked)
             || (balance.due > 0 && invoice.entries().iter().any(is_part))
         {
@@ -650,7 +650,7 @@ impl Ledger {
         }
         self.change_money(invoice, Cause::Other, |_, invoice| {
             let changed = invoice.change();
-            changed.end_doubts();
+            changed.end_entry_questions();
             changed.owe_again();
             let Sums { kept, whole, .. } = changed.sums();
             // Without a decision, the invoice still follows its row.

@@ -281,7 +281,7 @@ impl Invoice {
                     } else {
                         sum.due_at
                     };
-                    entries.due = Some((due_at, std::cmp::Reverse(sum.priority), sum.order));
+                    entries.due = Some((due_at, std::cmp::Reverse(sum.priority), sum.sequence));
                 }
             }
             InvoiceStatus::Processing | InvoiceStatus::Charging => {

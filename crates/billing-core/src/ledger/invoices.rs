@@ -41,9 +41,9 @@ impl Ledger {
         submit: &SubmitInvoice,
     ) -> Reply {
         let changed = invoice.change();
-        let known = changed.submission.as_ref().map(|it| (it.due_at, it.order));
-        self.scalars.order_last += u64::from(known.is_none());
-        let (due_at, order) = known.unwrap_or((self.wall_reached(), self.scalars.order_last));
+        let known = changed.submission.as_ref().map(|it| (it.due_at, it.sequence));
+        self.scalars.sequence_last += u64::from(known.is_none());
+        let (due_at, sequence) = known.unwrap_or((self.wall_reached(), self.scalars.sequence_last));
         let (customer, amount, currency) =
             (submit.customer.clone(), submit.amount, submit.currency);
         changed.submission = Some(Submission {
@@ -52,7 +52,7 @@ impl Ledger {
             currency,
             due_at: submit.due_at.unwrap_or(due_at),
             priority: submit.priority,
-            order,
+            sequence,
         });
         // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
         // counts.
@@ -109,7 +109,7 @@ impl Ledger {
         let now = self.scalars.now;
         let is_checked = match invoice.unresolved_attempt() {
             Some(_) => rule!(RequeueWaitsForAttempt),
-            None => !invoice.doubts_only_disputes(),
+            None => !invoice.questions_only_disputes(),
         };
         if is_checked {
             Self::check_not_charged(invoice)?;
@@ -131,9 +131,9 @@ impl Ledger {
         }
         let mut owed = Invoice::clone(invoice);
         owed.owe_again();
-        // Only a dispute can be doubtful here. The row's amount then decides.
+        // Only a dispute can be in question here. The row's amount then decides.
         for entry in owed.extension.entries.iter_mut().flatten() {
-            entry.booked |= entry.doubt.take().is_some();
+            entry.loss_counted |= entry.question.take().is_some();
         }
         if owed.has_entries() && owed.balance().due == 0 {
             return Err(invalid(

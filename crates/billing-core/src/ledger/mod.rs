@@ -149,7 +149,7 @@ struct Scalars {
     /// From the newest stamp; see [`Stamp::wall_jumped_ms`].
     wall_jumped_ms: i64,
     token_last: FencingToken,
-    order_last: u64,
+    sequence_last: u64,
     ticket_last: u64,
     charges_allowed: bool,
     /// No lease is granted before this time.
@@ -248,17 +248,17 @@ impl Ledger {
         let mut reordered: BTreeSet<SessionId> = BTreeSet::new();
         let mut kept: Vec<(usize, SessionId)> = Vec::new();
         for (nth, (_, command)) in batch.iter().enumerate() {
-            match session_order(command) {
-                SessionOrder::KeepAlive(session) if !reordered.contains(&session) => {
+            match session_effect(command) {
+                SessionEffect::KeepAlive(session) if !reordered.contains(&session) => {
                     match self.keep_alive_refused(session) {
                         Some(refused) => results[nth] = Some(Err(refused)),
                         None => kept.push((nth, session)),
                     }
                 }
-                SessionOrder::OpenOrClose(session) => {
+                SessionEffect::OpenOrClose(session) => {
                     reordered.insert(session);
                 }
-                SessionOrder::KeepAlive(_) | SessionOrder::Other => {}
+                SessionEffect::KeepAlive(_) | SessionEffect::Other => {}
             }
         }
         let proposed = match rule!(ElapsedAddedToBase) {
@@ -490,17 +490,17 @@ impl Ledger {
 }
 
 /// How a command affects the order within its batch.
-enum SessionOrder {
+enum SessionEffect {
     KeepAlive(SessionId),
     OpenOrClose(SessionId),
     Other,
 }
 
-fn session_order(command: &Command) -> SessionOrder {
+fn session_effect(command: &Command) -> SessionEffect {
     match command {
-        Command::KeepAlive(keep) => SessionOrder::KeepAlive(keep.session),
-        Command::OpenSession(open) => SessionOrder::OpenOrClose(open.session),
-        Command::CloseSession(close) => SessionOrder::OpenOrClose(close.session),
-        _ => SessionOrder::Other,
+        Command::KeepAlive(keep) => SessionEffect::KeepAlive(keep.session),
+        Command::OpenSession(open) => SessionEffect::OpenOrClose(open.session),
+        Command::CloseSession(close) => SessionEffect::OpenOrClose(close.session),
+        _ => SessionEffect::Other,
     }
 }

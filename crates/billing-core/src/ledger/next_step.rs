@@ -4,7 +4,7 @@
 use super::state::Phase;
 use super::*;
 use crate::debt::{NextStep, NextStepKind};
-use crate::entry::Doubt;
+use crate::entry::Question;
 
 impl Ledger {
     /// None: the invoice needs no decision.
@@ -58,21 +58,21 @@ impl Ledger {
         let is_void = invoice.has_closed_row() && invoice.closing().is_some_and(|it| it.is_void);
         let to_refund = sums.balance.to_refund;
         let mut standing = entries.iter().filter(|entry| !entry.struck);
-        if let Some((entry, doubt)) = standing.find_map(|entry| Some((entry, entry.doubt?))) {
+        if let Some((entry, question)) = standing.find_map(|entry| Some((entry, entry.question?))) {
             let amount = invoice.amount_of(entry);
-            let (kind, amount) = match doubt {
-                Doubt::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
-                Doubt::AboveDebt if invoice.is_given_up() || invoice.extension.row.is_some() => {
+            let (kind, amount) = match question {
+                Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
+                Question::AboveDebt if invoice.is_given_up() || invoice.extension.row.is_some() => {
                     (NextStepKind::ConfirmOrStrike, amount)
                 }
-                Doubt::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
-                Doubt::AboveDebt => (NextStepKind::StateDebt, amount),
-                Doubt::Uncounted if entry.kind.is_money_in() => (NextStepKind::ListPayment, amount),
-                Doubt::Uncounted => (NextStepKind::CheckDispute, amount),
-                Doubt::NotSubmitted
-                | Doubt::OtherSum
-                | Doubt::AttemptNotOpen
-                | Doubt::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
+                Question::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
+                Question::AboveDebt => (NextStepKind::StateDebt, amount),
+                Question::Uncounted if entry.kind.is_money_in() => (NextStepKind::ListPayment, amount),
+                Question::Uncounted => (NextStepKind::CheckDispute, amount),
+                Question::NotSubmitted
+                | Question::OtherSum
+                | Question::AttemptNotOpen
+                | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
             };
             return step(kind, Some(&entry.id), amount, None);
         }

@@ -4,7 +4,7 @@
 use super::state::Phase;
 use super::*;
 use crate::debt::StopReason;
-use crate::entry::{Closing, Decision, Doubt, Entry, EntryKind};
+use crate::entry::{Closing, Decision, Question, Entry, EntryKind};
 use crate::reply::{AttemptState, ReviewReason};
 
 /// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
@@ -52,7 +52,7 @@ impl Invoice {
                 .iter_mut()
                 .filter(|it| !it.kind.is_money_in())
             {
-                entry.booked |= entry.doubt.take().is_some();
+                entry.loss_counted |= entry.question.take().is_some();
             }
         }
     }
@@ -126,14 +126,14 @@ impl Invoice {
         }
     }
 
-    /// Ends the doubts that make no difference, because nothing is due either way.
-    fn end_idle_doubts(&mut self) {
+    /// Ends the questions that make no difference, because nothing is due either way.
+    fn end_idle_entry_questions(&mut self) {
         let (sums, entries) = (self.sums(), self.entries().into_owned());
         let currency = self.submission.as_ref().map(|sum| sum.currency);
-        // A doubt must not end by the help of another doubtful payment.
+        // A question must not end by the help of another payment in question.
         let is_unsure = |it: &&Entry| {
             let has_currency = it.currency.or(currency) == currency;
-            it.doubt.is_some() && it.kind.is_money_in() && !it.struck && has_currency
+            it.question.is_some() && it.kind.is_money_in() && !it.struck && has_currency
         };
         let unsure: u64 = entries
             .iter()
@@ -145,21 +145,21 @@ impl Invoice {
             let amount = self.amount_of(entry);
             let is_refunded = amount > 0 && self.taken_from(&entries, entry).0 == amount;
 
-            let is_idle = match entry.doubt {
-                Some(Doubt::Short) => sums.balance.due == 0,
-                Some(Doubt::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
+            let is_idle = match entry.question {
+                Some(Question::Short) => sums.balance.due == 0,
+                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
                 // We charged 80, and the row asks for 30 again. That is owed only if the bank took 30
                 // back.
-                Some(Doubt::Uncounted) if entry.own && sums.balance.disputed == 0 => {
+                Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
                     sums.balance.due == 0
                 }
                 // If the row counts it, less of the others is to be refunded.
-                Some(Doubt::Uncounted) if is_overpaid => false,
+                Some(Question::Uncounted) if is_overpaid => false,
                 Some(_) => is_refunded && sums.kept >= sums.balance.owed + unsure,
                 None => false,
             };
             if is_idle && currency.is_some() {
-                self.entries_mut()[nth].doubt = None;
+                self.entries_mut()[nth].question = None;
             }
         }
     }
@@ -170,7 +170,7 @@ impl Invoice {
         let sums = self.sums();
         let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
         let entries = self.entries().into_owned();
-        if overpaid == 0 || entries.iter().any(|it| it.doubt.is_some() && !it.struck) {
+        if overpaid == 0 || entries.iter().any(|it| it.question.is_some() && !it.struck) {
             return;
         }
         for (nth, refund) in entries.iter().enumerate() {
@@ -242,7 +242,7 @@ impl Ledger {
         }
         invoice.change().narrow_gap();
         invoice.change().follow_reopened_row();
-        invoice.change().end_idle_doubts();
+        invoice.change().end_idle_entry_questions();
         invoice.change().assign_refunds();
         let balance = invoice.balance();
         let is_outdated = balance.due != due_before

@@ -8,7 +8,7 @@ use super::state::Phase;
 use super::*;
 use crate::command::{RegisterSource, ReportRow, SubmitInvoice};
 use crate::debt::RegisteredSource;
-use crate::entry::{Closing, Decision, Doubt, Entry, EntryKind, Row};
+use crate::entry::{Closing, Decision, Question, Entry, EntryKind, Row};
 
 pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
@@ -114,10 +114,10 @@ impl Ledger {
             let whole_before = changed.sums().whole;
             changed.extension.row = Some(Box::new(row));
             if !report.closed {
-                changed.note_booked_losses(report, has_new_sums, whole_before);
+                changed.note_counted_losses(report, has_new_sums, whole_before);
             }
             let is_short =
-                |it: &Entry| it.doubt == Some(Doubt::Short) && report.counted.contains(&it.id);
+                |it: &Entry| it.question == Some(Question::Short) && report.counted.contains(&it.id);
             if report.closed && !report.void && changed.entries().iter().any(is_short) {
                 // A restore has lost why less was due. The row shows that our payment was the rest.
                 let owed = changed.balance().owed;
@@ -145,22 +145,22 @@ impl Ledger {
 }
 
 impl Entry {
-    /// Begins or ends the doubt whether the row counts this entry.
+    /// Begins or ends the question whether the row counts this entry.
     fn compare_with(&mut self, report: &ReportRow, has_new_amount: bool) {
         match &self.kind {
             EntryKind::Dispute { .. } => {
-                if self.booked || report.closed {
-                    self.doubt = None;
+                if self.loss_counted || report.closed {
+                    self.question = None;
                 }
             }
             EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
-                self.doubt.take_if(|doubt| {
-                    !matches!(doubt, Doubt::OtherSum | Doubt::OtherDebt | Doubt::AboveDebt)
+                self.question.take_if(|question| {
+                    !matches!(question, Question::OtherSum | Question::OtherDebt | Question::AboveDebt)
                 });
             }
             EntryKind::Payment | EntryKind::Transfer => {
                 if (!self.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
-                    self.doubt.get_or_insert(Doubt::Uncounted);
+                    self.question.get_or_insert(Question::Uncounted);
                 }
             }
             EntryKind::CreditNote | EntryKind::Refund { .. } => {}
@@ -208,22 +208,22 @@ impl Invoice {
 
     /// Notes which disputes and struck payments the amount of an open row includes. Any change of the
     /// row says so, except for a part of our own payment: a worker may have failed to book that.
-    fn note_booked_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
+    fn note_counted_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
         let entries = self.entries_mut();
         let own = entries.iter().filter(|it| it.own && !it.struck);
         let own: Vec<_> = own.map(|it| it.id.clone()).collect();
         let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
         let is_listed = |id: &Reference| report.counted.contains(id);
         for entry in entries {
-            entry.booked = match own_payment(entry) {
-                Some(payment) => is_listed(payment) && (entry.booked || is_listed(&entry.id)),
-                None => entry.booked || has_new_sums,
+            entry.loss_counted = match own_payment(entry) {
+                Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
+                None => entry.loss_counted || has_new_sums,
             };
         }
         // The application has booked it by itself.
         if self.sums().whole > whole_before {
             for entry in self.entries_mut() {
-                entry.booked |= own_payment(entry).is_some_and(is_listed);
+                entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
             }
         }
     }
@@ -280,10 +280,10 @@ impl Invoice {
         let mut after = self.clone();
         after.entries_mut();
         after.extension.row = Some(Box::new(row.clone()));
-        let is_unbooked =
+        let is_uncounted =
             |it: &Entry| it.kind.is_money_in() && !it.struck && !after.is_counted(&it.id);
         let balance = after.balance();
-        let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_unbooked);
+        let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_uncounted);
         let asks_for_loss =
             row.closed_by.is_none() && balance.due > 0 && self.has_outside_dispute();
         !(is_overpaid || asks_for_loss)

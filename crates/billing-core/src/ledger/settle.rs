@@ -10,7 +10,7 @@ use super::*;
 use crate::command::{
     Charged, Finality, NotCharged, Outcome, ResolveCharge, Retry, SettleCharge, Verdict,
 };
-use crate::entry::Doubt;
+use crate::entry::Question;
 use crate::reply::{AttemptState, ReviewReason};
 
 /// The gate's schedule for the next attempt. `retry_in`: None for no further attempt.
@@ -436,7 +436,7 @@ impl Ledger {
             evidence: resolve.evidence.clone(),
         };
         let early = invoice.entry(&charged.reference);
-        if let Some(entry) = early.filter(|it| it.doubt == Some(Doubt::OtherDebt) && !it.struck) {
+        if let Some(entry) = early.filter(|it| it.question == Some(Question::OtherDebt) && !it.struck) {
             self.confirm_early_entry(invoice, &entry)?;
             self.append_audit(what, Some(id), FencingToken::NONE, None);
             return invoice.status_reply();

@@ -282,7 +282,7 @@ pub(crate) struct Submission {
     pub due_at: WallTime,
     pub priority: Priority,
     /// Counts submissions in the whole ledger.
-    pub order: u64,
+    pub sequence: u64,
 }
 
 /// The part of the status that does not follow from leases and attempts.

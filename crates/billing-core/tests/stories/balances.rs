@@ -86,7 +86,7 @@ fn a_payment_of_an_unknown_invoice_stays_in_review_when_that_is_submitted() {
          0s  hook records payment pi_a of 80 on inv           => REVIEW
              alarm: inv pi_a: charged although never submitted
          1s  op submits inv of 80                             => submitted
-         1s  entries of inv                                   => payment pi_a 80 at 0s doubtful
+         1s  entries of inv                                   => payment pi_a 80 at 0s in question
          1s  look at inv                                      => REVIEW, charged although never submitted
          2s  op resolves inv/1 charged pi_a                   => PAID
     ");
@@ -132,7 +132,7 @@ fn the_holder_that_reports_another_amount_than_its_attempts_causes_a_review() {
          0s  ana attaches pi_1 to inv with token 1            => attached pi_1
          1s  ana records payment pi_1 of 60 on inv attempt 1 with token 1 => REVIEW
              alarm: inv pi_1: charged with another sum than invoiced
-         1s  entries of inv                                   => payment pi_1 60 at 1s own doubtful
+         1s  entries of inv                                   => payment pi_1 60 at 1s own in question
          2s  op resolves inv/1 charged pi_1                   => PAID
          2s  balance of inv                                   => PAID, owed 60, paid 60
     ",
@@ -195,11 +195,11 @@ fn a_transfer_without_an_amount_pays_the_rest_from_every_status() {
          2s  op submits cancelled of 80                       => submitted
          2s  op cancels cancelled                             => CANCELLED
          2s  op records transfer t3 on cancelled              => PAID
-         3s  hook records payment pi_a of 30 on doubted       => REVIEW
-             alarm: doubted pi_a: charged although never submitted
-         3s  op submits doubted of 80                         => submitted
-         3s  op records transfer t4 on doubted                => PAID
-         3s  entries of doubted                               => payment pi_a 30 at 3s; transfer t4 50 at 3s
+         3s  hook records payment pi_a of 30 on unclear       => REVIEW
+             alarm: unclear pi_a: charged although never submitted
+         3s  op submits unclear of 80                         => submitted
+         3s  op records transfer t4 on unclear                => PAID
+         3s  entries of unclear                               => payment pi_a 30 at 3s; transfer t4 50 at 3s
     ");
 }
 

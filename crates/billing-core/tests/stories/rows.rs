@@ -68,7 +68,7 @@ fn a_part_payment_that_the_row_does_not_list_is_in_review_until_it_does() {
          1s  hook records payment pi_a of 30 on inv           => REVIEW
              alarm: inv pi_a: charged with another sum than invoiced
          2s  db reports inv of 50                             => corrected
-         2s  entries of inv                                   => payment pi_a 30 at 1s doubtful
+         2s  entries of inv                                   => payment pi_a 30 at 1s in question
          3s  db reports inv of 50 counting pi_a               => corrected
          3s  balance of inv                                   => PENDING, owed 80, paid 30, due 50
     ",
@@ -76,7 +76,7 @@ fn a_part_payment_that_the_row_does_not_list_is_in_review_until_it_does() {
 }
 
 #[test]
-fn a_strike_ends_the_doubt_about_a_part_payment() {
+fn a_strike_ends_the_question_about_a_part_payment() {
     check(
         "
         from release 3
@@ -299,7 +299,7 @@ fn only_a_payment_after_the_closing_of_a_row_is_surely_to_be_refunded() {
 }
 
 #[test]
-fn a_requeue_says_that_the_rows_amount_has_booked_a_dispute() {
+fn a_requeue_says_that_the_rows_amount_counts_a_dispute() {
     check("
         from release 3
          0s  db reports inv of 50 remainder counting pi_a     => submitted
@@ -312,7 +312,7 @@ fn a_requeue_says_that_the_rows_amount_has_booked_a_dispute() {
 }
 
 #[test]
-fn two_refunded_payments_do_not_end_the_doubt_about_each_other() {
+fn two_refunded_payments_do_not_end_the_question_about_each_other() {
     check(
         "
         from release 3

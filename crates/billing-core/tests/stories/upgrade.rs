@@ -101,7 +101,7 @@ fn a_payment_that_was_struck_before_the_upgrade_stays_struck() {
 }
 
 #[test]
-fn the_payments_of_an_invoice_that_was_never_submitted_stay_in_doubt() {
+fn the_payments_of_an_invoice_that_was_never_submitted_stay_in_question() {
     check(
         "
         until release 2

@@ -2,7 +2,7 @@
 
 use crate::command::{CancelDebt, CancelInvoice};
 use crate::debt::{Owner, Stated, StopReason};
-use crate::entry::{Decision, Doubt, Entry, EntryKind};
+use crate::entry::{Decision, Question, Entry, EntryKind};
 use crate::ledger::rebalance::ROW_CLOSED;
 use crate::ledger::state::{Charge, Invoice, Phase};
 use crate::reply::ReviewReason;
@@ -38,11 +38,11 @@ impl Invoice {
     pub fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
         let own = terms.is_some() || self.is_object(&charge.reference);
-        let doubt = match self.phase {
-            _ if self.submission.is_none() => Some(Doubt::NotSubmitted),
-            Phase::Review(ReviewReason::NotSubmitted) => Some(Doubt::NotSubmitted),
-            Phase::Review(ReviewReason::OtherSum) => Some(Doubt::OtherSum),
-            Phase::Review(ReviewReason::AttemptNotOpen) => Some(Doubt::AttemptNotOpen),
+        let question = match self.phase {
+            _ if self.submission.is_none() => Some(Question::NotSubmitted),
+            Phase::Review(ReviewReason::NotSubmitted) => Some(Question::NotSubmitted),
+            Phase::Review(ReviewReason::OtherSum) => Some(Question::OtherSum),
+            Phase::Review(ReviewReason::AttemptNotOpen) => Some(Question::AttemptNotOpen),
             Phase::Review(_) | Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => {
                 None
             }
@@ -60,9 +60,9 @@ impl Invoice {
             test: terms.map_or(own && test_object, |terms| !terms.live),
             own,
             struck: false,
-            doubt,
+            question,
             excess: 0,
-            booked: false,
+            loss_counted: false,
         }
     }
 

@@ -111,7 +111,7 @@ impl Books {
                 "the debt is given up"
             );
         }
-        // A row names only what is open, so its sums may differ while a payment is in doubt.
+        // A row names only what is open, so its sums may differ while a payment is in question.
         if view.source.is_some() {
             return;
         }

@@ -227,8 +227,8 @@ impl Shop<'_> {
     }
 
     fn refund(&mut self, nth: usize, most: u64) {
-        // While a payment is in doubt, nobody knows whether there is an excess.
-        let is_known = self.view().entries.iter().all(|it| !it.doubtful);
+        // While a payment is in question, nobody knows whether there is an excess.
+        let is_known = self.view().entries.iter().all(|it| !it.in_question);
         let (id, excess) = (self.id("re"), self.books.excess() * u64::from(is_known));
         let amount = self.amount(self.left_of(nth).min(most));
         if amount == 0 {
@@ -374,7 +374,7 @@ impl Shop<'_> {
                             .view()
                             .entries
                             .iter()
-                            .any(|it| it.doubtful && is_dispute(it))
+                            .any(|it| it.in_question && is_dispute(it))
                         {
                             return;
                         }

@@ -127,7 +127,7 @@ impl Story {
             view.status != InvoiceStatus::Review || view.next_step.is_some(),
             "a review without a next step"
         );
-        let needs_person = balance.to_refund > 0 || view.entries.iter().any(|it| it.doubtful);
+        let needs_person = balance.to_refund > 0 || view.entries.iter().any(|it| it.in_question);
         if needs_person && view.open_attempt.is_none() {
             assert_eq!(view.status, InvoiceStatus::Review, "{balance:?}");
         }

@@ -76,7 +76,7 @@ impl Play {
                 (entry.own, " own"),
                 (entry.test, " test"),
                 (entry.struck, " struck"),
-                (entry.doubtful, " doubtful"),
+                (entry.in_question, " in question"),
                 (entry.counted_by_source, " counted"),
             ];
             seen.extend(marks.iter().filter(|(set, _)| *set).map(|(_, mark)| *mark));
