@@ -246,7 +246,7 @@ impl Ledger {
     /// it. Only once every node understands that.
     pub(super) fn archive_settled(&mut self) {
         let put_back = std::mem::take(&mut self.context.put_back);
-        if self.release < 2 {
+        if !self.has(Addition::Archive) {
             return;
         }
         for _ in 0..ARCHIVED_PER_ENTRY_MAX {

@@ -118,7 +118,7 @@ impl Ledger {
                 self.take_over(invoice, begin)
             }
             // The customer attempt has ended since its gate acquired the lease.
-            None if self.has_balances() && begin.terms.are_for_customer() => {
+            None if self.has(Addition::CustomerAttempts) && begin.terms.are_for_customer() => {
                 Err(Rejection::NoOpenAttempt {
                     invoice: begin.invoice.clone(),
                 })
@@ -233,10 +233,8 @@ impl Ledger {
             extension: Default::default(),
         };
         let submitted = invoice.submission.as_ref().map(|sum| sum.amount);
-        if self.has_balances() {
-            attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
+                    attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
             self.extension.note_mode(&begin.terms);
-        }
         let changed = invoice.change();
         if changed.standing_object().is_some() && changed.payable_object().is_none() {
             // It has succeeded, so the rest needs a new one.

@@ -91,7 +91,7 @@ impl Invoice {
         let second = |time: WallTime| time.0 / 1_000;
         // Providers date payments by the second. Release 3 took that of the closing for a later one.
         let until =
-            |closing: Closing| second(closing.at) + u64::from(self.extension.stated.is_some());
+            |closing: Closing| second(closing.at) + u64::from(!self.is_of_release_3());
         let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.remainder && row.closed_by.is_some())

@@ -260,7 +260,7 @@ impl Ledger {
             (None, Some(_)) => None,
             (None, None) => AmountMinor::new(invoice.rest()).ok(),
         });
-        if self.has_debts()
+        if self.has(Addition::StoredOwners)
             && let Some(owner) = invoice.owner()
         {
             // Today's rules apply to a record of an earlier release too.
@@ -637,7 +637,7 @@ impl Ledger {
             return;
         }
         // A paid row may list our 30 and 50 under other references. Only the operator can know.
-        let is_asked = invoice.extension.stated.is_some()
+        let is_asked = !invoice.is_of_release_3()
             && invoice.has_closed_row()
             && invoice
                 .entries()

@@ -221,8 +221,8 @@ impl Invoice {
             && entries + counted <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
-// A dispute of a shared payment changes all of its invoices.
-&& self.extension.sharing.is_none()
+            // A dispute of a shared payment changes all of its invoices.
+            && self.extension.sharing.is_none()
     }
 
     fn lane(&self) -> Lane {

@@ -61,6 +61,7 @@ use audit::{AuditRecord, RecordFields, What};
 use audit_log::AuditLog;
 use hashes::Stale;
 use index::{Index, is_listed};
+use legacy::Addition;
 use state::{EndedSession, IndexEntries, Invoice, Request, Session};
 use taken::Taken;
 
@@ -443,7 +444,7 @@ impl Ledger {
             key: key.as_ref(),
         };
         let dropped = self.audit.push(&facts, self.config.audit_records_max);
-        if self.release >= 2 {
+        if self.has(Addition::Archive) {
             self.context.archived_audit.extend(dropped);
         }
     }

@@ -8,7 +8,6 @@ use crate::command::{
     AllowCharges, Bootstrap, BootstrapWithin, FinishUpgrade, ForceRelease, PauseProvider, Restore,
 };
 use crate::rejection::Bound;
-use crate::release::BALANCES;
 
 /// Later than any cluster time: a restored ledger waits for the command `Restore`.
 const GRANTS_NEVER: ClusterTime = FOREVER;
@@ -35,7 +34,7 @@ impl Ledger {
             // A new cluster finishes the upgrade before its bootstrap. So no client of a new cluster
             // meets the first release's rules.
             Command::Tick | Command::FinishUpgrade(_) | Command::StartRelease(_) => true,
-            _ if command.min_release() > self.release.max(BALANCES - 1) => {
+            _ if self.is_too_new(command) => {
                 return Err(invalid(
                     "release",
                     "in use on every node: finish the upgrade",
@@ -183,13 +182,6 @@ impl Ledger {
     /// A new cluster was not upgraded, so its audit log says nothing about it.
     pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
         if finish.release > self.release {
-            if finish.release >= BALANCES && !self.has_balances() {
-                // The newest invoices are in memory, so they show the ledger's mode.
-                let attempts = self.invoices.values().flat_map(|invoice| &invoice.attempts);
-                for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
-                    self.extension.note_mode(terms);
-                }
-            }
             self.release = finish.release;
             self.archive.totals.kept = finish.settled_kept;
             let audit_kept = finish.audit_kept as usize;

@@ -189,7 +189,7 @@ impl Invoice {
     /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
     fn is_paid_by_row(&self) -> bool {
         let is_ours = |it: &Entry| it.own && !it.struck && self.is_counted(&it.id);
-        self.extension.stated.is_some()
+        !self.is_of_release_3()
             && self.closed_by().is_some()
             && self.closing().is_some_and(|closing| !closing.is_void)
             && self.entries().iter().any(is_ours)
@@ -218,7 +218,7 @@ impl Invoice {
 impl Ledger {
     /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
     pub(super) fn close_object(&self, invoice: &mut Taken) {
-        if self.has_balances()
+        if self.has(Addition::ClosingObjects)
             && rule!(ClosedInvoiceClosesObject)
             && let Some(object) = invoice.payable_object()
         {

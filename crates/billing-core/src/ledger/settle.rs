@@ -216,7 +216,7 @@ impl Ledger {
     fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
         invoice.has_withdrawn_attempt()
             && !invoice.has_customer_attempt()
-            && self.has_debts()
+            && self.has(Addition::LateDeclines)
             && rule!(WithdrawnDeclineCounts)
     }
 

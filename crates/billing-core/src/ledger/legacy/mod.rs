@@ -1,8 +1,8 @@
 //! The rules of releases 1 to 3, where they differ from today's. Nodes replay old log entries with
 //! them, and use them until an upgrade is finished. Never change their effect.
 //!
-//! All other rules are shared. Their newer parts depend on fields that only release 4 sets, or on
-//! one of the two predicates here.
+//! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
+//! rule, that step is an [`Addition`].
 
 mod records;
 mod release_2;
@@ -11,24 +11,55 @@ mod release_3;
 use super::*;
 use crate::release::BALANCES;
 
+/// A step of a shared rule that an earlier release does not take.
+#[derive(Clone, Copy)]
+pub(super) enum Addition {
+    Archive,
+    ClosingObjects,
+    CustomerAttempts,
+    LateDeclines,
+    StoredOwners,
+}
+
 impl Ledger {
     pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        let result = match self.has_balances() {
+        let had_balances = self.release >= BALANCES;
+        let result = match had_balances {
             true => self.run_release_3(command),
             false => self.run_release_2(command),
         };
+        if !had_balances {
+            self.derive_mode();
+        }
         // In these releases, a payment concerns one invoice.
         self.context.money_in.clear();
         result
     }
 
-    /// Whether every node has the rules of balances.
-    pub(super) fn has_balances(&self) -> bool {
-        self.release >= BALANCES
+    /// Releases 1 and 2 store no mode. At the upgrade the newest invoices, which are in memory,
+    /// show it.
+    fn derive_mode(&mut self) {
+        self.extension = LedgerExtension::default();
+        if self.release >= BALANCES {
+            let attempts = self.invoices.values().flat_map(|invoice| &invoice.attempts);
+            for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
+                self.extension.note_mode(terms);
+            }
+        }
     }
 
-    /// Whether every node has the rules of debts.
-    pub(super) fn has_debts(&self) -> bool {
-        self.release >= DEBTS
+    /// Whether every node takes this step.
+    pub(super) fn has(&self, addition: Addition) -> bool {
+        let since = match addition {
+            Addition::Archive => 2,
+            Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
+            Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+        };
+        self.release >= since
+    }
+
+    /// Whether the command must wait for the end of an upgrade. Release 2 had no such check.
+    pub(super) fn is_too_new(&self, command: &Command) -> bool {
+        command.min_release() > self.release.max(BALANCES - 1)
     }
 }

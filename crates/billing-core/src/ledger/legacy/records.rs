@@ -20,6 +20,12 @@ impl From<&CancelInvoice> for CancelDebt {
 }
 
 impl Invoice {
+    /// Whether no statement or payment has reached the record since the upgrade to release 4. Until
+    /// then its closed row is judged as in release 3.
+    pub fn is_of_release_3(&self) -> bool {
+        self.extension.stated.is_none()
+    }
+
     /// The statement of a record that stores no owner.
     pub fn stated_by_release_3(&self) -> Option<Stated> {
         let owner = match (&self.extension.row, &self.extension.order) {
