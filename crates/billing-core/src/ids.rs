@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::limits::*;
 
@@ -52,6 +53,16 @@ fn is_invoice_id(text: &str) -> bool {
     is_word(text) || (is_readable(text) && text.trim() == text && !text.contains(is_invisible))
 }
 
+/// "é" is one character or two, and a space may be a no-break space. Two spellings of "Café 17" for
+/// 80 would take 160. Unicode's tables grow, so only requests are checked, and no stored value.
+fn check_spelling(text: &str) -> Result<(), OutOfBounds> {
+    if text.is_ascii() || InvoiceId::respell(text) == text {
+        return Ok(());
+    }
+    let bound = "in Unicode's composed form (NFC), with plain spaces";
+    Err(OutOfBounds::new("invoice_id", bound))
+}
+
 fn is_ledger_id(text: &str) -> bool {
     // No dot, because a dot separates the parts of an idempotency key.
     text.bytes()
@@ -75,7 +86,7 @@ impl<T> Visitor<'_> for Text<T> {
 }
 
 macro_rules! text_id {
-    ($(#[$doc:meta])* $name:ident, $field:literal, $max:expr, $allowed:path, $bound:literal) => {
+    ($(#[$doc:meta])* $name:ident, $field:literal, $max:expr, $allowed:path, $bound:literal $(, $check:path)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(Arc<str>);
@@ -85,6 +96,7 @@ macro_rules! text_id {
                 if text.is_empty() || text.len() > $max || !$allowed(text) {
                     return Err(OutOfBounds::new($field, $bound));
                 }
+                $($check(text)?;)?
                 Ok(Self(Arc::from(text)))
             }
 
@@ -129,7 +141,8 @@ macro_rules! text_id {
 
 text_id!(
     /// Identifies an invoice. Chosen by the caller, and compared byte for byte.
-    InvoiceId, "invoice_id", TEXT_BYTES_MAX, is_invoice_id, "1..=128 bytes of visible text without a space at either end"
+    InvoiceId, "invoice_id", TEXT_BYTES_MAX, is_invoice_id, "1..=128 bytes of visible text without a space at either end",
+    check_spelling
 );
 text_id!(
     CustomerId,
@@ -197,6 +210,14 @@ text_id!(
 );
 
 impl InvoiceId {
+    /// The spelling of this text that [`InvoiceId::new`] accepts. For an id that cannot be refused,
+    /// such as the one in a shop's payment.
+    #[must_use]
+    pub fn respell(text: &str) -> String {
+        let is_odd_space = |it: char| it.is_whitespace() && !it.is_control();
+        text.replace(is_odd_space, " ").nfc().collect()
+    }
+
     /// The first release whose nodes and workers can read this id and its idempotency keys.
     #[must_use]
     pub fn min_release(&self) -> u32 {
@@ -582,7 +603,9 @@ impl IdempotencyKey {
             Some(number) => (number, from_base64(invoice).ok_or_else(out)?.into(), true),
             None => (number, Cow::Borrowed(invoice), false),
         };
-        if encoded == is_word(&invoice) {
+        // Log entries contain keys, so the spelling of the id is not checked.
+        let is_id = (1..=TEXT_BYTES_MAX).contains(&invoice.len()) && is_invoice_id(&invoice);
+        if !is_id || encoded == is_word(&invoice) {
             return Err(out());
         }
         // Each key has one spelling: "+1" and "01" would parse as numbers, but were never issued.
@@ -596,7 +619,7 @@ impl IdempotencyKey {
                 .ok()
                 .and_then(|n| AttemptNumber::new(n).ok())
                 .ok_or_else(out)?,
-            invoice: InvoiceId::new(&invoice).map_err(|_| out())?,
+            invoice: InvoiceId(Arc::from(&*invoice)),
         })
     }
 }
@@ -674,6 +697,19 @@ mod tests {
         assert!(new(min).is_ok() && new(max).is_ok());
         assert!(min == 0 || new(min - 1).is_err());
         assert!(new(max + 1).is_err());
+    }
+
+    #[test]
+    fn a_request_has_one_spelling_of_an_id_and_a_stored_key_any() {
+        for (other, accepted) in [
+            ("Cafe\u{301} 17", "Caf\u{e9} 17"),
+            ("Nº\u{a0}17", "Nº 17"),
+            ("\u{212a}-17", "K-17"), // The Kelvin sign.
+        ] {
+            assert!(InvoiceId::new(other).is_err() && InvoiceId::new(accepted).is_ok());
+            assert_eq!(InvoiceId::respell(other), accepted);
+            assert!(IdempotencyKey::parse(&format!("L.1u.{}", to_base64(other))).is_ok());
+        }
     }
 
     #[test]
