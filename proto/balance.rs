@@ -225,6 +225,7 @@ pub fn invoice_ids(request: &v1::GetBalancesRequest) -> Result<Vec<InvoiceId>, O
 #[must_use]
 pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
     let sums = &view.balance;
+    let former_payers = view.extension.former_payers.iter().flatten();
     v1::InvoiceBalance {
         balance: Some(v1::Balance {
             owed_minor: sum_to_wire(sums.owed),
@@ -245,6 +246,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         order: view.order.as_ref().map(v1::Order::from),
         customer_attempt: view.customer_wait_ms.is_some(),
         customer_wait_ms: view.customer_wait_ms.unwrap_or(0),
+        attempt_was_pending: view.attempt_extension.was_pending.is_some(),
         debit_running: view.attempt_extension.debit_running.is_some(),
         owner: owner_to_wire(view.stated.map(|it| it.owner)).into(),
         revision: view.stated.map_or(0, |it| it.revision),
@@ -259,6 +261,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         stop_reason: stop_reason_to_wire(view.stop_reason).into(),
         row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
         next_step: view.next_step.as_ref().map(Into::into),
+        former_payers: former_payers.map(Into::into).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
 }
@@ -308,7 +311,7 @@ macro_rules! status_responses {
 
 status_responses! {
     RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
-    SplitPaymentResponse
+    SplitPaymentResponse RetryWithDefaultMethodResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {

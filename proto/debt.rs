@@ -3,9 +3,9 @@
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
-    Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, HoldInvoice, InvoiceId,
-    NextStep, NextStepKind, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
-    RegisteredSource, SourceId, SplitPayment, StateDebt, StopReason,
+    Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, FormerPayer, HoldInvoice,
+    InvoiceId, NextStep, NextStepKind, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
+    RegisteredSource, RetryInvoice, SourceId, SplitPayment, StateDebt, StopReason,
 };
 
 use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
@@ -30,6 +30,7 @@ impl v1::Awaited {
         Self {
             owner: owner.into(),
             customer_id: customer_id.to_owned(),
+            provider_customer_id: String::new(),
         }
     }
 }
@@ -123,6 +124,7 @@ fn awaited(awaited: &v1::Awaited) -> Result<Awaited, OutOfBounds> {
     Ok(Awaited {
         owner: owner(awaited.owner)?,
         customer: value_or_none(&awaited.customer_id, CustomerId::new)?,
+        provider_customer: value_or_none(&awaited.provider_customer_id, CustomerId::new)?,
     })
 }
 
@@ -202,6 +204,13 @@ impl TryFrom<v1::SplitPaymentRequest> for SplitPayment {
     }
 }
 
+impl TryFrom<v1::RetryWithDefaultMethodRequest> for RetryInvoice {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RetryWithDefaultMethodRequest) -> Result<RetryInvoice, OutOfBounds> {
+        (&request.retry.ok_or(OutOfBounds::new("retry", "set"))?).try_into()
+    }
+}
+
 impl TryFrom<v1::RegisterSourceRequest> for RegisterSource {
     type Error = OutOfBounds;
     fn try_from(request: v1::RegisterSourceRequest) -> Result<RegisterSource, OutOfBounds> {
@@ -232,7 +241,19 @@ impl From<&RegisteredSource> for v1::RegisteredSource {
 impl From<&Awaited> for v1::Awaited {
     fn from(awaited: &Awaited) -> Self {
         let customer = text_or_empty(awaited.customer.as_ref());
-        Self::new(owner_to_wire(awaited.owner), &customer)
+        Self {
+            provider_customer_id: text_or_empty(awaited.provider_customer.as_ref()),
+            ..Self::new(owner_to_wire(awaited.owner), &customer)
+        }
+    }
+}
+
+impl From<&FormerPayer> for v1::FormerPayer {
+    fn from(payer: &FormerPayer) -> Self {
+        Self {
+            customer_id: payer.customer.to_string(),
+            owner: owner_to_wire(Some(payer.owner)).into(),
+        }
     }
 }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use billing_core::{
-    AttemptNumber, InvoiceId, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
-    PaymentDetails, RequestCharge,
+    AttemptNumber, Command, InvoiceId, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
+    PaymentDetails, RequestAmount, RequestCharge,
 };
 
-use crate::convert::{text_or_empty, value_or_none};
+use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
 use crate::v1;
 
 impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
@@ -26,6 +26,26 @@ impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
             details: value_or_none(&request.details, PaymentDetails::new)?,
             after_attempt: after_attempt.transpose()?,
         })
+    }
+}
+
+/// The oldest command that holds all fields of the request.
+impl TryFrom<v1::RequestChargeRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RequestChargeRequest) -> Result<Command, OutOfBounds> {
+        let (only, field) = (request.only_amount_minor, "only_amount_minor");
+        let request = RequestCharge::try_from(request)?;
+        if only == 0 {
+            return Ok(Command::RequestCharge(Box::new(request)));
+        }
+        if !request.caller_retries {
+            return Err(OutOfBounds::new(field, "0 without caller_retries"));
+        }
+        let amount = amount_from_wire(only).map_err(in_field(field))?;
+        Ok(Command::RequestAmount(Box::new(RequestAmount {
+            request,
+            amount,
+        })))
     }
 }
 

@@ -17,6 +17,7 @@ crate::unary::unary! {
         HoldInvoice(HoldInvoiceRequest) -> HoldInvoiceResponse,
         SplitPayment(SplitPaymentRequest) -> SplitPaymentResponse,
         RegisterSource(RegisterSourceRequest) -> RegisterSourceResponse,
+        RetryWithDefaultMethod(RetryWithDefaultMethodRequest) -> RetryWithDefaultMethodResponse,
     }
 }
 
@@ -85,6 +86,22 @@ impl Client {
         let response = if_known(self.change(request).await)?;
         Ok(response
             .ok_or_else(|| needs_upgrade("SplitPayment"))?
+            .status())
+    }
+
+    /// As [`Client::retry_invoice`], but workers charge the customer's default payment method
+    /// instead of the one that the application has named.
+    pub async fn retry_with_default_method(
+        &self,
+        invoice_id: &str,
+        reason: &str,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        let mut request = v1::RetryWithDefaultMethodRequest::default();
+        let retry = request.retry.get_or_insert_default();
+        (retry.invoice_id, retry.reason) = (invoice_id.to_owned(), reason.to_owned());
+        let response = if_known(self.change(request).await)?;
+        Ok(response
+            .ok_or_else(|| needs_upgrade("RetryWithDefaultMethod"))?
             .status())
     }
 

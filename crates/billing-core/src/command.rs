@@ -21,7 +21,7 @@ pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayme
 pub use facts::{NamesSessions, Sender, Work};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
-    RequestCharge,
+    RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
@@ -87,6 +87,9 @@ pub enum Command {
     HoldInvoice(HoldInvoice),
     SplitPayment(SplitPayment),
     RegisterSource(RegisterSource),
+    /// Also replaces the order's payment method by the customer's default.
+    RetryWithDefaultMethod(RetryInvoice),
+    RequestAmount(Box<RequestAmount>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -26,11 +26,21 @@ pub struct Stated {
     pub has_due_date: Option<bool>,
 }
 
+/// A customer whom an earlier statement of the debt has named.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerPayer {
+    pub customer: CustomerId,
+    /// Of that statement. Only an application names customers by the provider's ids.
+    pub owner: Owner,
+}
+
 /// The statement that the entries of an unknown id wait for. None: any value fits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Awaited {
     pub owner: Option<Owner>,
     pub customer: Option<CustomerId>,
+    /// The provider's id of `customer`. The statement may name either.
+    pub provider_customer: Option<CustomerId>,
 }
 
 /// Why a worker has cancelled or postponed an invoice.

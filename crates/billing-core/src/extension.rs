@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::debt::{Awaited, RegisteredSource, Sharing, Stated, StopReason};
+use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::{Decision, Entry, Row};
 use crate::ids::{AmountMinor, ObjectId, RetryInMs};
 use crate::order::{BeforeCustomer, EarlyAttempts, Order};
@@ -98,6 +98,11 @@ extension! {
         gap: AmountMinor = 10, since 4;
         sharing: Box<Sharing> = 11, since 4;
         early_attempts: EarlyAttempts = 12, since 4;
+        former_payers: Vec<FormerPayer> = 13, since 4;
+        /// The newest request is for exactly this amount.
+        only_amount: AmountMinor = 14, since 4;
+        /// The only statement was a charge call, which may name an unknown customer.
+        stated_by_request: () = 15, since 4;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -116,6 +121,8 @@ extension! {
         debit_running: () = 3, since 3;
         /// A withdrawn attempt was declined: the wait after its end, or None for no further attempt.
         wait_after_decline: Option<RetryInMs> = 4, since 4;
+        /// The provider has reported that the payment is running.
+        was_pending: () = 5, since 4;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }

@@ -6,6 +6,7 @@ mod cow;
 mod digest;
 mod key_set;
 mod recent;
+mod refusal;
 mod table;
 
 pub mod command;
@@ -28,7 +29,9 @@ mod status;
 
 pub use command::*;
 pub use currency::Currency;
-pub use debt::{Awaited, NextStep, NextStepKind, Owner, RegisteredSource, Stated, StopReason};
+pub use debt::{
+    Awaited, FormerPayer, NextStep, NextStepKind, Owner, RegisteredSource, Stated, StopReason,
+};
 pub use entry::{Balance, EntryKind, EntryView};
 pub use ids::*;
 pub use ledger::audit::{
@@ -40,5 +43,6 @@ pub use ledger::{
 };
 pub use money::Money;
 pub use order::OrderView;
+pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;

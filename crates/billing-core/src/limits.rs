@@ -65,6 +65,8 @@ pub const DEBIT_REPEATS_MAX: usize = 2;
 pub const LISTED_ASKED_MAX: usize = 250;
 /// Other invoices that one report of a payment lists. A repeat can list more.
 pub const LISTED_INVOICES_MAX: usize = 16;
+/// Former payers of one invoice. Each costs a request before a charge. A further one is refused.
+pub const FORMER_PAYERS_MAX: usize = 8;
 /// Names of sources that are tied to a table.
 pub const SOURCES_MAX: usize = 256;
 /// Declined payment methods of an order. The oldest one that no bank has declined is forgotten.

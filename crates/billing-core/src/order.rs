@@ -13,6 +13,7 @@ pub struct Order {
     pub account: ProviderAccount,
     /// Of the newest request that got an attempt.
     pub method: MethodId,
+    /// Retries charge the customer's default of their day instead of `method`.
     pub is_default: bool,
     pub caller_retries: bool,
     /// Of the first request that got an object. Removed when the invoice is PAID or CANCELLED.

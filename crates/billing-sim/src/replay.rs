@@ -244,7 +244,9 @@ impl Replay {
                     attempt.withdrawn = true;
                 }
             }
-            What::Requeued { .. } | What::ChargeRequested => invoice.closed = false,
+            What::Requeued { .. } | What::ChargeRequested | What::DebtTakenBack => {
+                invoice.closed = false;
+            }
             What::CustomerAttemptOpened => (invoice.attempt, invoice.closed) = (begun, false),
             What::LookedUpNone { counts: false }
             | What::Pending { .. }
@@ -266,6 +268,7 @@ impl Replay {
             | What::EntryRecorded { .. }
             | What::PaymentSplit { .. }
             | What::SourceRegistered { .. }
+            | What::DefaultMethodChosen
             | What::RowChanged { .. } => {}
         }
     }

@@ -35,6 +35,7 @@ impl Command {
                 Self::WithdrawInvoice(it.cancel).in_release(release)?
             }
             Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
+            Self::RequestAmount(it) => Self::RequestCharge(Box::new(it.request)),
             // They refuse an early transfer, and put an early payment into REVIEW.
             Self::RecordMoney(it) if it.other_invoices.is_empty() => {
                 Self::RecordEntry(Box::new(it.record)).in_release(release)?

@@ -15,6 +15,16 @@ pub const ORDER_FINGERPRINT_PREFIX: &[u8] = b"order:";
 /// The fingerprint of every customer attempt.
 pub const CUSTOMER_FINGERPRINT: &[u8] = b"customer";
 
+/// The code of an attempt whose customer the provider does not know.
+pub const UNKNOWN_CUSTOMER: &str = "unknown_customer";
+
+/// A request that gets an attempt only while exactly this amount is due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestAmount {
+    pub request: RequestCharge,
+    pub amount: AmountMinor,
+}
+
 /// Submits an invoice, or compares it with the recorded one, and asks for one attempt with this
 /// payment method. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

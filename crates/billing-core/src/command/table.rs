@@ -217,4 +217,12 @@ command_table! {
         release: 4, work: Ongoing, calls: ["RegisterSource" => NamedGate],
         token: NONE, reads: (), sessions: (),
     }
+    RetryWithDefaultMethod(it) {
+        release: 4, work: Ongoing, calls: ["RetryWithDefaultMethod" => Operator],
+        token: NONE, reads: it.invoice, sessions: (),
+    }
+    RequestAmount(it) {
+        release: 4, work: New, calls: [],
+        token: NONE, reads: it.request.submit.invoice, sessions: (),
+    }
 }

@@ -233,8 +233,8 @@ impl Ledger {
             extension: Default::default(),
         };
         let submitted = invoice.submission.as_ref().map(|sum| sum.amount);
-                    attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
-            self.extension.note_mode(&begin.terms);
+        attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
+        self.extension.note_mode(&begin.terms);
         let changed = invoice.change();
         if changed.standing_object().is_some() && changed.payable_object().is_none() {
             // It has succeeded, so the rest needs a new one.

@@ -309,6 +309,10 @@ pub enum What {
         source: SourceId,
         identity: Reference,
     },
+    /// Retries charge the customer's default method, and no longer the one of the order.
+    DefaultMethodChosen,
+    /// The provider does not know the customer of the call that stated the debt.
+    DebtTakenBack,
 }
 
 impl What {
@@ -361,6 +365,8 @@ impl What {
             | Self::RowChanged { .. }
             | Self::AttemptOutdated
             | Self::ChargeRequested
+            | Self::DefaultMethodChosen
+            | Self::DebtTakenBack
             | Self::PaymentSplit { .. }
             | Self::SourceRegistered { .. }
             | Self::CustomerAttemptOpened => None,
@@ -420,6 +426,8 @@ impl What {
             Self::CustomerAttemptOpened => "customer attempt opened",
             Self::PaymentSplit { .. } => "payment split",
             Self::SourceRegistered { .. } => "source registered",
+            Self::DefaultMethodChosen => "default method chosen",
+            Self::DebtTakenBack => "debt taken back",
         }
     }
 
@@ -554,6 +562,8 @@ impl What {
             | Self::Failed
             | Self::AttemptOutdated
             | Self::ChargeRequested
+            | Self::DefaultMethodChosen
+            | Self::DebtTakenBack
             | Self::CustomerAttemptOpened => String::new(),
         }
     }

@@ -7,13 +7,18 @@ use super::state::Phase;
 use super::*;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};
-use crate::entry::{Question, Entry, EntryKind};
+use crate::entry::{Entry, EntryKind, Question};
 
 impl Awaited {
     fn fits(&self, other: &Self) -> bool {
-        let customers = self.customer.as_ref().zip(other.customer.as_ref());
-        self.owner.zip(other.owner).is_none_or(|(a, b)| a == b)
-            && customers.is_none_or(|(a, b)| a == b)
+        let has_customer = self.customer.is_none()
+            || other.customer.is_none()
+            || self.ids().any(|id| other.ids().any(|it| it == id));
+        self.owner.zip(other.owner).is_none_or(|(a, b)| a == b) && has_customer
+    }
+
+    fn ids(&self) -> impl Iterator<Item = &CustomerId> {
+        self.customer.iter().chain(&self.provider_customer)
     }
 }
 
@@ -149,7 +154,12 @@ impl Invoice {
         if self.submission.is_none() {
             let known = self.extension.awaited.get_or_insert_default();
             known.owner = known.owner.or(awaited.owner);
-            known.customer = known.customer.take().or_else(|| awaited.customer.clone());
+            if known.customer.is_none() {
+                known.customer.clone_from(&awaited.customer);
+                known
+                    .provider_customer
+                    .clone_from(&awaited.provider_customer);
+            }
         }
     }
 
@@ -171,7 +181,11 @@ impl Invoice {
             return;
         };
         let (owner, customer) = (self.owner(), Some(sum.customer));
-        let is_expected = awaited.fits(&Awaited { owner, customer });
+        let is_expected = awaited.fits(&Awaited {
+            owner,
+            customer,
+            provider_customer: None,
+        });
         // A row's amount may count a credit note already.
         let takes_credit =
             owner != Some(Owner::Source) && self.balance().credited <= sum.amount.get();
@@ -218,7 +232,9 @@ impl Invoice {
     /// The owner has repeated the debt on purpose, so an excess is to be refunded.
     pub(super) fn confirm_debt(&mut self) {
         for entry in self.entries_mut() {
-            entry.question.take_if(|question| *question == Question::AboveDebt);
+            entry
+                .question
+                .take_if(|question| *question == Question::AboveDebt);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::state::{Attempt, Invoice, ProviderObject};
-use crate::entry::{Balance, Closing, Decision, Question, Entry, EntryKind, EntryView};
+use crate::entry::{Balance, Closing, Decision, Entry, EntryKind, EntryView, Question};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::reply::{AttemptState, ReviewReason};
 use crate::rule;
@@ -87,16 +87,21 @@ impl Invoice {
 
     /// Whether the row may have taken this payment just before it was closed, or before its first
     /// report. No amount that the ledger has seen would show that.
+    ///
+    /// A row of 80 is paid by 50 and by a debit of 30 that is dated later. Only a void row proves by
+    /// the date that the 30 were not owed.
     fn may_have_closed_with(&self, payment: &Entry) -> bool {
         let second = |time: WallTime| time.0 / 1_000;
         // Providers date payments by the second. Release 3 took that of the closing for a later one.
-        let until =
-            |closing: Closing| second(closing.at) + u64::from(!self.is_of_release_3());
+        let until = |closing: Closing| second(closing.at) + u64::from(!self.is_of_release_3());
         let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
+        let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.remainder && row.closed_by.is_some())
             && !payment.own
-            && self.closing().is_some_and(is_before)
+            && self
+                .closing()
+                .is_some_and(|it| is_before(it) || is_paid(it))
             && rule!(NoRefundByGuess)
     }
 
@@ -196,7 +201,10 @@ impl Invoice {
                     true => perhaps_closed_with += paid,
                     false => perhaps_owed += paid,
                 }
-            } else if matches!(entry.question, Some(Question::OtherDebt | Question::AboveDebt)) {
+            } else if matches!(
+                entry.question,
+                Some(Question::OtherDebt | Question::AboveDebt)
+            ) {
                 is_debt_unsure = true;
             } else if !is_given_up && self.is_counted(&entry.id) {
                 // `counted` lacks this part, and it must not be refunded twice.
@@ -246,9 +254,9 @@ impl Invoice {
             _ if overpaid && self.charges.len() > 1 => Some(ReviewReason::SecondCharge),
             Some(Question::NotSubmitted | Question::OtherDebt) => Some(ReviewReason::NotSubmitted),
             Some(Question::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
-            Some(Question::OtherSum | Question::Uncounted | Question::Short | Question::AboveDebt) => {
-                Some(ReviewReason::OtherSum)
-            }
+            Some(
+                Question::OtherSum | Question::Uncounted | Question::Short | Question::AboveDebt,
+            ) => Some(ReviewReason::OtherSum),
             None => (overpaid || self.share_question().is_some()).then_some(ReviewReason::OtherSum),
         }
     }
@@ -256,7 +264,9 @@ impl Invoice {
     /// Whether all that is unclear is if the row's amount counts a dispute.
     pub fn questions_only_disputes(&self) -> bool {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
-        let mut in_question = entries.iter().filter(|it| it.question.is_some() && !it.struck);
+        let mut in_question = entries
+            .iter()
+            .filter(|it| it.question.is_some() && !it.struck);
         in_question.clone().next().is_some()
             && in_question.all(|it| it.kind.payment().is_some())
             && self.share_question().is_none()

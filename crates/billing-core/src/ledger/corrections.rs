@@ -32,9 +32,7 @@ impl Ledger {
         };
         self.append_audit(what, Some(id), postpone.token, None);
         self.end_lease_by_command(invoice);
-        if invoice.is_requested() && invoice.change().answer_order() {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
-        }
+        self.end_request(invoice);
         invoice.status_reply()
     }
 
@@ -168,6 +166,8 @@ impl Ledger {
         if terms.is_none() || !unpaid || invoice.standing_object().is_none() {
             return Ok(None);
         }
+        let mut extension = last.map(|it| it.extension.clone()).unwrap_or_default();
+        extension.was_pending = None;
         Ok(Some(Attempt {
             number: invoice.next_number()?,
             state: AttemptState::Withdrawn,
@@ -179,7 +179,7 @@ impl Ledger {
             not_after_wall: self.wall_reached(),
             decline: None,
             proof: None,
-            extension: last.map(|it| it.extension.clone()).unwrap_or_default(),
+            extension,
         }))
     }
 

@@ -6,7 +6,7 @@ use super::rebalance::Cause;
 use super::state::{Phase, Submission};
 use super::*;
 use crate::command::{StateDebt, SubmitInvoice};
-use crate::debt::{Owner, Stated};
+use crate::debt::{FormerPayer, Owner, Stated};
 use crate::entry::Question;
 
 /// Refusals of an amount or a currency. They say nothing about the payment method.
@@ -66,6 +66,7 @@ impl Ledger {
                 revision: debt.replaces_revision.saturating_add(1),
                 has_due_date: Some(submit.due_at.is_some()),
             });
+            self.context.stated.push(invoice.id.clone());
             return Ok(self.store_submission(invoice, submit));
         };
         invoice.check_owner(debt.owner)?;
@@ -83,6 +84,12 @@ impl Ledger {
             Ok(()) => {}
         }
         let before = known.clone();
+        if before.customer != submit.customer {
+            let former = invoice.former_payers_after(&submit.customer)?;
+            invoice.change().extension.former_payers = Some(former);
+        }
+        self.context.stated.push(invoice.id.clone());
+        invoice.change().extension.stated_by_request = None;
         let mut submit = submit.clone();
         if !is_free {
             submit.priority = before.priority;
@@ -148,9 +155,7 @@ impl Ledger {
     fn correct_late(&mut self, invoice: &mut Taken, before: &Submission, submit: &SubmitInvoice) {
         let now = self.scalars.now;
         // A call that has asked for 80 must not get a charge of 85.
-        if invoice.is_requested() && invoice.change().answer_order() {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
-        }
+        self.end_request(invoice);
         self.change_money(invoice, Cause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
             invoice.change().extension.decision = None;
@@ -248,12 +253,30 @@ impl Invoice {
         }
     }
 
+    /// Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must find her payment
+    /// before it charges Ben, so the ledger forgets no payer.
+    fn former_payers_after(&self, next: &CustomerId) -> Result<Vec<FormerPayer>, Rejection> {
+        let mut former = self.extension.former_payers.clone().unwrap_or_default();
+        former.retain(|it| it.customer != *next);
+        if former.len() >= FORMER_PAYERS_MAX {
+            return Err(invalid(
+                "customer_id",
+                "a former payer: this invoice has had too many",
+            ));
+        }
+        if let (Some(sum), Some(owner)) = (&self.submission, self.owner()) {
+            let customer = sum.customer.clone();
+            former.push(FormerPayer { customer, owner });
+        }
+        Ok(former)
+    }
+
     /// Whether it has no attempt, entry or order.
     pub(super) fn is_untouched(&self) -> bool {
         self.number_last == 0 && !self.has_entries() && self.extension.order.is_none()
     }
 
-    fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Paid | Phase::Cancelled)
     }
 

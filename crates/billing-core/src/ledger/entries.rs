@@ -6,7 +6,7 @@ use super::rebalance::Cause;
 use super::state::{Charge, Phase};
 use super::*;
 use crate::command::{Charged, RecordEntry, StrikePayment};
-use crate::entry::{Decision, Question, Entry, EntryKind};
+use crate::entry::{Decision, Entry, EntryKind, Question};
 use crate::money::Money;
 use crate::rejection::Bound;
 use crate::reply::{AttemptState, ReviewReason};
@@ -270,7 +270,9 @@ impl Ledger {
             .question_about(&entry, keyed, made_by)
             .filter(|_| !is_the_rest);
         let cause = match entry.question {
-            Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => Cause::Payment,
+            Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => {
+                Cause::Payment
+            }
             Some(_) => Cause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
@@ -344,7 +346,9 @@ impl Ledger {
                 changed.end_waits(ledger.scalars.now);
                 for entry in changed.entries_mut().iter_mut().filter(|it| it.id == *id) {
                     entry.own = true;
-                    entry.question.take_if(|question| *question == Question::Uncounted);
+                    entry
+                        .question
+                        .take_if(|question| *question == Question::Uncounted);
                 }
                 let reference = id.clone();
                 let (what, none) = (What::Charged { reference }, FencingToken::NONE);
@@ -630,7 +634,8 @@ impl Ledger {
     /// payment too many must still be refunded or struck, and a part payment stays a part.
     pub(super) fn accept_payments(&mut self, invoice: &mut Taken) {
         let balance = invoice.balance();
-        let is_part = |it: &Entry| matches!(it.question, Some(Question::Uncounted | Question::Short));
+        let is_part =
+            |it: &Entry| matches!(it.question, Some(Question::Uncounted | Question::Short));
         let is_early = |it: &Entry| it.question == Some(Question::OtherDebt) && !it.struck;
         // A confirmation answers neither question, and would give up the rest.
         if invoice.share_question().is_some() || invoice.entries().iter().any(is_early) {

@@ -217,8 +217,9 @@ impl Invoice {
         let counted = row.map_or(0, |row| {
             row.counted.len() + row.closed_by.iter().flatten().count()
         });
+        let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
         self.attempts.len() <= ARCHIVED_ATTEMPTS_MAX
-            && entries + counted <= ARCHIVED_ATTEMPTS_MAX
+            && entries + counted + payers <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
             // A dispute of a shared payment changes all of its invoices.
@@ -261,8 +262,8 @@ impl Invoice {
     pub fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {
-            status: Some(status),
-            lasting: !self.is_lease_only(),
+            status: Some(status).filter(|_| !self.is_hidden()),
+            lasting: !self.is_lease_only() || self.number_last > 0,
             closing: self.object_to_close().is_some(),
             ..IndexEntries::default()
         };

@@ -41,7 +41,10 @@ impl Ledger {
         submit: &SubmitInvoice,
     ) -> Reply {
         let changed = invoice.change();
-        let known = changed.submission.as_ref().map(|it| (it.due_at, it.sequence));
+        let known = changed
+            .submission
+            .as_ref()
+            .map(|it| (it.due_at, it.sequence));
         self.scalars.sequence_last += u64::from(known.is_none());
         let (due_at, sequence) = known.unwrap_or((self.wall_reached(), self.scalars.sequence_last));
         let (customer, amount, currency) =

@@ -111,6 +111,7 @@ impl Sums {
 pub struct Listing {
     customer: Option<CustomerId>,
     references: Vec<Reference>,
+    has_undecided_excess: bool,
     /// In the order of [`Group::ALL`]. None: the invoice was never submitted.
     amounts: Option<(Currency, [u64; Group::ALL.len()])>,
 }
@@ -121,6 +122,7 @@ impl Listing {
         Self {
             customer: invoice.submission.as_ref().map(|it| it.customer.clone()),
             references: references.cloned().collect(),
+            has_undecided_excess: invoice.has_undecided_excess(),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
         }
     }
@@ -151,6 +153,13 @@ impl Listing {
                 .amounts
                 .is_some_and(|(own, amounts)| own == *currency && amounts[*group as usize] > 0),
         }
+    }
+
+    fn overpaid_by(&self) -> Option<CustomerId> {
+        self.customer
+            .as_ref()
+            .filter(|_| self.has_undecided_excess)
+            .cloned()
     }
 
     fn declined(&self) -> Option<(Currency, Reverse<u64>)> {
@@ -227,6 +236,8 @@ pub(super) struct Listings {
     pub by_key: CowMap<SearchKey, CowMap<InvoiceId, ()>>,
     /// The largest amount due comes first.
     pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
+    /// The invoices with an undecided excess.
+    pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
     pub sums: Sums,
 }
 
@@ -266,6 +277,12 @@ impl Listings {
         if let Some((currency, due)) = new.declined() {
             self.declined.insert((currency, due, Some(id.clone())), ());
         }
+        if let Some(customer) = old.overpaid_by() {
+            self.overpaid.remove(&(customer, Some(id.clone())));
+        }
+        if let Some(customer) = new.overpaid_by() {
+            self.overpaid.insert((customer, Some(id.clone())), ());
+        }
         self.sums.add(new.totals());
         self.sums.subtract(old.totals());
     }
@@ -279,5 +296,6 @@ impl Listings {
             && self.by_key.len() == other.by_key.len()
             && pairs(self).eq(pairs(other))
             && self.declined.iter().eq(other.declined.iter())
+            && self.overpaid.iter().eq(other.overpaid.iter())
     }
 }

@@ -174,8 +174,10 @@ struct ApplyContext {
     sessions: Vec<SessionId>,
     /// Invoices whose lease has ended, for `serve_freed`.
     freed: Vec<InvoiceId>,
-    /// New money from outside, and changed invoices that share one, for `follow_shared_payments`.
+    /// For `follow_shared_payments`: new money from outside, new or corrected debts, and the
+    /// invoices of shared payments that a change concerns.
     money_in: Vec<(InvoiceId, Reference)>,
+    stated: Vec<InvoiceId>,
     sharing: BTreeSet<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
@@ -196,6 +198,7 @@ impl ApplyContext {
             sessions: Vec::new(),
             freed: Vec::new(),
             money_in: Vec::new(),
+            stated: Vec::new(),
             sharing: BTreeSet::new(),
             archived: Vec::new(),
             archived_audit: Vec::new(),
@@ -340,6 +343,9 @@ impl Ledger {
             Command::HoldInvoice(it) => self.on_record(&it.postpone.invoice, it, Self::hold),
             Command::PostponeInvoice(it) => self.on_invoice(&it.invoice, it, Self::postpone),
             Command::RetryInvoice(it) => self.on_invoice(&it.invoice, it, Self::retry),
+            Command::RetryWithDefaultMethod(it) => {
+                self.on_invoice(&it.invoice, it, Self::retry_with_default_method)
+            }
             Command::PauseCharges(pause) => Ok(self.pause_charges(pause)),
             Command::FinishUpgrade(finish) | Command::StartRelease(finish) => {
                 Ok(self.finish_upgrade(finish))
@@ -355,7 +361,8 @@ impl Ledger {
             Command::RequeueInvoice(it) => self.on_invoice(&it.invoice, it, Self::requeue),
             Command::BeginCharge(it) => self.begin(it, None),
             Command::BeginPayment(it) => self.begin(&it.begin, Some(it.amount)),
-            Command::RequestCharge(request) => self.request_charge(request),
+            Command::RequestCharge(request) => self.request_charge(request, None),
+            Command::RequestAmount(it) => self.request_charge(&it.request, Some(it.amount)),
             Command::OpenCustomerAttempt(it) => {
                 self.on_invoice(&it.invoice, it, Self::open_customer_attempt)
             }

@@ -65,9 +65,13 @@ impl Ledger {
                 Question::AboveDebt if invoice.is_given_up() || invoice.extension.row.is_some() => {
                     (NextStepKind::ConfirmOrStrike, amount)
                 }
-                Question::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
+                Question::Uncounted if is_void && to_refund > 0 => {
+                    (NextStepKind::Refund, to_refund)
+                }
                 Question::AboveDebt => (NextStepKind::StateDebt, amount),
-                Question::Uncounted if entry.kind.is_money_in() => (NextStepKind::ListPayment, amount),
+                Question::Uncounted if entry.kind.is_money_in() => {
+                    (NextStepKind::ListPayment, amount)
+                }
                 Question::Uncounted => (NextStepKind::CheckDispute, amount),
                 Question::NotSubmitted
                 | Question::OtherSum

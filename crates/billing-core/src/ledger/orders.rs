@@ -7,30 +7,38 @@ use super::invoices::check_same_bill;
 use super::state::{Attempt, Phase, Proof};
 use super::*;
 use crate::command::{
-    BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge, RetryWaits,
-    SubmitInvoice,
+    BeginCharge, NotCharged, OpenCustomerAttempt, Outcome, ProviderAccount, RequestCharge,
+    RetryInvoice, RetryWaits, SubmitInvoice, UNKNOWN_CUSTOMER,
 };
+use crate::extension::InvoiceExtension;
 use crate::order::*;
-
 use crate::reply::AttemptState;
 
 impl Ledger {
-    pub(super) fn request_charge(&mut self, request: &RequestCharge) -> Result<Reply, Rejection> {
+    pub(super) fn request_charge(
+        &mut self,
+        request: &RequestCharge,
+        only_amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
         let id = &request.submit.invoice;
         let known = self.invoice(id);
         if known.is_some_and(|it| it.submission.is_none() && !it.is_lease_only()) {
             // Entries have waited for this statement. After it the command cannot be refused.
             self.state_debt(&request.statement())?;
-            return self.request_charge(request).or(Ok(UNCHANGED));
+            return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
         }
-        if !self.takes_request(request)? {
+        let stated = known.filter(|it| it.submission.is_some());
+        let due = stated.map_or(request.submit.amount.get(), |it| it.balance().due);
+        if !self.takes_request(request)? || only_amount.is_some_and(|it| it.get() != due) {
             return Ok(UNCHANGED);
         }
         self.on_invoice_or_new(id, request, |ledger, invoice, request| {
             if invoice.submission.is_none() {
                 ledger.state(invoice, &request.statement())?;
+                invoice.change().extension.stated_by_request = Some(());
             }
             invoice.adopt(Owner::Api);
+            invoice.change().extension.only_amount = only_amount;
             let is_early = invoice.retries > 0 && invoice.next_try > ledger.scalars.now;
             let early = invoice
                 .change()
@@ -137,6 +145,52 @@ impl Ledger {
         let id = Some(&invoice.id);
         self.append_audit(What::ChargeRequested, id, FencingToken::NONE, None);
         Reply::Submitted { unchanged: false }
+    }
+
+    /// Ends a request whose attempt has not begun.
+    pub(super) fn end_request(&mut self, invoice: &mut Taken) {
+        if invoice.is_requested() && invoice.change().answer_order() {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+    }
+
+    /// A first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`. The record keeps
+    /// its attempt number, because the provider remembers the key.
+    pub(super) fn take_debt_back(&mut self, invoice: &mut Taken) {
+        let changed = invoice.change();
+        (changed.submission, changed.notes) = (None, None);
+        changed.extension = InvoiceExtension::default();
+        changed.attempts.clear();
+        changed.phase = Phase::Ready;
+        changed.restart_schedule(self.scalars.now);
+        let id = Some(&invoice.id);
+        self.append_audit(What::DebtTakenBack, id, FencingToken::NONE, None);
+    }
+
+    /// A call named a card that has expired, and the customer has a new default. The method changes
+    /// only between attempts: 80 may still come from the old card while an attempt is unresolved.
+    pub(super) fn retry_with_default_method(
+        &mut self,
+        invoice: &mut Taken,
+        retry: &RetryInvoice,
+    ) -> Result<Reply, Rejection> {
+        Self::check_not_charged(invoice)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        if invoice.extension.order.is_none() || invoice.is_requested() {
+            let bound = "an invoice whose charge call has been answered: for the others, the call, the payers file or the row names the method";
+            return Err(invalid("invoice_id", bound));
+        }
+        let reply = self.retry(invoice, retry)?;
+        if let Some(order) = &mut invoice.change().extension.order
+            && !order.is_default
+        {
+            order.is_default = true;
+            let id = Some(&invoice.id);
+            self.append_audit(What::DefaultMethodChosen, id, FencingToken::NONE, None);
+        }
+        Ok(reply)
     }
 
     pub(super) fn open_customer_attempt(
@@ -323,6 +377,22 @@ impl Invoice {
         if let Some(order) = &mut self.extension.order {
             order.declines.clear();
         }
+    }
+
+    /// Whether only a charge call knows of this debt, and its outcome is that the customer is unknown.
+    pub(super) fn is_refuted_by(&self, outcome: &Outcome) -> bool {
+        let Self {
+            extension, object, ..
+        } = self;
+        matches!(outcome, Outcome::NotCharged(it) if it.code.as_str() == UNKNOWN_CUSTOMER)
+            && extension.stated_by_request.is_some()
+            && extension
+                .order
+                .iter()
+                .any(|it| it.stage == OrderStage::Charging)
+            && object.is_none()
+            && !self.has_entries()
+            && !self.has_withdrawn_attempt()
     }
 
     /// Whether a request waits for its attempt to begin.

@@ -49,7 +49,8 @@ impl InvoiceFilter {
         let mut references = invoice.charges.iter().map(|charge| &charge.reference);
         let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
         let mut providers = terms.map(|terms| &terms.provider);
-        self.status.is_none_or(|status| invoice.status() == status)
+        !invoice.is_hidden()
+            && self.status.is_none_or(|status| invoice.status() == status)
             && (self.customer.is_none() || customer == self.customer.as_ref())
             && (self.reference.as_ref()).is_none_or(|wanted| references.any(|it| it == wanted))
             && (self.provider.as_ref()).is_none_or(|wanted| providers.any(|it| it == wanted))
@@ -173,7 +174,7 @@ impl Ledger {
     /// None: unknown. An id that is only leased has a view without a bill.
     #[must_use]
     pub fn invoice_view(&self, id: &InvoiceId) -> Option<InvoiceView> {
-        self.invoice(id).map(|invoice| self.view(invoice))
+        self.invoice_if(&InvoiceFilter::default(), id)
     }
 
     /// Like [`Ledger::invoice_view`], and None if the invoice does not match the filter.

@@ -4,7 +4,7 @@
 use super::state::Phase;
 use super::*;
 use crate::debt::StopReason;
-use crate::entry::{Closing, Decision, Question, Entry, EntryKind};
+use crate::entry::{Closing, Decision, Entry, EntryKind, Question};
 use crate::reply::{AttemptState, ReviewReason};
 
 /// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
@@ -243,6 +243,8 @@ impl Ledger {
         invoice.change().narrow_gap();
         invoice.change().follow_reopened_row();
         invoice.change().end_idle_entry_questions();
+        self.note_shared_change(invoice);
+        invoice.change().end_idle_share_questions();
         invoice.change().assign_refunds();
         let balance = invoice.balance();
         let is_outdated = balance.due != due_before
@@ -258,7 +260,14 @@ impl Ledger {
             self.close_invoice(invoice, Phase::Failed, What::Failed);
         }
         self.after_attempt(invoice);
-        self.note_shared_change(invoice);
+        // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+        if invoice
+            .extension
+            .only_amount
+            .is_some_and(|it| it.get() != balance.due)
+        {
+            self.end_request(invoice);
+        }
     }
 
     fn withdraw_outdated(&mut self, invoice: &mut Taken) {

@@ -8,7 +8,7 @@ use super::state::Phase;
 use super::*;
 use crate::command::{RegisterSource, ReportRow, SubmitInvoice};
 use crate::debt::RegisteredSource;
-use crate::entry::{Closing, Decision, Question, Entry, EntryKind, Row};
+use crate::entry::{Closing, Decision, Entry, EntryKind, Question, Row};
 
 pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
@@ -116,8 +116,9 @@ impl Ledger {
             if !report.closed {
                 changed.note_counted_losses(report, has_new_sums, whole_before);
             }
-            let is_short =
-                |it: &Entry| it.question == Some(Question::Short) && report.counted.contains(&it.id);
+            let is_short = |it: &Entry| {
+                it.question == Some(Question::Short) && report.counted.contains(&it.id)
+            };
             if report.closed && !report.void && changed.entries().iter().any(is_short) {
                 // A restore has lost why less was due. The row shows that our payment was the rest.
                 let owed = changed.balance().owed;
@@ -155,7 +156,10 @@ impl Entry {
             }
             EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
                 self.question.take_if(|question| {
-                    !matches!(question, Question::OtherSum | Question::OtherDebt | Question::AboveDebt)
+                    !matches!(
+                        question,
+                        Question::OtherSum | Question::OtherDebt | Question::AboveDebt
+                    )
                 });
             }
             EntryKind::Payment | EntryKind::Transfer => {

@@ -112,6 +112,7 @@ impl Ledger {
         }
         let attempt = invoice.attempt_with_key(&settle.key)?;
         let number = attempt.number;
+        let is_refuted = invoice.is_refuted_by(&settle.outcome);
         match &settle.outcome {
             Outcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
             Outcome::Declined {
@@ -180,6 +181,9 @@ impl Ledger {
                 if invoice.has_customer_attempt() {
                     invoice.change_attempt().extension.debit_running = Some(());
                 }
+                if self.has(Addition::LateDeclines) {
+                    invoice.change_attempt().extension.was_pending = Some(());
+                }
                 // A date in the past says nothing, so the attempt is in doubt.
                 invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
             }
@@ -208,13 +212,20 @@ impl Ledger {
         invoice.change().last_settlement = Some(Box::new(this));
         self.end_lease_by_command(invoice);
         self.review_if_unanswered(invoice);
-        invoice.status_reply()
+        let reply = invoice.status_reply();
+        if is_refuted && invoice.unresolved_attempt().is_none() {
+            self.take_debt_back(invoice);
+        }
+        reply
     }
 
     /// A credit note of 10 has withdrawn a debit of 80, which the bank then refuses. The other 70 are
     /// not presented. That holds once the cancellation of the object has ended the attempt.
+    /// Nor is a refused debit of 80 that a clerk has cancelled at the provider.
     fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
-        invoice.has_withdrawn_attempt()
+        let attempt = invoice.unresolved_attempt();
+        (invoice.has_withdrawn_attempt()
+            || attempt.is_some_and(|it| it.extension.was_pending.is_some()))
             && !invoice.has_customer_attempt()
             && self.has(Addition::LateDeclines)
             && rule!(WithdrawnDeclineCounts)
@@ -266,14 +277,15 @@ impl Ledger {
         };
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
         let is_withdrawn = invoice.has_withdrawn_attempt();
-        if counted && self.keeps_late_decline(invoice) {
+        let is_kept = counted && self.keeps_late_decline(invoice);
+        if is_kept {
             let wait = &mut invoice.change_attempt().extension.wait_after_decline;
             if wait.replace(retry_in).is_none() {
                 self.note_decline(invoice, ended, retry_in, counted);
             }
         }
         if let Some(proof) = proof {
-            if !is_withdrawn {
+            if !is_withdrawn && !is_kept {
                 self.note_decline(invoice, ended, retry_in, counted);
             }
             let next = NextAttempt { retry_in, counted };
@@ -436,7 +448,9 @@ impl Ledger {
             evidence: resolve.evidence.clone(),
         };
         let early = invoice.entry(&charged.reference);
-        if let Some(entry) = early.filter(|it| it.question == Some(Question::OtherDebt) && !it.struck) {
+        if let Some(entry) =
+            early.filter(|it| it.question == Some(Question::OtherDebt) && !it.struck)
+        {
             self.confirm_early_entry(invoice, &entry)?;
             self.append_audit(what, Some(id), FencingToken::NONE, None);
             return invoice.status_reply();

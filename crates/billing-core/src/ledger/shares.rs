@@ -60,7 +60,7 @@ impl Ledger {
 
     /// Remembers money from outside, which may overpay its invoice.
     pub(super) fn note_money_in(&mut self, invoice: &Invoice, entry: &Entry) {
-        if entry.kind.is_money_in() && !entry.own {
+        if entry.is_from_outside() {
             let payment = (invoice.id.clone(), entry.id.clone());
             self.context.money_in.push(payment);
         }
@@ -69,7 +69,8 @@ impl Ledger {
     /// Remembers a change of money that can concern other invoices.
     pub(super) fn note_shared_change(&mut self, invoice: &Invoice) {
         if let Some(sharing) = &invoice.extension.sharing {
-            let holders = sharing.received.iter().map(|it| &it.0).chain([&invoice.id]);
+            let payments = sharing.received.iter().chain(&sharing.questions);
+            let holders = payments.map(|it| &it.0).chain([&invoice.id]);
             self.context.sharing.extend(holders.cloned());
         }
     }
@@ -78,6 +79,11 @@ impl Ledger {
     pub(super) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.ask_covered(&payment);
+        }
+        for id in std::mem::take(&mut self.context.stated) {
+            for payment in self.earlier_excesses(&id) {
+                self.ask_if_covered(&id, &payment);
+            }
         }
         // An invoice returns to this set only after a question or a part of a share has ended.
         while let Some(holder) = self.context.sharing.pop_first() {
@@ -94,24 +100,56 @@ impl Ledger {
 
     /// A payment of 130 names an invoice of 80. The customer's open invoices of up to 50 stop.
     fn ask_covered(&mut self, payment: &Recorded) {
+        let overpaid = self.invoice(&payment.0).filter(|it| it.excess() > 0);
+        let others = overpaid.into_iter().flat_map(|it| self.neighbours(it));
+        for other in others.map(|it| it.id.clone()).collect::<Vec<_>>() {
+            self.ask_if_covered(&other, payment);
+        }
+    }
+
+    fn ask_if_covered(&mut self, other: &InvoiceId, payment: &Recorded) {
         let (holder, id) = payment;
-        let Some(paid) = self.invoice(holder) else {
+        let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
             return;
         };
         let excess = paid.excess().min(paid.left_of(id));
-        if excess == 0 || !rule!(SharedPaymentReviewed) {
-            return;
+        let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
+        if is_covered && rule!(SharedPaymentReviewed) && self.ask(other, payment) {
+            self.with_listed_invoice(holder, |_, invoice| {
+                invoice.change().offer_mut(id);
+            });
         }
-        let is_covered =
-            |it: &&Invoice| it.currency() == paid.currency() && it.balance().due <= excess;
-        let covered = self.neighbours(paid).filter(is_covered);
-        for other in covered.map(|it| it.id.clone()).collect::<Vec<_>>() {
-            if self.ask(&other, payment) {
-                self.with_listed_invoice(holder, |_, invoice| {
-                    invoice.change().offer_mut(id);
-                });
+    }
+
+    /// The customer's undecided overpayments that may be meant for a debt which is stated only now.
+    ///
+    /// The customer pays 130 on an invoice of 80, and a job then states one of 50: that one stops.
+    /// If January's 80 were just paid twice, February's 80 go on, unless they were due by then.
+    fn earlier_excesses(&self, id: &InvoiceId) -> Vec<Recorded> {
+        let Some((new, bill)) = self
+            .invoice(id)
+            .and_then(|it| Some((it, it.submission.as_ref()?)))
+        else {
+            return Vec::new();
+        };
+        let has_due_date = new.stated().and_then(|it| it.has_due_date) == Some(true);
+        let start = (bill.customer.clone(), None);
+        let overpaid = self.index.listings.overpaid.iter_after(Some(&start));
+        let overpaid = overpaid
+            .take_while(|((customer, _), ())| *customer == bill.customer)
+            .filter_map(|((_, holder), ())| self.invoice(holder.as_ref()?));
+        let mut payments = Vec::new();
+        for paid in overpaid.filter(|it| it.id != *id) {
+            let invoiced = paid.submission.as_ref().map(|it| it.amount.get());
+            for entry in paid.entries().iter().filter(|it| it.is_from_outside()) {
+                let fits_its_invoice = Some(paid.amount_of(entry)) == invoiced;
+                let was_due = has_due_date && Some(bill.due_at) <= entry.at;
+                if (was_due || !fits_its_invoice) && new.entry(&entry.id).is_none() {
+                    payments.push((paid.id.clone(), entry.id.clone()));
+                }
             }
         }
+        payments
     }
 
     /// The other invoices of the same customer, and the invoices that its payments list. Every
@@ -174,10 +212,9 @@ impl Ledger {
             Cause::Answer
         };
         self.change_money(invoice, cause, |_, invoice| {
-            invoice.change().change_sharing(|sharing| {
-                sharing.questions.retain(|it| it != payment);
-                sharing.was_failed &= !sharing.questions.is_empty();
-            });
+            invoice
+                .change()
+                .change_sharing(|sharing| sharing.questions.retain(|it| it != payment));
         });
         if matches!(invoice.phase, Phase::Ready | Phase::Failed)
             && !invoice.has_lost_money()
@@ -256,7 +293,7 @@ impl Ledger {
         let from = self
             .invoice(&split.invoice)
             .ok_or(Rejection::NotFound { invoice })?;
-        let entry = from.entry(id).filter(|it| it.kind.is_money_in() && !it.own);
+        let entry = from.entry(id).filter(Entry::is_from_outside);
         let entry = entry.ok_or_else(|| {
             invalid(
                 "entry_id",
@@ -381,10 +418,25 @@ impl Ledger {
     }
 }
 
+impl Entry {
+    /// Whether it is a transfer, or a payment that billingd has not made.
+    fn is_from_outside(&self) -> bool {
+        self.kind.is_money_in() && !self.own
+    }
+}
+
 impl Invoice {
     /// The first payment about which an operator must decide before this invoice is charged.
     pub fn share_question(&self) -> Option<&Recorded> {
         self.extension.sharing.as_ref()?.questions.first()
+    }
+
+    /// A transfer of 50 has paid this invoice of 50 meanwhile, so it can take no share.
+    pub(super) fn end_idle_share_questions(&mut self) {
+        if self.share_question().is_some() && self.sums().lacking() == 0 {
+            let id = self.id.clone();
+            self.change_sharing(|it| it.questions.retain(|(holder, _)| *holder == id));
+        }
     }
 
     /// How much of this payment an operator has given to other invoices.
@@ -412,6 +464,11 @@ impl Invoice {
 
     fn currency(&self) -> Option<crate::Currency> {
         self.submission.as_ref().map(|sum| sum.currency)
+    }
+
+    /// Whether money above the debt is neither refunded, kept nor given to another invoice.
+    pub(super) fn has_undecided_excess(&self) -> bool {
+        !self.charges.is_empty() && !self.is_settled() && self.excess() > 0
     }
 
     /// The money above the debt. Unlike the sum to refund, it includes payments in question.
@@ -447,7 +504,9 @@ impl Invoice {
 
     /// Removes an empty value, which would keep the invoice out of the archive.
     fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
-        change(self.extension.sharing.get_or_insert_default());
+        let sharing = self.extension.sharing.get_or_insert_default();
+        change(sharing);
+        sharing.was_failed &= !sharing.questions.is_empty();
         self.extension
             .sharing
             .take_if(|it| **it == Sharing::default());

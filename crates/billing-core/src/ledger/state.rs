@@ -643,7 +643,7 @@ impl Invoice {
         }
     }
 
-    /// The record exists only because its id is leased.
+    /// The record has no debt, money or attempt: its id is leased, or [hidden](Self::is_hidden).
     pub fn is_lease_only(&self) -> bool {
         self.submission.is_none()
             && self.phase == Phase::Ready
@@ -654,6 +654,15 @@ impl Invoice {
 
     /// Nothing needs the record any more.
     pub fn is_unneeded(&self) -> bool {
+        self.is_vacant() && self.number_last == 0
+    }
+
+    /// The record only keeps the attempt number of a debt that was taken back. No reader sees it.
+    pub fn is_hidden(&self) -> bool {
+        self.number_last > 0 && self.is_vacant()
+    }
+
+    fn is_vacant(&self) -> bool {
         self.is_lease_only() && self.lease.is_none() && self.queue.is_empty()
     }
 

@@ -1,6 +1,6 @@
 //! Compares the ledger with a simple model, over a million random commands. The model has the
-//! rules of releases 1 and 2, and shares no code with the ledger. Release 3 is judged by the
-//! provider's books and in `balances`. A failure prints the command that repeats it.
+//! rules of releases 1 and 2, and shares no code with the ledger. Newer rules are judged by the
+//! provider's books, in `balances` and in `today`. A failure prints the command that repeats it.
 //!
 //! Environment variables: `MODEL_COMMANDS` is the number of commands (1,000,000). `MODEL_STORIES` is
 //! the number of stories in `balances` (3,000). `MODEL_SEED` runs one seed.
@@ -12,7 +12,6 @@ mod balances;
 #[path = "../stories/check.rs"]
 mod check;
 mod clock;
-mod debts;
 mod deck;
 mod dice;
 mod gates;
@@ -20,6 +19,7 @@ mod naive;
 mod provider;
 mod run;
 mod tally;
+mod today;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

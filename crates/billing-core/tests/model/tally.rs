@@ -127,19 +127,6 @@ fn asked(command: &Command) -> &'static str {
         Command::Bootstrap(_) => "bootstrap",
         Command::BootstrapWithin(_) => "bootstrap within a TTL",
         Command::Restore(_) => "restore",
-        Command::StartRelease(_)
-        | Command::RecordEntry(_)
-        | Command::ReportRow(_)
-        | Command::ClaimWork(_)
-        | Command::BeginPayment(_)
-        | Command::RequestCharge(_)
-        | Command::OpenCustomerAttempt(_)
-        | Command::StateDebt(_)
-        | Command::RecordMoney(_)
-        | Command::CancelDebt(_)
-        | Command::HoldInvoice(_)
-        | Command::SplitPayment(_)
-        | Command::RegisterSource(_) => "a command of a later release",
         Command::OpenSession(_) => "open session",
         Command::KeepAlive(_) => "keep alive",
         Command::CloseSession(_) => "close session",
@@ -202,6 +189,7 @@ fn asked(command: &Command) -> &'static str {
         Command::WithdrawInvoice(_) => "withdraw an invoice",
         Command::StrikePayment(_) => "strike a payment",
         Command::ForgetObject(_) => "forget an object",
+        _ => "a command of a later release",
     }
 }
 

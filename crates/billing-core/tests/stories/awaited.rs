@@ -132,3 +132,21 @@ fn a_cancellation_and_a_hold_outlast_the_first_statement() {
          4s  app requests inv by pm_1                             => submitted
     ");
 }
+
+#[test]
+fn a_debt_may_name_the_customer_of_an_early_entry_by_either_id() {
+    for (customer, step) in [
+        ("42", "none"),
+        ("cus_a", "none"),
+        ("43", "ConfirmOrStrike 30, c1"),
+    ] {
+        check(&format!(
+            "
+        from release 4
+         0s  op records credit c1 of 30 on inv awaiting anyone to 42 alias cus_a => WAITING
+         1s  app states inv of 80 to {customer}                   => submitted
+         1s  step of inv                                          => {step}
+        "
+        ));
+    }
+}

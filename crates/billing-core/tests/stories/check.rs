@@ -152,7 +152,7 @@ impl Play {
             [_, "starts", ..] => self.start(command),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"
-                | "step",
+                | "step" | "payer",
                 ..,
             ] => {
                 let (_, expected) = split(command);
@@ -163,6 +163,7 @@ impl Play {
                     "entries" => self.entries(words[2]),
                     "objects" => self.objects_to_close(&words),
                     "mode" => self.mode(),
+                    "payer" => self.payer(words[2]),
                     "step" => self.next_step(words[2]),
                     "time" => format!("{} ms", self.ledger.now().0),
                     _ => self

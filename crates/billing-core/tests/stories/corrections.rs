@@ -10,6 +10,7 @@ fn an_invoice_is_corrected_until_its_first_attempt() {
          1s  op corrects inv-1 of 50 due 1s           => corrected
          1s  op corrects inv-1 of 50                  => unchanged
          1s  op corrects inv-1 of 50 priority 7       => corrected
+         1s  op corrects inv-1 of 50 to other         => refused: invoice inv-1 was submitted with customer_id cus-1, not other; only its owner can correct it, under the same id
          2s  ana acquires inv-1 for 60s               => token 1
          2s  op corrects inv-1 of 70                  => refused: invoice inv-1 is held by ana for another 60000 ms
          2s  ana begins inv-1 with token 1            => L.1.inv-1 within 3600000 ms
@@ -336,16 +337,6 @@ fn a_struck_payment_that_the_next_holder_finds_again_puts_the_invoice_in_review(
          2s  ben begins inv-1 with token 2            => L.2.inv-1 within 3600000 ms
          3s  hook settles inv-1/1 charged pi_1        => CHARGING
          3s  ben settles inv-1/2 with token 2 charged pi_1 => REVIEW
-    ",
-    );
-}
-
-#[test]
-fn an_invoice_cannot_be_corrected_to_another_customer() {
-    check(
-        "
-         0s  op corrects inv-1 of 500                 => submitted
-         1s  op corrects inv-1 of 500 to other        => refused: invoice inv-1 was submitted with customer_id cus-1, not other; only its owner can correct it, under the same id
     ",
     );
 }

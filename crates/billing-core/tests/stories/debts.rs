@@ -105,3 +105,51 @@ fn a_source_touches_only_its_own_invoices() {
          2s  db reports inv of 80                                 => refused: source must be other, the table of this invoice
     ");
 }
+
+#[test]
+fn no_former_payer_is_forgotten() {
+    let change = |n| {
+        format!(
+            "2s op states inv to c{} formerly c{n} => corrected\n",
+            n + 1
+        )
+    };
+    let changes: String = (0..7).map(change).collect();
+    check(&format!("
+        from release 4
+         0s  op submits inv to c0                                 => submitted
+         1s  op states inv to ben formerly c0                     => corrected
+         1s  op states inv to c0 formerly ben                     => corrected
+         1s  payer of inv                                         => no order, formerly ben of Operator
+        {changes}
+         3s  op states inv to eva formerly c7                     => refused: customer_id must be a former payer: this invoice has had too many
+         3s  op states inv to ben formerly c7                     => corrected
+    "));
+}
+
+#[test]
+fn an_operator_changes_to_the_default_method_only_between_attempts() {
+    check(&format!("
+        {CHARGING}
+         1s  op retries inv by default                            => refused: attempt 1 of invoice inv is still open
+         1s  ana settles inv/1 with token 1 declined expired_card object waits never => FAILED
+         1s  payer of inv                                         => pm_1
+         2s  op retries inv by default                            => PENDING
+         2s  payer of inv                                         => default
+         3s  app requests inv of 80 by pm_2                       => submitted
+         3s  payer of inv                                         => pm_2
+    "));
+}
+
+#[test]
+fn a_refused_debit_that_a_clerk_cancels_is_not_presented_again() {
+    check(&format!(
+        "
+        {CHARGING}
+         1s  ana settles inv/1 with token 1 pending 3d            => WAITING
+         2s  hook settles inv/1 declined unauthorized object waits never => WAITING
+         2s  hook settles inv/1 cancelled pi_1                    => FAILED
+         3s  app requests inv of 80 by pm_1 after 1               => unchanged
+    "
+    ));
+}

@@ -139,3 +139,36 @@ fn clicks_leave_the_schedule_and_keep_the_limits_of_the_networks() {
         assert_eq!((attempts, status.as_str()), (in_all, "FAILED"), "{waits}");
     }
 }
+
+#[test]
+fn a_job_gets_its_amount_or_no_attempt() {
+    check(
+        "
+        from release 4
+         0s  app requests inv of 50 by pm_1 alone only 50     => submitted
+         1s  hook records payment pi_a of 30 on inv           => FAILED
+         2s  app requests inv of 50 by pm_1 alone only 50     => unchanged
+         3s  app requests inv of 50 by pm_1 alone only 20     => submitted
+    ",
+    );
+}
+
+#[test]
+fn a_first_call_for_an_unknown_customer_leaves_only_its_attempt_number() {
+    check(
+        "
+        from release 4
+         0s  app requests inv of 80 to typo by pm_1           => submitted
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1 print order:         => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined unknown_customer unmade waits never => FAILED
+         1s  look at inv                                      => nothing
+         2s  app states inv of 70 to ben                      => submitted
+         2s  app requests inv of 70 to ben by pm_1            => submitted
+         2s  ana acquires inv for 60s                         => token 2
+         2s  ana begins inv with token 2 print order:         => L.2.inv within 3600000 ms
+         2s  ana settles inv/2 with token 2 declined unknown_customer unmade waits never => FAILED
+         3s  balance of inv                                   => FAILED, owed 70, due 70
+    ",
+    );
+}

@@ -352,3 +352,17 @@ fn a_row_binds_an_invoice_that_was_submitted_without_it() {
          2s  ana claims 1 as 1 at psp                         => claimed []
     ");
 }
+
+#[test]
+fn a_later_date_does_not_prove_that_a_paid_row_lacks_the_payment() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 80 remainder                   => submitted
+         5s  db reports inv of 80 remainder closed            => corrected
+         9s  hook records payment pi_a of 30 on inv dated 8s  => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         9s  balance of inv                                   => REVIEW, paid 30
+    ",
+    );
+}

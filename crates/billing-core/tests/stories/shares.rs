@@ -34,28 +34,6 @@ fn an_operator_splits_a_payment_and_its_dispute_follows() {
 }
 
 #[test]
-fn an_invoice_without_a_share_goes_on() {
-    check(&format!(
-        "
-        {OVERPAID}
-         2s  op splits pi_1 on a to b                             => PENDING
-         2s  step of a                                            => Refund 50, pi_1
-    "
-    ));
-}
-
-#[test]
-fn a_refund_of_the_excess_ends_the_question() {
-    check(&format!(
-        "
-        {OVERPAID}
-         2s  hook records refund re_1 of 50 from pi_1 on a        => PAID
-         2s  look at b                                            => PENDING
-    "
-    ));
-}
-
-#[test]
 fn a_struck_share_returns() {
     check(&format!("
         {OVERPAID}
@@ -81,4 +59,49 @@ fn a_payment_that_lists_two_invoices_counts_once_and_stops_both() {
          5s  balance of a                                         => PENDING, owed 80, due 80
     ",
     );
+}
+
+#[test]
+fn an_excess_stops_a_later_invoice_until_it_is_decided() {
+    check(&format!("
+        {OVERPAID}
+         2s  app requests called of 50 by pm_1                    => submitted
+         2s  step of called                                       => TakeShare 50, pi_1, a
+         2s  db reports row of 20                                 => submitted
+         2s  op corrects large of 50                              => corrected
+         2s  look at row                                          => REVIEW, charged with another sum than invoiced
+         2s  step of large                                        => TakeShare 50, pi_1, a
+         3s  op splits pi_1 on a to called giving 50              => PAID
+         3s  look at row                                          => PENDING
+         4s  op submits next of 50                                => submitted
+         4s  look at next                                         => PENDING
+    "));
+}
+
+#[test]
+fn an_invoice_that_was_paid_twice_does_not_stop_the_next_month() {
+    check(
+        "
+        from release 4
+         0s  op submits january of 80                             => submitted
+         1s  hook records payment pi_1 of 80 on january           => PAID
+         3s  hook records payment pi_2 of 80 on january           => REVIEW
+             alarm: january pi_2: charged a second time
+         4s  op submits february of 80                            => submitted
+         4s  look at february                                     => PENDING
+         4s  op submits overdue of 80 due 2s                      => submitted
+         4s  step of overdue                                      => TakeShare 80, pi_2, january
+    ",
+    );
+}
+
+#[test]
+fn an_invoice_that_lacks_nothing_is_not_asked_about_a_share() {
+    check(&format!(
+        "
+        {OVERPAID}
+         2s  op records transfer t1 of 50 on b                    => PAID
+         2s  step of a                                            => Refund 50, pi_1
+    "
+    ));
 }

@@ -69,6 +69,7 @@ impl MemoryRoom {
             Command::SubmitInvoice(_) | Command::SubmitOrCorrect(_) => true,
             // A worker must be able to lower and close known invoices, or it cannot charge them.
             Command::ReportRow(row) => is_unknown(&row.submit.invoice),
+            Command::RequestAmount(it) => is_unknown(&it.request.submit.invoice),
             Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
             _ => false,
         };

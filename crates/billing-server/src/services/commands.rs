@@ -8,8 +8,8 @@ use billing_core::{
     AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
-    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, RequestCharge,
-    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
+    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, RequeueInvoice,
+    ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -154,6 +154,10 @@ ledger_requests! {
         |request, _| RetryInvoice::try_from(&request).map(Command::RetryInvoice),
         Reply::Status { status } => v1::RetryInvoiceResponse { status: on_the_wire(status) };
 
+    RetryWithDefaultMethodRequest => RetryWithDefaultMethodResponse, |_| OPERATOR,
+        |request, _| RetryInvoice::try_from(request).map(Command::RetryWithDefaultMethod),
+        Reply::Status { status } => status.into();
+
     PostponeInvoiceRequest => PostponeInvoiceResponse, |_| CLIENT,
         |request, _| PostponeInvoice::try_from(&request).map(Command::PostponeInvoice),
         Reply::Status { status } => v1::PostponeInvoiceResponse { status: on_the_wire(status) };
@@ -171,7 +175,7 @@ ledger_requests! {
         Reply::Begun(attempt) => v1::BeginChargeResponse { attempt: Some((*attempt).into()) };
 
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
-        |request, _| RequestCharge::try_from(request).map(|it| Command::RequestCharge(Box::new(it))),
+        |request, _| Command::try_from(request),
         Reply::Submitted { unchanged } => v1::RequestChargeResponse::new(!unchanged);
 
     OpenCustomerAttemptRequest => OpenCustomerAttemptResponse, |_| CLIENT,

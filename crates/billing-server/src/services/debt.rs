@@ -19,6 +19,7 @@ impl DebtService for Debts {
         hold_invoice(HoldInvoiceRequest);
         split_payment(SplitPaymentRequest);
         register_source(RegisterSourceRequest);
+        retry_with_default_method(RetryWithDefaultMethodRequest);
     }
 
     async fn state_debts(

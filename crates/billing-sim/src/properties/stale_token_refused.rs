@@ -55,6 +55,8 @@ impl Property for StaleTokenRefused {
             | What::EntryRecorded { .. }
             | What::PaymentSplit { .. }
             | What::SourceRegistered { .. }
+            | What::DefaultMethodChosen
+            | What::DebtTakenBack
             | What::RowChanged { .. }
             | What::AttemptOutdated
             | What::ChargeRequested

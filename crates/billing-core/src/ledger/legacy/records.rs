@@ -2,7 +2,7 @@
 
 use crate::command::{CancelDebt, CancelInvoice};
 use crate::debt::{Owner, Stated, StopReason};
-use crate::entry::{Decision, Question, Entry, EntryKind};
+use crate::entry::{Decision, Entry, EntryKind, Question};
 use crate::ledger::rebalance::ROW_CLOSED;
 use crate::ledger::state::{Charge, Invoice, Phase};
 use crate::reply::ReviewReason;

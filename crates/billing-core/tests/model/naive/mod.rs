@@ -415,21 +415,6 @@ impl Model {
         }
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
-            Command::StartRelease(_)
-            | Command::RecordEntry(_)
-            | Command::ReportRow(_)
-            | Command::ClaimWork(_)
-            | Command::BeginPayment(_)
-            | Command::RequestCharge(_)
-            | Command::OpenCustomerAttempt(_)
-            | Command::StateDebt(_)
-            | Command::RecordMoney(_)
-            | Command::CancelDebt(_)
-            | Command::HoldInvoice(_)
-            | Command::SplitPayment(_)
-            | Command::RegisterSource(_) => {
-                unreachable!("this model has the rules of release 2")
-            }
             Command::BootstrapWithin(_) => unreachable!("a story tells it"),
             Command::SubmitOrCorrect(submit) => self.submit_or_correct(submit),
             Command::PostponeInvoice(postpone) => self.postpone(postpone),
@@ -478,6 +463,7 @@ impl Model {
             Command::AcquireLeases(_) | Command::RenewLeases(_) | Command::ReleaseLeases(_) => {
                 unreachable!("its items are checked one by one")
             }
+            _ => unreachable!("this model has the rules of release 2"),
         }
     }
 

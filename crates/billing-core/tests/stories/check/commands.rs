@@ -31,6 +31,11 @@ impl Play {
             reason: Detail::new("no payment method").unwrap(),
             retry_in: RetryInMs::new(after("until").map_or(0, ms)).unwrap(),
         };
+        let retry = || RetryInvoice {
+            invoice: invoice(second),
+            reason: None,
+            only_waiting: line.ends_with("if it waits"),
+        };
         let command = match rest.first().copied().unwrap_or(who) {
             "tick" => Command::Tick,
             "bootstraps" => {
@@ -113,15 +118,24 @@ impl Play {
                         .collect()
                 }),
             })),
-            "requests" => Command::RequestCharge(Box::new(RequestCharge {
-                submit: submission(rest),
-                account: account(rest),
-                method: MethodId::new(after("by").unwrap()).unwrap(),
-                is_default: false,
-                caller_retries: has("alone"),
-                details: PaymentDetails::new("description=tea").ok(),
-                after_attempt: number("after").map(|number| AttemptNumber::new(number).unwrap()),
-            })),
+            "requests" => {
+                let request = RequestCharge {
+                    submit: submission(rest),
+                    account: account(rest),
+                    method: MethodId::new(after("by").unwrap()).unwrap(),
+                    is_default: false,
+                    caller_retries: has("alone"),
+                    details: PaymentDetails::new("description=tea").ok(),
+                    after_attempt: number("after")
+                        .map(|number| AttemptNumber::new(number).unwrap()),
+                };
+                match after("only").map(amount) {
+                    Some(amount) => {
+                        Command::RequestAmount(Box::new(RequestAmount { request, amount }))
+                    }
+                    None => Command::RequestCharge(Box::new(request)),
+                }
+            }
             "offers" => Command::OpenCustomerAttempt(OpenCustomerAttempt {
                 invoice: invoice(second),
                 terms: Arc::new(terms(&[rest, &["print", "customer"]].concat())),
@@ -213,11 +227,8 @@ impl Play {
             }
             "corrects" => Command::SubmitOrCorrect(submission(rest)),
             "postpones" => Command::PostponeInvoice(postpone()),
-            "retries" => Command::RetryInvoice(RetryInvoice {
-                invoice: invoice(second),
-                reason: None,
-                only_waiting: line.ends_with("if it waits"),
-            }),
+            "retries" if has("default") => Command::RetryWithDefaultMethod(retry()),
+            "retries" => Command::RetryInvoice(retry()),
             "marks" => Command::MarkInvoicePaid(MarkInvoicePaid {
                 invoice: invoice(second),
                 reference: Reference::new(after("by").unwrap()).unwrap(),
@@ -348,6 +359,7 @@ fn owner(who: &str) -> Option<Owner> {
 fn awaited(words: &[&str]) -> Awaited {
     Awaited {
         owner: after(words, "awaiting").and_then(owner),
+        provider_customer: after(words, "alias").map(|id| CustomerId::new(id).unwrap()),
         customer: after(words, "to").map(|id| CustomerId::new(id).unwrap()),
     }
 }

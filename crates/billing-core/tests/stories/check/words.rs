@@ -66,6 +66,17 @@ impl Play {
         seen
     }
 
+    /// The method of the order, and the former payers.
+    pub(super) fn payer(&self, id: &str) -> String {
+        let view = self.view(id).expect("a known invoice");
+        let mut seen = view.order.map_or("no order".into(), |order| {
+            order.method.map_or("default".into(), |it| it.to_string())
+        });
+        let former = view.extension.former_payers.into_iter().flatten();
+        seen.extend(former.map(|it| format!(", formerly {} of {:?}", it.customer, it.owner)));
+        seen
+    }
+
     pub(super) fn entries(&self, id: &str) -> String {
         let describe = |entry: &EntryView| {
             let mut seen = format!("{} {} {}", entry.kind.word(), entry.id, entry.amount);

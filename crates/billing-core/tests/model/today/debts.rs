@@ -3,11 +3,11 @@
 //! commands, and show the same status and sums.
 
 use billing_core::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, Review, Waiting};
-use billing_core::{Config, Owner, limits};
+use billing_core::Owner;
 
+use super::{Reference, follow};
 use crate::check::Play;
 use crate::dice::Dice;
-use crate::knob;
 
 #[derive(Default)]
 struct Model {
@@ -84,8 +84,9 @@ impl Model {
             self.kept = Some(self.paid);
         }
     }
+}
 
-    /// Draws a command and applies it. Returns its line, and whether it is accepted.
+impl Reference for Model {
     fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
         let (debt, sum) = (dice.between(5, 9) * 10, dice.between(1, 4) * 10);
         let is_stated = self.owner.is_some();
@@ -132,34 +133,26 @@ impl Model {
         self.decide();
         (line, true)
     }
+
+    fn compare(&self, play: &Play, story: &str) {
+        let view = play.view("inv").expect("each first command is accepted");
+        assert_eq!(Some(view.status), self.status, "{story}");
+        let stated = view.stated.map(|it| (it.owner, it.revision));
+        assert_eq!(stated, self.owner.zip(Some(self.revision)), "{story}");
+        let gap = self.gap.min(self.lacking());
+        let excess = self
+            .owner
+            .map_or(0, |_| self.paid.saturating_sub(self.owed()));
+        let sums = view.balance;
+        assert_eq!(
+            (sums.due, sums.gap, sums.to_refund),
+            (self.lacking() - gap, gap, excess),
+            "{story}"
+        );
+    }
 }
 
 #[test]
 fn debts_follow_a_naive_model() {
-    for seed in 1..=knob("MODEL_STORIES").unwrap_or(3_000) {
-        let (mut dice, mut model) = (Dice::new(seed), Model::default());
-        let mut play = Play::new(Config::default(), limits::RELEASE, false);
-        play.bootstrap();
-        let mut story = String::new();
-        for nth in 0..10 {
-            let (line, is_accepted) = model.act(&mut dice, nth);
-            let answer = play.ask(1_000, &line);
-            story += &format!("\n1s  {line} => {answer}");
-            assert_eq!(!answer.starts_with("refused"), is_accepted, "{story}");
-            let view = play.view("inv").expect("each first command is accepted");
-            assert_eq!(Some(view.status), model.status, "{story}");
-            let stated = view.stated.map(|it| (it.owner, it.revision));
-            assert_eq!(stated, model.owner.zip(Some(model.revision)), "{story}");
-            let gap = model.gap.min(model.lacking());
-            let excess = model
-                .owner
-                .map_or(0, |_| model.paid.saturating_sub(model.owed()));
-            let sums = view.balance;
-            assert_eq!(
-                (sums.due, sums.gap, sums.to_refund),
-                (model.lacking() - gap, gap, excess),
-                "{story}"
-            );
-        }
-    }
+    follow::<Model>();
 }

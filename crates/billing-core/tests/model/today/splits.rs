@@ -1,0 +1,90 @@
+//! One payment overpays an invoice of 80. Three other debts are stated before or after it.
+
+use std::collections::BTreeMap;
+
+use billing_core::InvoiceStatus::{Paid, Pending, Review};
+
+use super::{Dice, Play, Reference, follow};
+
+#[derive(Default)]
+struct Model {
+    /// None: the payment has not come yet.
+    excess: Option<u64>,
+    others: BTreeMap<String, Other>,
+}
+
+struct Other {
+    due: u64,
+    share: u64,
+    is_asked: bool,
+}
+
+impl Reference for Model {
+    fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
+        let (id, sum) = (format!("inv-{}", dice.below(3)), dice.between(1, 6) * 10);
+        let line = match (dice.below(4), self.others.get_mut(&id), &mut self.excess) {
+            (0, _, None) => {
+                self.excess = Some(sum);
+                self.others
+                    .values_mut()
+                    .for_each(|it| it.is_asked = it.due <= sum);
+                format!(
+                    "op submits a of 80\nop records payment pi_1 of {} on a",
+                    80 + sum
+                )
+            }
+            (0, _, Some(excess @ 1..)) => {
+                *excess -= 10;
+                format!("op records refund r{nth} of 10 from pi_1 on a")
+            }
+            (_, None, excess) => {
+                let (due, share, is_asked) = (sum, 0, Some(sum) <= *excess);
+                self.others.insert(
+                    id.clone(),
+                    Other {
+                        due,
+                        share,
+                        is_asked,
+                    },
+                );
+                format!("op submits {id} of {sum}")
+            }
+            (1, Some(other), _) if other.due > 0 => {
+                other.due -= 10;
+                format!("op records transfer t{nth} of 10 on {id}")
+            }
+            (_, Some(other), Some(excess)) => {
+                let share = (sum - 10).min(*excess);
+                let line =
+                    format!("op splits pi_1 on a to {id} giving {share}").replace(" giving 0", "");
+                if other.share > 0 || share > other.due {
+                    return (line, share == other.share);
+                }
+                *excess -= share;
+                (other.due, other.share, other.is_asked) = (other.due - share, share, false);
+                line
+            }
+            (_, Some(_), None) => return (format!("op splits pi_1 on a to {id}"), false),
+        };
+        (line, true)
+    }
+
+    fn compare(&self, play: &Play, story: &str) {
+        let excess = play.view("a").map(|it| it.balance.to_refund);
+        assert_eq!(excess, self.excess, "{story}");
+        for (id, other) in &self.others {
+            let status = match other.due {
+                0 => Paid,
+                _ if other.is_asked && excess > Some(0) => Review,
+                _ => Pending,
+            };
+            let seen = play.view(id).map(|it| (it.status, it.balance.due));
+            assert_eq!(seen, Some((status, other.due)), "{id}: {story}");
+        }
+    }
+}
+
+#[test]
+fn splits_follow_a_naive_model() {
+    follow::<Model>();
+}
