@@ -10,6 +10,9 @@ use crate::{
     text::money,
 };
 
+/// Only a worker can ask the provider which method that is.
+pub const DEFAULT_METHOD: &str = "the customer's present default at the provider";
+
 /// An invoice with its balance. It dereferences to the answer of `GetInvoice`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -37,6 +40,8 @@ pub struct InvoiceState {
     pub row_closed: bool,
     /// As the node sent it. [`InvoiceState::step`] also works for older nodes.
     pub next_step: Option<v1::NextStep>,
+    /// Set if an application has asked for the charge.
+    pub order: Option<v1::Order>,
 }
 
 impl From<v1::InvoiceBalance> for InvoiceState {
@@ -54,6 +59,7 @@ impl From<v1::InvoiceBalance> for InvoiceState {
             awaits_debt: read.awaits_debt,
             row_closed: read.row_closed,
             next_step: read.next_step,
+            order: read.order,
         }
     }
 }
@@ -98,6 +104,24 @@ impl InvoiceState {
         match minor {
             ..=0 => String::new(),
             minor => money(minor.unsigned_abs().into(), self.currency()),
+        }
+    }
+
+    /// The payment method that an application has named for the next attempt.
+    pub fn named_method(&self) -> Option<&str> {
+        Some(self.order.as_ref()?.payment_method.as_str()).filter(|it| !it.is_empty())
+    }
+
+    /// The payment method of a retry, in words.
+    pub fn retry_method(&self) -> String {
+        match self.named_method() {
+            Some(method) => format!("{method}, which the application named"),
+            None if self.open_attempt.is_some() => "that of the open attempt".into(),
+            None if self.order.is_some() => DEFAULT_METHOD.into(),
+            None if self.owner == i32::from(v1::Owner::Api) => {
+                "none, until the application asks for the charge".into()
+            }
+            None => "that of the row or the payers file, or else the customer's default".into(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Facts that follow from the state of an invoice.
 
 use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
+use billing_core::{RefusalKind, refusal_kind};
 use billing_proto::v1::{self, GetInvoiceResponse, InvoiceStatus};
 
 use crate::text::{date, local, span, time};
@@ -47,6 +48,11 @@ pub fn due(invoice: &v1::Invoice) -> String {
         .as_ref()
         .map(|due| date(&time(due)))
         .unwrap_or_default()
+}
+
+/// False for a code with which the gate or the provider refuses before a bank is asked.
+pub fn is_by_bank(code: &str) -> bool {
+    refusal_kind(code, true) == RefusalKind::Bank
 }
 
 /// The code of the newest decline. The server sends it as the last part of the note.

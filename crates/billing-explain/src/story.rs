@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
 use crate::balance::InvoiceState;
-use crate::invoice::{due, id, last_decline, next_attempt, payments, terms};
+use crate::invoice::{due, id, is_by_bank, last_decline, next_attempt, payments, terms};
 use crate::text::{customer_name, local, local_stamp, money, span};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
@@ -111,7 +111,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             counted,
             ..
         } => {
-            let what = match counted {
+            let what = match counted && is_by_bank(code.as_str()) {
                 true => format!("The provider declined the charge ({code})"),
                 false => format!("The charge was not made ({code})"),
             };
@@ -219,6 +219,8 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             };
             format!("An operator gave {share} of payment {payment} to invoice {to}.")
         }
+        What::DefaultMethodChosen => "An operator chose the default payment method.".into(),
+        What::DebtTakenBack => "The provider knew no such customer, so the id was freed.".into(),
         What::ChargeRequested => "An application asked for the charge.".into(),
         What::CustomerAttemptOpened => "The customer was offered to pay, so retries waited.".into(),
         What::Paid => "The invoice was closed as paid.".into(),

@@ -26,6 +26,7 @@ pub enum Action {
     Resume,
     Allow,
     Retry,
+    RetryWithDefault,
     Requeue,
     Charged,
     NotCharged,
@@ -57,11 +58,12 @@ fn read_failed(status: Status) -> ActionError {
 }
 
 impl Action {
-    pub const ALL: [Action; 11] = [
+    pub const ALL: [Action; 12] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
         Action::Retry,
+        Action::RetryWithDefault,
         Action::Requeue,
         Action::Charged,
         Action::NotCharged,
@@ -78,6 +80,7 @@ impl Action {
             Action::Resume => "resume",
             Action::Allow => "allow",
             Action::Retry => "retry",
+            Action::RetryWithDefault => "retry-default",
             Action::Requeue => "requeue",
             Action::Charged => "charged",
             Action::NotCharged => "not-charged",
@@ -116,6 +119,9 @@ impl Action {
             Action::Retry => {
                 owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0)
             }
+            Action::RetryWithDefault => {
+                Action::Retry.fits(state) && attempt.is_none() && state.named_method().is_some()
+            }
             Action::Requeue if step.kind() == NextStepKind::CheckDispute => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
             Action::Charged => {
@@ -143,7 +149,12 @@ impl Action {
 pub fn invoice_version(state: &InvoiceState) -> String {
     let attempt = state.open_attempt.as_ref();
     version_of((
-        (&state.invoice, state.status, state.attempts),
+        (
+            &state.invoice,
+            state.status,
+            state.attempts,
+            state.named_method(),
+        ),
         (&state.charge_references, &state.struck_references),
         (state.open_minor(), state.entries().len()),
         state.entries().iter().filter(|entry| entry.struck).count(),
@@ -266,14 +277,20 @@ async fn send(
             let request = v1::AllowChargesRequest { evidence: reason };
             api.cluster().allow_charges(request).await?;
         }
-        Action::Retry => {
+        Action::Retry | Action::RetryWithDefault => {
             let only_waiting = state.status() != InvoiceStatus::Failed;
-            let request = v1::RetryInvoiceRequest {
+            let retry = v1::RetryInvoiceRequest {
                 invoice_id,
                 reason,
                 only_waiting,
             };
-            api.invoices().retry_invoice(request).await?;
+            if action == Action::Retry {
+                api.invoices().retry_invoice(retry).await?;
+            } else {
+                let mut request = v1::RetryWithDefaultMethodRequest::default();
+                request.retry = Some(retry);
+                api.debts().retry_with_default_method(request).await?;
+            }
         }
         Action::Requeue => {
             let request = v1::RequeueInvoiceRequest { invoice_id, reason };

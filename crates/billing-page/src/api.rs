@@ -10,8 +10,8 @@ use billing_explain::balance::InvoiceState;
 use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
-    invoice_service_client::InvoiceServiceClient, lease_service_client::LeaseServiceClient,
-    report_service_client::ReportServiceClient,
+    debt_service_client::DebtServiceClient, invoice_service_client::InvoiceServiceClient,
+    lease_service_client::LeaseServiceClient, report_service_client::ReportServiceClient,
 };
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
@@ -69,6 +69,10 @@ impl Api {
 
     pub fn balances(&self) -> BalanceServiceClient<Api> {
         BalanceServiceClient::new(self.clone())
+    }
+
+    pub fn debts(&self) -> DebtServiceClient<Api> {
+        DebtServiceClient::new(self.clone())
     }
 
     pub fn reports(&self) -> ReportServiceClient<Api> {

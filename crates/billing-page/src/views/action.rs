@@ -3,7 +3,7 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::limits::{ALL_PROVIDERS, EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
-use billing_explain::balance::{InvoiceState, entry_amount, kind_name};
+use billing_explain::balance::{DEFAULT_METHOD, InvoiceState, entry_amount, kind_name};
 use billing_explain::refusal::in_words;
 use billing_explain::text::{clean, span};
 use billing_proto::Failure;
@@ -104,6 +104,8 @@ fn subject(action: Action, id: &str, state: &InvoiceState, form: &Fields) -> Mar
             (sum_facts(state))
             div { dt { "Status" } dd { (badge(state.status())) } }
             (facts(state))
+            @if action == Action::Retry { (fact("Payment method", &state.retry_method())) }
+            @if action == Action::RetryWithDefault { (fact("Payment method", DEFAULT_METHOD)) }
         }
         @if state.lost_a_payment() {
             (banner("warn", "A payment was struck or disputed.",

@@ -23,6 +23,11 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "Retry now",
             "A worker continues the open attempt, or else charges the customer, without waiting.",
         ),
+        Action::RetryWithDefault => (
+            "Retry with the default method",
+            "A worker charges the customer's default payment method without waiting, and no longer \
+             the one that the application named.",
+        ),
         Action::Requeue => (
             "Requeue",
             "A worker charges the customer when the invoice is due.",

@@ -69,7 +69,10 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
             section.card {
                 h2 { "Details" }
-                dl.facts { (facts(&state)) }
+                dl.facts {
+                    (facts(&state))
+                    @if let Some(method) = state.named_method() { (fact("Payment method", method)) }
+                }
                 @if state.is_at_stripe(&state.provider_object) {
                     p { "At Stripe: " (payment_link(&state, &state.provider_object)) }
                 }

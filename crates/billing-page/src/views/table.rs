@@ -1,7 +1,9 @@
 //! The table of invoices, with the reason for each status and the links to Stripe.
 
 use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::{due, id, last_decline, next_attempt_in_ms, payments, terms};
+use billing_explain::invoice::{
+    due, id, is_by_bank, last_decline, next_attempt_in_ms, payments, terms,
+};
 use billing_explain::story::question;
 use billing_explain::text::{clean, customer_name, local_stamp, short, span};
 use billing_proto::v1::InvoiceStatus;
@@ -96,7 +98,8 @@ pub fn why(state: &InvoiceState) -> String {
         }
         InvoiceStatus::Pending | InvoiceStatus::Failed => match (reason, last_decline(state)) {
             (Some(reason), _) => capitalized(reason),
-            (None, Some(code)) => format!("Declined: {code}"),
+            (None, Some(code)) if is_by_bank(code) => format!("Declined: {code}"),
+            (None, Some(code)) => format!("Not charged: {code}"),
             // The other cells show the balance that the note would repeat.
             (None, None) if !state.entries().is_empty() => String::new(),
             (None, None) => capitalized(&state.note),

@@ -1,7 +1,12 @@
 //! `billingctl invoice retry`: finds the invoices that `--status` and `--customer` name, and goes
 //! on with the others when the cluster refuses one.
 
-use billing_client::{Client, Rejection};
+use std::collections::BTreeMap;
+
+use billing_client::{Client, Failure, Rejection};
+use billing_core::InvoiceId;
+use billing_explain::balance::{DEFAULT_METHOD, InvoiceState};
+use billing_explain::invoice::id;
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::StreamExt;
 
@@ -63,15 +68,17 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         customer,
         reason,
         yes,
+        default_method,
     } = retry;
     let client = context.cluster.client().await?;
     let reason = reason.unwrap_or_default();
+    say_methods(&mut context, &client, &invoice_ids, default_method).await;
     if let [invoice_id] = invoice_ids.as_slice() {
-        let now = client.retry_invoice(invoice_id, &reason).await?;
+        let now = retry_one(&client, invoice_id, &reason, default_method).await?;
         return context.print(changed(invoice_id.clone(), now));
     }
     if !invoice_ids.is_empty() {
-        return retry_all(context, invoice_ids, &reason).await;
+        return retry_all(context, invoice_ids, &reason, default_method).await;
     }
     let customer = customer.unwrap_or_default();
     let mut found = Found::default();
@@ -96,6 +103,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
             counted(struck, "FAILED invoice")
         ));
     }
+    say_methods(&mut context, &client, &invoice_ids, default_method).await;
     if !yes && !invoice_ids.is_empty() {
         context.confirm_many(&format!(
             "this lets workers charge {} now: {}",
@@ -103,7 +111,58 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
             counts.join(", ")
         ))?;
     }
-    retry_all(context, invoice_ids, &reason).await
+    retry_all(context, invoice_ids, &reason, default_method).await
+}
+
+async fn retry_one(
+    client: &Client,
+    invoice_id: &str,
+    reason: &str,
+    default_method: bool,
+) -> Result<InvoiceStatus, Failure> {
+    match default_method {
+        true => client.retry_with_default_method(invoice_id, reason).await,
+        false => client.retry_invoice(invoice_id, reason).await,
+    }
+}
+
+/// Says which payment method the retry of each open invoice uses.
+async fn say_methods(
+    context: &mut Context<'_, '_>,
+    client: &Client,
+    invoice_ids: &[String],
+    default_method: bool,
+) {
+    // The retry refuses a wrong id, and goes on with the others.
+    let ids = invoice_ids.iter().map(String::as_str);
+    let ids: Vec<_> = ids.filter(|id| InvoiceId::new(id).is_ok()).collect();
+    let Ok(states) = client.get_balances(&ids, false).await else {
+        context.say("the payment methods could not be read");
+        return;
+    };
+    let states = states.into_iter().flatten();
+    let mut by_method = BTreeMap::<_, Vec<_>>::new();
+    for state in states
+        .map(InvoiceState::from)
+        .filter(|it| it.open_minor() > 0)
+    {
+        let method = match state
+            .named_method()
+            .filter(|_| state.open_attempt.is_none())
+        {
+            Some(_) if default_method => DEFAULT_METHOD.to_owned(),
+            Some(_) => state.retry_method() + "; --default-method uses the customer's default",
+            None => state.retry_method(),
+        };
+        by_method.entry(method).or_default().push(id(&state));
+    }
+    for (method, ids) in by_method {
+        let invoices = match ids.as_slice() {
+            [only] => only.clone(),
+            all => counted(all.len() as u64, "invoice"),
+        };
+        context.say(&format!("payment method for {invoices}: {method}"));
+    }
 }
 
 /// Invoices found by status and customer.
@@ -151,12 +210,14 @@ async fn retry_all(
     mut context: Context<'_, '_>,
     invoice_ids: Vec<String>,
     reason: &str,
+    default_method: bool,
 ) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
     let retry = |invoice_id: String| {
         let client = client.clone();
         async move {
-            let answer = or_rejection(client.retry_invoice(&invoice_id, reason).await)?;
+            let answer =
+                or_rejection(retry_one(&client, &invoice_id, reason, default_method).await)?;
             Ok::<_, Problem>(Retried { invoice_id, answer })
         }
     };

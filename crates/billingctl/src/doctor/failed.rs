@@ -1,6 +1,8 @@
 //! Checks why invoices are FAILED. After a bank's decline the customer must act. In all other cases
 //! the customer may be able to pay, and an operator must act.
 
+use billing_explain::invoice::is_by_bank;
+
 use super::Check;
 use crate::{
     output::{
@@ -12,42 +14,6 @@ use crate::{
 
 /// How many invoices the check names.
 const NAMED_MAX: usize = 3;
-
-/// Beginnings of the codes with which the gate or Stripe refuses a request before a bank sees it.
-/// The ledger stores only the code, so any other code counts as a bank's.
-const NOT_BY_BANK: &[&str] = &[
-    // The gate.
-    "amount_",
-    "customer_unknown",
-    "earlier_payments",
-    "key_refused",
-    "not_connected",
-    "withdrawn",
-    // Stripe.
-    "account_invalid",
-    "api_key_",
-    "charge_invalid_parameter",
-    "country_",
-    "email_invalid",
-    "invalid_charge_amount",
-    "invalid_request",
-    "live_mode_test_card",
-    "livemode_mismatch",
-    "missing",
-    "parameter_",
-    "payment_intent_incompatible_",
-    "payment_intent_invalid_",
-    "payment_intent_mandate_",
-    "payment_intent_unexpected_",
-    "payment_method_currency_",
-    "payment_method_invalid_",
-    "payment_method_un",
-    "rate_limit",
-    "resource_",
-    "test_mode_live_card",
-    "testmode_",
-    "token_",
-];
 
 /// The FAILED invoices that were read so far.
 #[derive(Debug, Default)]
@@ -67,7 +33,7 @@ impl FailedInvoices {
             // The newest decline may be older than that payment.
             _ if invoice.sum(|it| it.disputed_minor) > 0 => "the bank took money back",
             _ if !invoice.struck_references.is_empty() => "its payment was struck",
-            Some(code) if NOT_BY_BANK.iter().any(|start| code.starts_with(start)) => code,
+            Some(code) if !is_by_bank(code) => code,
             Some(_) => {
                 self.declined += 1;
                 return;
