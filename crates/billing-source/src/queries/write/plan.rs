@@ -1,0 +1,333 @@
+//! Decides which events a result adds, and for which of them the user's statements run. Pure: the
+//! transaction reads the row under its lock. `cases.txt` is the table of its cases.
+
+use crate::queries::own_tables::{Event, StoredResult};
+use crate::queries::statements::EventKind::{self, Failed, Paid, Returned};
+use crate::result::{InvoiceResult, MAY_BE_DEPOSIT, MadeBy, Payment, Stage};
+use crate::row::{Row, RowState, Unit, amount_text, exact_amount};
+
+/// The statements of one phase change the row that the next one sees.
+#[derive(Clone, Copy)]
+pub enum Phase {
+    Returns,
+    OldPayments,
+    NewPayments,
+    Failure,
+}
+
+impl Phase {
+    pub const ALL: [Phase; 4] = [
+        Self::Returns,
+        Self::OldPayments,
+        Self::NewPayments,
+        Self::Failure,
+    ];
+}
+
+/// Whether the user's statements run for an event, and what they must achieve.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Run {
+    No,
+    /// They need not change a row.
+    Yes,
+    /// The result is refused unless they change a row.
+    MustChange,
+    /// The event counts as applied only if they change a row.
+    MayChange,
+    /// They are rolled back unless the row then asks for this much more. Statements that know only
+    /// whole payments would ask for 80 after a dispute of 30.
+    MustRaise(u64),
+}
+
+/// An invoice's result, and what billingd's tables have of it.
+pub struct Books<'a> {
+    pub result: &'a InvoiceResult,
+    pub stored: StoredResult,
+    /// The caller adds each event that it has recorded.
+    pub events: Vec<Event>,
+    pub unit: Unit,
+    pub has_on_paid: bool,
+    pub has_on_returned: bool,
+    /// Why the application lacks a payment.
+    pub unbooked: Option<String>,
+}
+
+impl<'a> Books<'a> {
+    /// False: the phase needs neither the row nor its lock.
+    pub fn has_work(&self, phase: Phase) -> bool {
+        let is_disputed = |paid| !self.disputes(paid, false).is_empty();
+        match phase {
+            Phase::Returns => self.returned().next().is_some() || self.unknown_return().is_some(),
+            Phase::OldPayments => {
+                self.unconfirmed().next().is_some() || self.standing().any(is_disputed)
+            }
+            Phase::NewPayments => !self.new_payments().is_empty(),
+            Phase::Failure => {
+                self.outcome().0.state == RowState::Failed
+                    && !has(&self.events, Failed, &self.attempt())
+            }
+        }
+    }
+
+    /// The new events, in order. `row.counted` has the payments that the application lists.
+    pub fn plan(&mut self, phase: Phase, row: &Row) -> Vec<(Event, Run)> {
+        match phase {
+            Phase::Returns => self.plan_returns(row),
+            Phase::OldPayments => {
+                if !self
+                    .unconfirmed()
+                    .all(|it| self.is_known(row, &it.reference))
+                {
+                    self.unbooked = Some(self.stored.reason.clone().unwrap_or_default());
+                }
+                let disputes = |paid| self.disputes(paid, self.may_undo(paid, row));
+                self.standing().flat_map(disputes).collect()
+            }
+            Phase::NewPayments => self.plan_payments(row),
+            Phase::Failure => {
+                let event = self.event(Failed, &self.attempt(), self.result.due, row);
+                vec![(event, if row.owed { Run::Yes } else { Run::No })]
+            }
+        }
+    }
+
+    /// The row for the table of results, and what a person must know about it.
+    pub fn outcome(&self) -> (StoredResult, Option<String>) {
+        let (result, stored) = (self.result, &self.stored);
+        // Another payment's event must not make the row name one that it has not taken.
+        let stays_paid = stored.state == RowState::Paid && result.due == 0;
+        let is_named = |it: &&Event| stays_paid && stored.reference.as_ref() == Some(&it.reference);
+        let (reference, problem) = match (self.forgotten(), result.payment()) {
+            (Some(paid), newer) => {
+                let why = format!("{} has paid it before", paid.reference);
+                (
+                    Some(&paid.reference),
+                    newer.map(|it| result.unbooked(it, &why)),
+                )
+            }
+            (None, Some(payment)) => (Some(&payment.reference), None),
+            (None, None) => match self.standing().find(is_named) {
+                Some(paid) => (Some(&paid.reference), None),
+                None => (None, self.not_taken_back()),
+            },
+        };
+        let problem = problem.or(self.unbooked.clone().filter(|why| !why.is_empty()));
+        let state = match result.stage {
+            _ if reference.is_some() => RowState::Paid,
+            Stage::Failed => RowState::Failed,
+            Stage::Unpaid | Stage::Review | Stage::Paid => RowState::Open,
+        };
+        let next = StoredResult {
+            state,
+            reference: reference.cloned(),
+            reason: problem.clone().or(result.reason.clone()),
+            booked: self.unbooked.is_none() && self.standing().next().is_some(),
+            closed: stored.closed && state != RowState::Open,
+            ..stored.clone()
+        };
+        (next, problem)
+    }
+
+    /// A payment of 80 is struck after its dispute of 30 was booked, so 50 go back.
+    fn plan_returns(&self, row: &Row) -> Vec<(Event, Run)> {
+        let (result, mut events) = (self.result, Vec::new());
+        for paid in self.returned() {
+            let is_undone =
+                |id: &String| self.returns().any(|it| it.applied && it.reference == *id);
+            let parts = result.disputes_of(&paid.reference);
+            let undone: u64 = parts
+                .filter(|it| is_undone(&it.id))
+                .map(|it| it.amount)
+                .sum();
+            let mut event = paid.clone();
+            event.kind = Returned;
+            let booked = exact_amount(&paid.amount, self.unit, result.debt.currency);
+            if let Some(booked) = booked.ok().filter(|_| undone > 0) {
+                event.amount = self.amount(booked.get().saturating_sub(undone));
+            }
+            let runs = self.may_undo(paid, row);
+            events.push((event, if runs { Run::MayChange } else { Run::No }));
+        }
+        let stays_paid = says_paid(row) && events.iter().all(|(_, run)| *run == Run::No);
+        if let Some(reference) = self.unknown_return().filter(|_| stays_paid) {
+            let event = self.event(Returned, reference, result.debt.amount.get(), row);
+            events.push((event, Run::No));
+        }
+        events
+    }
+
+    /// `on_paid` runs for transfers of 30 and 50 only if the row asks for exactly 80.
+    fn plan_payments(&mut self, row: &Row) -> Vec<(Event, Run)> {
+        let (result, new) = (self.result, self.new_payments());
+        if let Some(old) = new.iter().find(|it| has(&self.events, Paid, &it.reference)) {
+            self.unbooked = Some(result.unbooked(old, "this payment was returned before"));
+            return Vec::new();
+        }
+        let is_known = |it: &&Payment| self.is_known(row, &it.reference);
+        let (known, lacking): (Vec<_>, Vec<_>) = new.into_iter().partition(is_known);
+        let event = |it: &Payment| self.event(Paid, &it.reference, it.amount, row);
+        let mut events = Vec::from_iter(known.iter().map(|it| (event(it), Run::No)));
+        let outside = lacking.iter().find(|it| it.made_by == MadeBy::OtherProgram);
+        if let Some(payment) = outside.filter(|_| row.owed) {
+            self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
+        } else if result.is_asked_by(row, &lacking) {
+            for (nth, paid) in lacking.into_iter().map(event).enumerate() {
+                let disputes = self.disputes(&paid, self.can_undo());
+                // Statements that only set a status find no row for a second payment.
+                events.push((paid, if nth == 0 { Run::MustChange } else { Run::Yes }));
+                events.extend(disputes);
+            }
+        } else if let Some(last) = lacking.last() {
+            let mut why = match (row.state, &row.status) {
+                _ if row.owed => "the row has another amount or customer".to_owned(),
+                (RowState::Missing, _) => "the row is gone".to_owned(),
+                (_, Some(status)) => format!("the row became {status} before billingd booked it"),
+                (_, None) => "`owed` no longer returns the row".to_owned(),
+            };
+            // The application may have booked our 80 itself. If it refunds them and opens the row,
+            // no later write may close that row with them.
+            if !row.owed && !row.is_hidden() {
+                why += ": billingd will not book it; make sure that the application has it";
+                events.extend(lacking.iter().map(|it| (event(it), Run::No)));
+            }
+            self.unbooked = Some(result.unbooked(last, &why));
+        }
+        events
+    }
+
+    /// The disputed parts of a payment that have no event yet.
+    fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, Run)> {
+        let parts = self.result.disputes_of(&paid.reference);
+        let new = parts.filter(|it| self.books_payments() && !has(&self.events, Returned, &it.id));
+        Vec::from_iter(new.map(|dispute| {
+            let event = Event {
+                kind: Returned,
+                reference: dispute.id.clone(),
+                amount: self.amount(dispute.amount),
+                ..paid.clone()
+            };
+            match (may_undo, self.has_on_paid) {
+                (false, _) => (event, Run::No),
+                (true, false) => (event, Run::Yes),
+                (true, true) => (event, Run::MustRaise(dispute.amount)),
+            }
+        }))
+    }
+
+    fn can_undo(&self) -> bool {
+        self.has_on_returned || !self.has_on_paid
+    }
+
+    /// An application that has opened the row for a refund of 80 must not lose another 80.
+    fn may_undo(&self, paid: &Event, row: &Row) -> bool {
+        let is_as_left = says_paid(row) || (row.owed && !self.stored.closed);
+        paid.applied && self.can_undo() && is_as_left
+    }
+
+    /// Whether the application has this payment: it names it, or it has closed the row for a
+    /// payment that billingd has not made.
+    fn is_known(&self, row: &Row, reference: &String) -> bool {
+        let is_settled = !row.owed && !row.is_void() && !row.is_hidden();
+        let is_taken =
+            |it: &Payment| it.made_by != MadeBy::Billingd && (it.is_counted || is_settled);
+        let mut payments = self.result.payments.iter();
+        payments.any(|it| it.reference == *reference && is_taken(it))
+            || row.counted.contains(reference)
+            || row.reference.as_ref() == Some(reference)
+    }
+
+    /// A part payment of 30 waits until all 80 are paid, and each payment waits during a review.
+    fn books_payments(&self) -> bool {
+        let stage = self.result.stage;
+        let was_paid = stage != Stage::Review && self.result.is_partly_disputed();
+        (stage == Stage::Paid || was_paid) && self.forgotten().is_none()
+    }
+
+    fn new_payments(&self) -> Vec<&'a Payment> {
+        let is_new = |it: &Payment| self.standing().all(|paid| paid.reference != it.reference);
+        let payments = self.result.payments.iter();
+        Vec::from_iter(payments.filter(|it| self.books_payments() && it.amount > 0 && is_new(it)))
+    }
+
+    fn standing(&self) -> impl Iterator<Item = &Event> {
+        standing_payments(&self.events)
+    }
+
+    /// The payments for which no statement has run, and which the application may still lack.
+    fn unconfirmed(&self) -> impl Iterator<Item = &Event> {
+        self.standing()
+            .filter(|it| !it.applied && !self.stored.booked)
+    }
+
+    /// A booked payment stands until it is returned, even if a restored ledger has forgotten it.
+    fn forgotten(&self) -> Option<&Event> {
+        let references = self.result.references();
+        self.standing()
+            .find(|it| !references.contains(&it.reference))
+    }
+
+    /// The booked payments that the ledger has struck.
+    fn returned(&self) -> impl Iterator<Item = &Event> {
+        let (struck, references) = (&self.result.struck, self.result.references());
+        self.standing()
+            .filter(move |it| struck.contains(&it.reference) && !references.contains(&it.reference))
+    }
+
+    /// A struck payment without an event. The shop or a worker of version 1 may have booked it.
+    fn unknown_return(&self) -> Option<&String> {
+        let struck = self.result.struck.last()?;
+        let is_new = self.events.iter().all(|it| it.reference != *struck);
+        (is_new && self.result.payments.is_empty()).then_some(struck)
+    }
+
+    fn returns(&self) -> impl Iterator<Item = &Event> {
+        self.events.iter().filter(|it| it.kind == Returned)
+    }
+
+    fn not_taken_back(&self) -> Option<String> {
+        let reference = &self.returns().find(|it| !it.applied)?.reference;
+        Some(format!(
+            "{reference} was returned, and billingd has taken nothing back in the application: make sure that it shows no such payment"
+        ))
+    }
+
+    fn attempt(&self) -> String {
+        format!("attempt-{}", self.result.attempts)
+    }
+
+    fn event(&self, kind: EventKind, reference: &str, amount: u64, row: &Row) -> Event {
+        let debt = &self.result.debt;
+        Event {
+            kind,
+            reference: reference.to_owned(),
+            applied: false,
+            // The ledger's id is percent-encoded where the database has a name.
+            customer: match row.owed {
+                true => row.raw.customer.clone(),
+                false => debt.customer.to_string(),
+            },
+            amount: self.amount(amount),
+            currency: debt.currency.to_string(),
+        }
+    }
+
+    fn amount(&self, minor: u64) -> String {
+        amount_text(minor, self.unit, self.result.debt.currency)
+    }
+}
+
+/// Without the query `state`, each closed row may be paid.
+fn says_paid(row: &Row) -> bool {
+    !row.owed && row.status.as_deref().is_none_or(|word| word == "paid")
+}
+
+fn has(events: &[Event], kind: EventKind, reference: &str) -> bool {
+    let mut events = events.iter();
+    events.any(|event| event.kind == kind && event.reference == reference)
+}
+
+/// The payments that were not returned.
+pub fn standing_payments(events: &[Event]) -> impl Iterator<Item = &Event> {
+    let paid = events.iter().filter(|event| event.kind == Paid);
+    paid.filter(|paid| !has(events, Returned, &paid.reference))
+}
