@@ -1,5 +1,5 @@
-//! Keeps two sources from sharing a default name. Each would take the other's invoices for closed
-//! rows, or book the other's payment of 80 on its own row with that id.
+//! Keeps two sources from sharing a name. Each would take the other's invoices for closed rows, or
+//! book the other's payment of 80 on its own row with that id.
 
 use std::path::Path;
 
@@ -10,24 +10,37 @@ use billing_source::Source;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-/// The ledger knows the default name of this source as that of other rows.
+/// The ledger knows the name of this source as that of other rows.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the ledger knows the source {0:?} with another database or another query. Set `name` in billing.toml. For the same invoices after a move or an edit, write name = {0:?}. For another seller or database, choose a new name; if this file has charged before, also write former_name = {0:?}"
+    "the ledger knows the source {name:?} with another database or query. Are these other invoices, as of a second seller? Set `name` in billing.toml to a new one, and if this file has charged before, add former_name = {name:?}. Are they the same invoices, after a move or an edit? Add fingerprints = [{fingerprint:?}]"
 )]
-pub struct NameTaken(String);
+pub struct NameTaken {
+    name: String,
+    fingerprint: String,
+}
 
 /// What a worker remembers of its registration, so that an edited query keeps the name.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Registered {
     identity: String,
-    /// The database and the state file. A copy of the folder for a second seller has another place.
+    /// Database, table and state file. A copy of the folder for a second seller has another place.
     place: String,
 }
 
-fn identity(source: &Source) -> String {
+fn fingerprint(source: &Source) -> String {
     let text = format!("{}\n{}", source.place(), source.selection());
     hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
+}
+
+/// A file confirms only its own fingerprint, so a copy that selects other rows is refused again.
+fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
+    let (name, fingerprint) = (source.source_name().to_owned(), fingerprint(source));
+    let is_other = |it: &v1::RegisteredSource| it.name == name && it.identity != fingerprint;
+    if known.iter().any(is_other) && !source.config().fingerprints().contains(&fingerprint) {
+        return Err(NameTaken { name, fingerprint });
+    }
+    Ok(())
 }
 
 /// Binds the source's name to its rows, or fails with [`NameTaken`]. Returns the next `before`.
@@ -42,33 +55,25 @@ pub async fn register(
         return Ok(before.clone());
     }
     let known = ledger.sources.iter().find(|it| it.name == name);
-    let place = format!("{} {}", source.place(), state_file.display());
-    let mut wanted = v1::RegisteredSource::default();
-    (wanted.name, wanted.identity) = (name.to_owned(), identity(source));
-    wanted.former_name = source.config().former_name().unwrap_or_default().to_owned();
+    let mut wanted = known.cloned().unwrap_or_default();
     let now = Registered {
-        identity: wanted.identity.clone(),
-        place,
+        identity: fingerprint(source),
+        place: format!("{} {} {state_file:?}", source.place(), source.name()),
     };
-    if let Some(known) = known {
-        let is_edited = |it: &Registered| it.identity == known.identity && it.place == now.place;
-        if known.identity != now.identity && !before.iter().any(is_edited) {
-            // With `name`, the user has said that these are the same invoices.
-            ensure!(source.config().name().is_some(), NameTaken(name.to_owned()));
-            if before.as_ref() != Some(&now) {
-                tracing::warn!(
-                    "this file takes the invoices that another database or query has under `name` = {name:?}"
-                );
-            }
-            wanted.identity.clone_from(&known.identity);
-        }
-        if wanted.former_name.is_empty() {
-            wanted.former_name.clone_from(&known.former_name);
-        }
+    let is_edited = |it: &Registered| it.identity == wanted.identity && it.place == now.place;
+    if !before.iter().any(is_edited) {
+        check_name(source, &ledger.sources)?;
+    }
+    let mut request = v1::RegisterSourceRequest::default();
+    request.replaces_identity.clone_from(&wanted.identity);
+    // Only once, or two workers with two addresses of one database would take turns at each scan.
+    if known.is_none() || before.as_ref() != Some(&now) {
+        (wanted.name, wanted.identity) = (name.to_owned(), now.identity.clone());
+    }
+    if let Some(former_name) = source.config().former_name() {
+        wanted.former_name = former_name.to_owned();
     }
     if known != Some(&wanted) {
-        let mut request = v1::RegisterSourceRequest::default();
-        request.replaces_identity = known.map(|it| it.identity.clone()).unwrap_or_default();
         request.source = Some(wanted);
         client.register_source(request).await?;
     }
@@ -77,10 +82,7 @@ pub async fn register(
 
 /// The same test for a comparison. One that fixes nothing may read a replica, so it only warns.
 pub async fn check(client: &Client, source: &Source, fixes: bool) -> Result<()> {
-    let (ledger, name) = (client.ledger(false).await?, source.source_name());
-    let known = ledger.sources.iter().find(|it| it.name == name);
-    if source.config().name().is_none() && known.is_some_and(|it| it.identity != identity(source)) {
-        let taken = NameTaken(name.to_owned());
+    if let Err(taken) = check_name(source, &client.ledger(false).await?.sources) {
         ensure!(!fixes, taken);
         tracing::warn!("{taken}");
     }
