@@ -35,6 +35,8 @@ pub enum NextStep {
     RestoreRow,
     /// Make the row show the invoice that was charged.
     CorrectRow,
+    /// Find out whether a closed row is the debt that a file has submitted under its id.
+    IdentifyRow,
     /// Let a worker write the result to the row.
     RunWorker,
     /// Book the payment in the application.
@@ -70,6 +72,7 @@ impl NextStep {
             NextStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
             NextStep::RestoreRow => "restore the row with its id".to_owned(),
             NextStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
+            NextStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
             NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
             NextStep::BookPayment => "book the payment in the application".to_owned(),
             NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),

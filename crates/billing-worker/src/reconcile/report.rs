@@ -508,6 +508,9 @@ impl Display for Report {
         if let Some(hash) = &self.statement_hash {
             writeln!(f, "signed statement {hash}")?;
         }
+        if self.summary.rows_differ.is_some() {
+            f.write_str("compared the bookings in the database, not whether `owed` is right: check that with `billingctl source check --expect`\n")?;
+        }
         write!(f, "{}{}", self.scope, self.summary)
     }
 }

@@ -60,7 +60,7 @@ pub async fn compare_rows(
         }
     }
     // A charge between two reads looks like a difference, so each one is read again.
-    let ids: Vec<_> = differing.iter().map(String::as_str).collect();
+    let ids = Vec::from_iter(differing);
     let clock = &client.env().clock;
     let began = clock.monotonic();
     loop {
@@ -114,12 +114,8 @@ pub async fn submit_lost_failures(
         let lost = Vec::from_iter(plans.into_iter().map(|it| it.row));
         for id in submit(client, source, lost).await? {
             let detail = "submitted it again: it had failed after the backup".to_owned();
-            fixed.push(Finding::new(
-                Unknown,
-                InvoiceId::new(&id).ok(),
-                Vec::new(),
-                detail,
-            ));
+            let id = InvoiceId::new(&id).ok();
+            fixed.push(Finding::new(Unknown, id, Vec::new(), detail));
         }
     }
     Ok(fixed)
@@ -140,19 +136,11 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
     let question = match step {
         Step::Ask(question) => question,
         Step::Book if is_paid => {
-            let detail = format!(
-                "paid as an invoice of {}, but the row is open",
-                invoice?.debt
-            );
+            let debt = &invoice?.debt;
+            let detail = format!("paid as an invoice of {debt}, but the row is open");
             return found(NotBooked, detail, NextStep::RunWorker);
         }
-        Step::Book if row.state == RowState::Paid => {
-            return found(
-                BookedOnly,
-                Question::LossNotInRow.words().0,
-                NextStep::RunWorker,
-            );
-        }
+        Step::Book if row.state == RowState::Paid => &Question::LossNotInRow,
         // A file without `on_paid` still returns the rows that an earlier ledger has paid.
         _ if matches!(ledger, InLedger::Nothing) && has_booked_payment(row) => {
             &Question::LedgerLacksPayment
@@ -162,10 +150,10 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
     // The application may have written a reference of its own.
     let is_ours = invoice.is_none() || references.iter().any(|it| gate.is_payment_id(it));
     let (kind, next_step) = match question {
-        Question::OtherOwner(_) => return None,
-        Question::OtherDebt { .. } | Question::OtherDueDate { .. } if invoice?.is_fixed() => {
-            (ReusedId, NextStep::CorrectRow)
-        }
+        Question::OtherOwner | Question::OtherSource(_) => return None,
+        _ if question.is_other_debt() && invoice?.is_fixed() => (ReusedId, NextStep::CorrectRow),
+        _ if *step == Step::Book => (BookedOnly, NextStep::RunWorker),
+        Question::MayBeSubmitted(_) => (ReusedId, NextStep::IdentifyRow),
         Question::PaidRowGone(_) => (RowLost, NextStep::RestoreRow),
         Question::RowGone => (RowLost, NextStep::CancelInvoice),
         Question::ClosedWithoutPayment(_) => (NotBooked, NextStep::BookPayment),
@@ -176,5 +164,5 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
         _ if is_paid => (NotBooked, NextStep::RunWorker),
         _ => return None,
     };
-    found(kind, question.words().0, next_step)
+    found(kind, question.to_string(), next_step)
 }

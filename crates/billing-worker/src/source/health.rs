@@ -6,6 +6,7 @@ use std::fmt::Display;
 
 use parking_lot::Mutex;
 
+use super::plan::Question;
 use crate::admission::Barred;
 
 /// A problem is logged once. Beyond this many in one scan, further ones are not logged.
@@ -115,6 +116,10 @@ impl Health {
             tracing::warn!("{line}");
             facts.logged.insert(line, true);
         }
+    }
+
+    pub(super) fn ask(&self, id: &str, question: &Question) {
+        self.report(id, question.with_advice());
     }
 
     /// Stores the number of due rows whose invoice is FAILED. Returns whether it has grown.

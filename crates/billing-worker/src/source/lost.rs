@@ -35,12 +35,10 @@ impl<'a> LostPayments<'a> {
         let ids = Vec::from_iter(state.borrow().lost.clone());
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
         for ids in ids.chunks(BATCH_ROWS) {
-            let names: Vec<_> = ids.iter().map(String::as_str).collect();
-            let mut lost = lost_among(&source.rows().plan_ids(&names).await?);
-            for id in ids {
-                match lost.remove(id) {
-                    Some(debt) => by_debt.entry(debt).or_default().push(id.clone()),
-                    None => drop(state.borrow_mut().lost.remove(id)),
+            for planned in source.rows().plan_ids(ids).await? {
+                match lost_debt(&planned) {
+                    Some(debt) => by_debt.entry(debt).or_default().push(planned.row.id),
+                    None => drop(state.borrow_mut().lost.remove(&planned.row.id)),
                 }
             }
         }
@@ -57,12 +55,8 @@ impl<'a> LostPayments<'a> {
     pub async fn stop_repeat(&mut self, planned: &Planned, debt: &Debt) -> Result<bool> {
         let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
         let is_new = known.is_none_or(|it| it.invoice.attempts == 0);
-        let Some(lost) = self
-            .by_debt
-            .get_mut(debt)
-            .filter(|_| is_new)
-            .and_then(Vec::pop)
-        else {
+        let alike = self.by_debt.get_mut(debt).filter(|_| is_new);
+        let Some(lost) = alike.and_then(Vec::pop) else {
             return Ok(false);
         };
         let is_decided = match known {
@@ -77,7 +71,7 @@ impl<'a> LostPayments<'a> {
                 Err(Failure::Rejected(_)) => return Ok(true),
                 cancelled => cancelled?,
             }
-            source.health.report(id, Question::MayRepeat(reason));
+            source.health.ask(id, &Question::MayRepeat(reason));
         }
         let mut state = self.state.borrow_mut();
         state.lost.remove(&lost);
@@ -159,15 +153,15 @@ async fn search_backwards(
             .filter(|record| record.index <= last && is_payment(record));
         let ids: Vec<_> = payments.map(|record| &*record.invoice_id).collect();
         let mut has_survived = false;
-        for (nth, ids) in ids.chunks(BATCH_ROWS).enumerate() {
-            let rows = source.database.rows(ids).await?;
-            let mut oldest = rows.iter().filter(|row| nth == 0 && row.id == ids[0]);
-            has_survived |= oldest.any(|row| row.fence.is_some() && row.reference.is_some());
-            // A row whose payment was struck has a fence and no reference.
-            has_paid_rows |= rows
-                .iter()
-                .any(|row| row.reference.is_some() || row.fence.is_none());
-            lost.append(&mut lost_among(&source.rows().plan_ids(ids).await?));
+        for batch in ids.chunks(BATCH_ROWS) {
+            for planned in source.rows().plan_ids(batch).await? {
+                let row = &planned.row;
+                has_survived |= row.id == ids[0] && row.fence.is_some() && row.reference.is_some();
+                // A row whose payment was struck has a fence and no reference.
+                has_paid_rows |=
+                    row.reference.is_some() || (row.fence.is_none() && !row.has_no_trace());
+                lost.extend(lost_debt(&planned).map(|debt| (row.id.clone(), debt)));
+            }
         }
         if has_survived || records.first().is_some_and(|record| record.index > first) {
             break;
@@ -177,23 +171,14 @@ async fn search_backwards(
     Ok((lost, has_paid_rows))
 }
 
-/// The paid invoices whose rows are gone, or are other invoices now.
-fn lost_among(plans: &[Planned]) -> BTreeMap<String, Debt> {
-    let lost = plans.iter().filter_map(|Planned { ledger, row, step }| {
-        let paid = ledger.stated().filter(|it| !it.payments().is_empty())?;
-        let is_lost = match step {
-            Step::NotOurs | Step::Ask(Question::OtherOwner(_)) => false,
-            Step::Ask(Question::OtherDebt { .. } | Question::OtherDueDate { .. }) => true,
-            _ => {
-                row.has_no_trace()
-                    || (!row.owed
-                        && row
-                            .debt
-                            .iter()
-                            .any(|it| *it != paid.with_amount(paid.row_open)))
-            }
-        };
-        (is_lost && !row.names_any(paid.payments())).then(|| (row.id.clone(), paid.debt.clone()))
-    });
-    lost.collect()
+/// The debt of a paid invoice whose row is gone, or is another invoice now.
+fn lost_debt(Planned { ledger, row, step }: &Planned) -> Option<Debt> {
+    let paid = ledger.stated().filter(|it| !it.payments().is_empty())?;
+    let is_other = |debt: &Debt| *debt != paid.with_amount(paid.row_open);
+    let is_lost = match step {
+        Step::NotOurs => false,
+        Step::Ask(question) if question.is_other_debt() => true,
+        _ => row.has_no_trace() || (!row.owed && row.debt.iter().any(is_other)),
+    };
+    (is_lost && !row.names_any(paid.payments())).then(|| paid.debt.clone())
 }

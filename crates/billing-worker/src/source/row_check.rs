@@ -25,6 +25,9 @@ const HOLD_FOR: Duration = Duration::from_secs(15 * 60);
 /// The ledger refuses to correct a leased invoice. For this time no worker claims it.
 const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 
+/// `None`: the run sends nothing to the provider.
+type Choice = Option<PayerChoice>;
+
 pub struct RowCheck {
     source: Arc<Source>,
     stop: StopSignal,
@@ -35,11 +38,7 @@ impl ChargeCheck for RowCheck {
         self.source.database.source_name()
     }
 
-    fn check<'a>(
-        &'a self,
-        bill: &'a Bill,
-        lease: &'a LeaseGuard,
-    ) -> BoxFuture<'a, Option<PayerChoice>> {
+    fn check<'a>(&'a self, bill: &'a Bill, lease: &'a LeaseGuard) -> BoxFuture<'a, Choice> {
         Box::pin(async move {
             let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
             let (mut has_turn, mut logged) = (false, false);
@@ -60,13 +59,9 @@ impl ChargeCheck for RowCheck {
                     _ = lease.lost() => return None,
                 }
             };
+            let withheld = |why| PayerChoice::Withheld(format!("its row cannot be checked: {why}"));
             let choice = self.decide(row, bill, lease).await;
-            let withheld = |error| {
-                Some(PayerChoice::Withheld(format!(
-                    "its row cannot be checked: {error}"
-                )))
-            };
-            choice.unwrap_or_else(withheld)
+            choice.unwrap_or_else(|error| Some(withheld(error)))
         })
     }
 }
@@ -82,13 +77,8 @@ impl RowCheck {
         Ok(row.unwrap_or_else(|| Row::missing(id)))
     }
 
-    async fn decide(
-        &self,
-        row: Row,
-        bill: &Bill,
-        lease: &LeaseGuard,
-    ) -> Result<Option<PayerChoice>> {
-        let (source, id) = (&self.source, lease.invoice_id());
+    async fn decide(&self, row: Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
+        let source = &self.source;
         let (attempt, live) = (lease.open_attempt(), source.gate.is_live());
         // The gate then only finds out what became of the attempt, or cancels it.
         let withheld = Ok(Some(PayerChoice::Withheld(ROW_CLOSED.to_owned())));
@@ -104,9 +94,9 @@ impl RowCheck {
             Step::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
             Step::Charge(_) => return self.clear(&planned.row, bill, lease).await,
             Step::Ask(question) => return self.hold(lease, question).await,
-            Step::NotOurs => return self.hold(lease, Question::RowGone).await,
+            Step::NotOurs => return self.hold(lease, &Question::RowGone).await,
             Step::Nothing | Step::Book | Step::Requeue => {
-                return self.hold(lease, Question::AsksLess(bill.into())).await;
+                return self.hold(lease, &Question::AsksLess(bill.into())).await;
             }
             // If the attempt for 80 won against a cancellation, the 80 would be refunded.
             Step::Wait if attempt.is_some() => return withheld,
@@ -114,10 +104,7 @@ impl RowCheck {
             Step::Report(_) | Step::Cancel => {}
         }
         if attempt.is_none() {
-            let (token, why) = (lease.token(), "its row has changed");
-            let client = &source.client;
-            client
-                .postpone_invoice(id, token, why, CORRECT_WITHIN)
+            self.postpone(lease, "its row has changed", CORRECT_WITHIN)
                 .await?;
         }
         // If the ledger refuses, the next lease holder finds the same difference.
@@ -127,26 +114,18 @@ impl RowCheck {
     }
 
     /// The last step before a charge.
-    async fn clear(
-        &self,
-        row: &Row,
-        bill: &Bill,
-        lease: &LeaseGuard,
-    ) -> Result<Option<PayerChoice>> {
+    async fn clear(&self, row: &Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         match self.source.database.announce_charge(row).await {
             Ok(()) => Ok(Some(self.payer(row, bill))),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
-                self.hold(lease, format!("cannot write its fence: {error}"))
-                    .await
+                let question = Question::Unusable(format!("cannot write its fence: {error}"));
+                self.hold(lease, &question).await
             }
             // The next lease holder reads the row again.
             Err(error) => {
                 tracing::warn!(invoice = row.id, %error, "the charge waits for the database");
-                let (client, why) = (&self.source.client, "its row is locked or out of reach");
-                client
-                    .postpone_invoice(&row.id, lease.token(), why, FAILED_PAUSE)
-                    .await?;
-                Ok(None)
+                let why = "its row is locked or out of reach";
+                self.postpone(lease, why, FAILED_PAUSE).await
             }
         }
     }
@@ -167,17 +146,19 @@ impl RowCheck {
         }
     }
 
-    async fn hold(&self, lease: &LeaseGuard, why: impl ToString) -> Result<Option<PayerChoice>> {
-        let (id, why) = (lease.invoice_id(), &why.to_string());
-        self.source.health.report(id, why);
-        if lease.open_attempt().is_some() {
+    async fn hold(&self, lease: &LeaseGuard, question: &Question) -> Result<Choice> {
+        let why = question.with_advice();
+        self.source.health.report(lease.invoice_id(), &why);
+        match lease.open_attempt() {
             // The gate must still find out whether the open attempt has charged.
-            return Ok(Some(PayerChoice::Withheld(why.to_owned())));
+            Some(_) => Ok(Some(PayerChoice::Withheld(why))),
+            None => self.postpone(lease, &why, HOLD_FOR).await,
         }
-        self.source
-            .client
-            .postpone_invoice(id, lease.token(), why, HOLD_FOR)
-            .await?;
+    }
+
+    async fn postpone(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
+        let (client, id, token) = (&self.source.client, lease.invoice_id(), lease.token());
+        client.postpone_invoice(id, token, why, wait).await?;
         Ok(None)
     }
 }

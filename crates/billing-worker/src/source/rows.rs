@@ -135,12 +135,11 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    pub async fn plan_ids(&self, ids: &[&str]) -> Result<Vec<Planned>> {
-        let names = ids.iter().map(|id| (*id).to_owned());
-        let invoices = Vec::from_iter(names)
-            .into_iter()
-            .zip(self.read_ledger(ids).await?);
-        self.plan_invoices(invoices.collect()).await
+    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>> {
+        let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
+        let invoices = self.read_ledger(&ids).await?;
+        let invoices = BTreeMap::from_iter(ids.into_iter().map(String::from).zip(invoices));
+        self.plan_invoices(invoices).await
     }
 
     /// The plans of all invoices with this status, in batches.
@@ -173,11 +172,16 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    async fn plan_one(&self, mut ledger: InLedger, mut row: Row) -> Result<Planned> {
+    async fn plan_one(mut self, mut ledger: InLedger, mut row: Row) -> Result<Planned> {
         if let (InLedger::Stated(invoice), true) = (&mut ledger, row.owed) {
             released::read_cancellation(self.client, &row.id, invoice).await?;
         }
-        // A row's payments cost further queries, and most rows do not need them.
+        if matches!(ledger, InLedger::Awaiting(..)) && !row.owed && !row.has_no_trace() {
+            let sources = self.client.ledger(false).await?.sources;
+            self.setup.is_only_source = sources.iter().all(|it| it.name == self.setup.name);
+        }
+        // A row's payments cost further queries, and most rows do not need them. A new row does:
+        // its 50 may count a deposit of 30, which would later look like 30 too much.
         let mut step = plan(&self.setup, &ledger, &row);
         let is_plain = ledger.stated().is_some_and(|it| match it.status() {
             InvoiceStatus::Paid => step == Step::Nothing && !it.has_loss(),
@@ -205,8 +209,7 @@ impl<'a> Rows<'a> {
         while !ids.is_empty() {
             self.setup.may_change_ledger = steps < STEPS_MAX;
             steps += 1;
-            let names: Vec<_> = ids.iter().map(String::as_str).collect();
-            let mut plans = self.plan_ids(&names).await?;
+            let mut plans = self.plan_ids(&ids).await?;
             has_changed |= self.carry_out(&mut plans).await?;
             done.extend(plans.extract_if(.., |it| !it.step.changes_ledger()));
             ids = plans.into_iter().map(|it| it.row.id).collect();

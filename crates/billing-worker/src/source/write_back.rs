@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, FencingToken, v1};
 use billing_core::rule;
-use billing_source::{BATCH_ROWS, InvoiceResult, Row, Stage, Written};
+use billing_source::{BATCH_ROWS, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
@@ -185,8 +185,9 @@ impl<'a> WriteBack<'a> {
             source.check_admitted().await?;
             let rows = source.database.rows(ids).await?;
             notice_restore(source, &self.state).await?;
-            self.report_payments_without_row(ids, &rows, &payments)
-                .await?;
+            let has_no_row = |id: &&str| rows.iter().all(|row| row.id != *id);
+            let gone = Vec::from_iter(ids.iter().copied().filter(has_no_row));
+            self.report_gone(&gone, &payments).await?;
             let missed = match rows.is_empty() {
                 true => Vec::new(),
                 false => self.write_rows(rows, cause, &mut payments).await?,
@@ -202,27 +203,18 @@ impl<'a> WriteBack<'a> {
         }
     }
 
-    async fn report_payments_without_row(
-        &self,
-        ids: &[&str],
-        rows: &[Row],
-        payments: &Payments,
-    ) -> Result<()> {
-        let State {
-            since_ms,
-            archives_paid_rows,
-            ..
-        } = *self.state.borrow();
-        // The application may have archived the row of an older payment.
-        let new = payments
-            .iter()
-            .filter(|(_, at_ms)| **at_ms >= since_ms && !archives_paid_rows);
-        let mut gone = BTreeSet::from_iter(new.map(|((id, _), _)| id.as_str()));
-        gone.retain(|id| ids.binary_search(id).is_ok() && rows.iter().all(|row| row.id != *id));
-        let gone = gone.into_iter().map(Row::missing).collect();
+    /// Reports new payments without a row. The application may have archived that of an older one.
+    async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<()> {
+        let mut gone = Vec::new();
+        for ((id, _), at_ms) in payments {
+            let state = self.state.borrow();
+            if *at_ms >= state.since_ms && !state.archives_paid_rows && ids.contains(&&**id) {
+                gone.push(Row::missing(id));
+            }
+        }
         for planned in self.source.rows().plan_rows(gone).await? {
             if let Step::Ask(question) = &planned.step {
-                self.source.health.report(&planned.row.id, question);
+                self.source.health.ask(&planned.row.id, question);
             }
         }
         Ok(())
@@ -253,7 +245,11 @@ impl<'a> WriteBack<'a> {
             let named = result.payment().map(|payment| payment.reference.clone());
             if let Some(reference) = named.filter(|_| !row.names_any(recorded.payments())) {
                 let key = (row.id.clone(), reference);
-                let at_ms = self.recorded_at_ms(&key, payments).await?;
+                if !payments.contains_key(&key) {
+                    let records = history(&source.client, &row.id).await?;
+                    payments.extend(records.iter().filter_map(payment_of));
+                }
+                let at_ms = payments.get(&key).copied();
                 setup.was_written |= at_ms.unwrap_or(0) < self.state.borrow().since_ms;
                 // An earlier release has stored no date.
                 for payment in &mut result.payments {
@@ -262,7 +258,7 @@ impl<'a> WriteBack<'a> {
             }
             match plan(&setup, &ledger, &row) {
                 Step::NotOurs => {}
-                Step::Ask(why) if why.bars_result() => source.health.report(&row.id, why),
+                Step::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),
                 // The scan has read the row before its payment was written.
                 Step::Nothing if cause == Cause::Vanished && !recorded.has_loss() => {}
                 // The row was read before the lease, so this cluster has not granted its token.
@@ -281,15 +277,19 @@ impl<'a> WriteBack<'a> {
             if result.stage == Stage::Review || (result.stage == Stage::Paid && is_unbooked) {
                 differing.push(&*row.id);
             }
-            self.note_answer(row, result, token, answer, cause);
+            let (mut state, is_paid) = (self.state.borrow_mut(), result.stage == Stage::Paid);
+            if is_paid && matches!(answer, Written::Done | Written::Mismatch(_)) {
+                state.refused_in_a_row = 0;
+                state.witness = Some((row.id.clone(), token.0));
+            }
             match answer {
                 Written::Done | Written::Skipped => {}
                 Written::Mismatch(why) => source.health.report(&row.id, why),
                 Written::Later => later.push(&*row.id),
                 Written::Refused(why) => {
-                    source
-                        .health
-                        .report(&row.id, format!("cannot write its result: {why}"));
+                    let problem = format!("cannot write its result: {why}");
+                    source.health.report(&row.id, problem);
+                    state.refused_in_a_row += usize::from(is_paid && cause != Cause::Unwritten);
                     missed.push(row.id.clone());
                 }
             }
@@ -320,31 +320,10 @@ impl<'a> WriteBack<'a> {
             if let Step::Ask(question) = &planned.step
                 && (planned.row.owed || matches!(question, Question::Overpaid { .. }))
             {
-                self.source.health.report(&planned.row.id, question);
+                self.source.health.ask(&planned.row.id, question);
             }
         }
         Ok(())
-    }
-
-    /// Keeps the count of refused payments, and the witness for `lost.rs`.
-    fn note_answer(
-        &self,
-        row: &Row,
-        result: &InvoiceResult,
-        token: FencingToken,
-        answer: &Written,
-        cause: Cause,
-    ) {
-        let mut state = self.state.borrow_mut();
-        match answer {
-            _ if result.stage != Stage::Paid => {}
-            Written::Done | Written::Mismatch(_) => {
-                state.refused_in_a_row = 0;
-                state.witness = Some((row.id.clone(), token.0));
-            }
-            Written::Refused(_) if cause != Cause::Unwritten => state.refused_in_a_row += 1,
-            Written::Refused(_) | Written::Skipped | Written::Later => {}
-        }
     }
 
     async fn read_under_lease(&self, ids: &[&str]) -> Result<(FencingToken, Vec<InLedger>)> {
@@ -361,19 +340,6 @@ impl<'a> WriteBack<'a> {
             "the lease on {LEASE_ID} ended early"
         );
         Ok((token, recorded))
-    }
-
-    /// `None`: the audit log no longer has the payment.
-    async fn recorded_at_ms(
-        &self,
-        payment: &(String, String),
-        known: &mut Payments,
-    ) -> Result<Option<i64>> {
-        if !known.contains_key(payment) {
-            let records = history(&self.source.client, &payment.0).await?;
-            known.extend(records.iter().filter_map(payment_of));
-        }
-        Ok(known.get(payment).copied())
     }
 }
 

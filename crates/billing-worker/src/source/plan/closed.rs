@@ -41,26 +41,19 @@ impl Pair<'_> {
                 return Step::Cancel;
             }
         }
-        self.overpayment()
-            .or(self.closed_question())
-            .map_or(Step::Nothing, Step::Ask)
-    }
-
-    fn closed_question(self) -> Option<Question> {
-        let (invoice, row) = (self.invoice, self.row);
-        let (is_due, has_payment) = (
-            invoice.balance.due_minor > 0,
-            !invoice.payments().is_empty(),
-        );
-        match invoice.status() {
-            InvoiceStatus::Cancelled => None,
-            _ if is_due && invoice.has_loss() => Some(Question::LossNotInRow),
-            _ if self.is_gone() && has_payment => Some(Question::PaidRowGone(invoice.debt.clone())),
-            _ if row.has_no_trace() => Some(Question::RowGone),
-            _ if !has_payment => has_booked_payment(row).then_some(Question::LedgerLacksPayment),
-            _ if invoice.row_closed || self.shows_payments() => None,
-            _ => Some(Question::ClosedWithoutPayment(invoice.debt.clone())),
-        }
+        let has_payment = !invoice.payments().is_empty();
+        Step::Ask(match self.overpayment() {
+            Some(question) => question,
+            _ if status == InvoiceStatus::Cancelled => return Step::Nothing,
+            _ if invoice.balance.due_minor > 0 && invoice.has_loss() => Question::LossNotInRow,
+            _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
+            _ if row.has_no_trace() => Question::RowGone,
+            _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,
+            _ if !has_payment || invoice.row_closed || self.shows_payments() => {
+                return Step::Nothing;
+            }
+            _ => Question::ClosedWithoutPayment(invoice.debt.clone()),
+        })
     }
 
     fn is_gone(self) -> bool {
@@ -154,15 +147,11 @@ impl Pair<'_> {
     fn still_has(self, struck: &v1::Entry) -> bool {
         let (setup, invoice, row) = (self.setup, self.invoice, self.row);
         let is_known = is_listed(row, struck) || struck.counted_by_source;
-        match row
-            .returns
-            .get(&struck.entry_id)
-            .filter(|_| !invoice.row_closed)
-        {
-            Some(is_undone) => !is_undone,
-            None if struck.own && invoice.row_closed => struck.counted_by_source,
-            None if struck.own => is_known || row.has_no_trace(),
-            None => is_known || self.is_gone() || !(self.is_void() || setup.lists_payments),
+        match row.returns.get(&struck.entry_id) {
+            Some(is_undone) if !invoice.row_closed => !is_undone,
+            _ if struck.own && invoice.row_closed => struck.counted_by_source,
+            _ if struck.own => is_known || row.has_no_trace(),
+            _ => is_known || self.is_gone() || !(self.is_void() || setup.lists_payments),
         }
     }
 
@@ -170,13 +159,9 @@ impl Pair<'_> {
     /// open amount had counted already. Otherwise the ledger asks about them in a REVIEW.
     fn outside_payments_fit(self) -> bool {
         let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let outside = || {
-            invoice
-                .money_in()
-                .filter(|it| !it.own && !it.counted_by_source)
-        };
+        let is_outside = |it: &&v1::Entry| !it.own && !it.counted_by_source;
+        let outside = || invoice.money_in().filter(is_outside);
         let ours = || invoice.money_in().filter(|it| it.own && self.has_ours(it));
-        let is_paid_by_us = total(ours()) == invoice.row_open;
         if setup.lists_payments && !row.counted.is_empty() {
             // If the list has a cheque that the ledger lacks, an unlisted 80 has not paid the row.
             let is_recorded =
@@ -188,16 +173,15 @@ impl Pair<'_> {
         if is_total && row.names_any(invoice.payments()) {
             return true;
         }
-        if is_paid_by_us {
+        if total(ours()) == invoice.row_open {
             // We charged the open 80. A payment that came later was no deposit.
             let charged_s = ours().filter_map(second_of).max();
             return charged_s.is_some() && outside().all(|it| second_of(it) >= charged_s);
         }
-        // The row was open with 80, and exactly 80 has come. Or 160 has come, all of it after the
-        // closing, so that the ledger would refund the row's 80 too.
+        // The row was open with 80, and exactly 80 has come. Or version 0.3 would refund all that
+        // is dated after the closing, even the 30 that have helped to pay the row.
         let (sum, balance) = (total(outside()), &invoice.balance);
-        let came_later =
-            invoice.row_closed && balance.to_refund_minor + balance.refunded_minor == sum;
-        sum == invoice.row_open || (came_later && sum > invoice.row_open)
+        let refunds_all = balance.to_refund_minor + balance.refunded_minor == sum;
+        sum == invoice.row_open || (invoice.is_old && invoice.row_closed && refunds_all)
     }
 }

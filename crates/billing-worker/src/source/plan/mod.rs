@@ -7,11 +7,12 @@ mod question;
 #[cfg(test)]
 mod tests;
 
-use billing_client::v1::{self, InvoiceStatus, Owner};
+use billing_client::v1::{self, EntryKind, InvoiceStatus, Owner};
 use billing_core::limits::ENTRIES_MAX;
 use billing_core::{AmountMinor, Currency, CustomerId, Money, Reference};
 use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
+use jiff::Timestamp;
 
 pub use self::question::Question;
 use super::ledger::{InLedger, Recorded};
@@ -21,6 +22,8 @@ use super::ledger::{InLedger, Recorded};
 pub struct Setup<'a> {
     pub name: &'a str,
     pub former_name: Option<&'a str>,
+    /// The ledger knows no other source. Read only for a closed row whose debt is awaited.
+    pub is_only_source: bool,
     /// `billing.toml` has the query `payments`.
     pub lists_payments: bool,
     /// A row stops being open after its last attempt.
@@ -63,7 +66,12 @@ impl Step {
 pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),
-        InLedger::Awaiting(awaited, entries) => plan_awaiting(setup, awaited, entries, row),
+        InLedger::Awaiting(awaited, entries) if row.owed && row.state != RowState::Paid => {
+            plan_awaited(setup, awaited, entries, row)
+        }
+        InLedger::Awaiting(awaited, entries) => {
+            as_charged(setup, awaited, entries, row).map_or(Step::Nothing, Step::Report)
+        }
         InLedger::Stated(invoice) => Pair {
             setup,
             invoice,
@@ -89,45 +97,55 @@ fn plan_new(row: &Row) -> Step {
     }
 }
 
-fn plan_awaiting(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
-    let has_proof = |it: &&v1::Entry| row.fence.is_some() || row.counted.contains(&it.entry_id);
-    if row.owed && row.state != RowState::Paid {
-        // We charged 80, and a restored database may have given the id to the customer's next 80.
-        // The ledger tests that by the row's due date, and asks anyway if it awaits another owner.
-        let is_tested = row.due_s.is_some() || awaited.owner() == Owner::Api;
-        let unproved = entries.iter().find(|it| it.own && !has_proof(it));
-        if let Some(payment) = unproved.filter(|_| !is_tested && !setup.trust_row_ids) {
-            return Step::Ask(Question::PaymentLost(payment.entry_id.clone()));
-        }
-        return match usable_debt(row) {
-            Ok(debt) => Step::Report(statement(row, debt, entries)),
-            Err(question) => Step::Ask(question),
-        };
+/// We charged 80, and a restored database may have given the id to the customer's next 80. The ledger
+/// tests that by the row's due date, and asks anyway if it awaits another owner.
+fn plan_awaited(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
+    let is_tested = row.due_s.is_some() || awaited.owner() == Owner::Api || setup.trust_row_ids;
+    let unproved = entries.iter().find(|it| it.own && !was_charged(row, it));
+    match (unproved.filter(|_| !is_tested), usable_debt(row)) {
+        (Some(payment), _) => Step::Ask(Question::PaymentLost(payment.entry_id.clone())),
+        (None, Ok(debt)) => Step::Report(statement(row, debt, entries)),
+        (None, Err(question)) => Step::Ask(question),
     }
-    // A paid row no longer shows its amount. Its fence proves that we charged it, and we charge
-    // what is open: a row that has our 50 and an earlier deposit of 30 was open with 50.
-    let ours = entries.iter().filter(|it| it.own).filter(has_proof);
-    let report = ours.min_by_key(|it| second_of(it)).and_then(|first| {
-        let charged = || {
-            Some(Debt {
-                customer: CustomerId::new(&awaited.customer_id).ok()?,
-                amount: AmountMinor::new(first.amount_minor.cast_unsigned()).ok()?,
-                currency: Currency::new(&first.currency).ok()?,
-            })
-        };
-        let total = row.debt.clone().ok().filter(|_| !row.is_remainder);
-        let mut report = statement(row, &total.or_else(charged)?, entries);
-        for later in entries
-            .iter()
-            .filter(|it| it.own || second_of(it) > second_of(first))
-        {
-            report
-                .counted_payment_ids
-                .retain(|id| *id != later.entry_id);
-        }
-        Some(report)
-    });
-    report.map_or(Step::Nothing, Step::Report)
+}
+
+/// A closed row as it was at our first payment, which took all that was open: a row that has our 50
+/// and an earlier deposit of 30 was open with 50. `None`: an operator must state the debt.
+fn as_charged(
+    setup: &Setup,
+    awaited: &v1::Awaited,
+    entries: &[v1::Entry],
+    row: &Row,
+) -> Option<v1::Row> {
+    let ours = entries.iter().filter(|it| it.own && was_charged(row, it));
+    let first = ours.min_by_key(|it| second_of(it))?;
+    let is_later = |it: &v1::Entry| it.own || second_of(it) > second_of(first);
+    // A transfer of 30 that was recorded again today may be that deposit, or 30 too much.
+    let is_unclear =
+        |it: &v1::Entry| it.kind() == EntryKind::Transfer && is_later(it) && is_listed(row, it);
+    // Two sellers may share the table of results, and neither's `owed` returns a closed row.
+    let is_ours = match &row.written_by {
+        Some(source) => source == setup.name,
+        None => row.debt.is_ok() || setup.is_only_source,
+    };
+    let debt = match &row.debt {
+        _ if !is_ours || entries.iter().any(is_unclear) => return None,
+        Ok(total) if !row.is_remainder => total.clone(),
+        _ => Debt {
+            customer: CustomerId::new(&awaited.customer_id).ok()?,
+            amount: AmountMinor::new(first.amount_minor.cast_unsigned()).ok()?,
+            currency: Currency::new(&first.currency).ok()?,
+        },
+    };
+    let mut report = statement(row, &debt, &[]);
+    report.counted_payment_ids =
+        counted_ids(row, entries, |it| is_listed(row, it) && !is_later(it));
+    Some(report)
+}
+
+/// Whether our payment was for this row. A worker gives a row its fence just before the charge.
+fn was_charged(row: &Row, payment: &v1::Entry) -> bool {
+    row.fence.is_some() || row.counted.contains(&payment.entry_id)
 }
 
 /// The report that the row is open with this debt. It counts what the row lists, and the returns
@@ -155,23 +173,17 @@ fn counted_ids(
     entries: &[v1::Entry],
     is_chosen: impl Fn(&v1::Entry) -> bool,
 ) -> Vec<String> {
-    let chosen = entries
-        .iter()
-        .filter(|it| is_chosen(it))
-        .map(|it| &it.entry_id);
+    let chosen = entries.iter().filter(|it| is_chosen(it));
     let is_new = |id: &&String| entries.iter().all(|it| it.entry_id != **id);
-    let others = row
-        .counted
-        .iter()
-        .filter(is_new)
-        .filter(|id| Reference::new(id).is_ok());
-    chosen.chain(others).take(ENTRIES_MAX).cloned().collect()
+    let valid = row.counted.iter().filter(|id| Reference::new(id).is_ok());
+    let ids = chosen.map(|it| &it.entry_id).chain(valid.filter(is_new));
+    ids.take(ENTRIES_MAX).cloned().collect()
 }
 
 /// Whether the row lists this entry, or a worker has booked this dispute.
 fn is_listed(row: &Row, entry: &v1::Entry) -> bool {
     let is_undone = row.returns.get(&entry.entry_id) == Some(&true);
-    row.counted.contains(&entry.entry_id) || (is_undone && entry.kind() == v1::EntryKind::Dispute)
+    row.counted.contains(&entry.entry_id) || (is_undone && entry.kind() == EntryKind::Dispute)
 }
 
 fn usable_debt(row: &Row) -> Result<&Debt, Question> {
@@ -204,43 +216,48 @@ impl Pair<'_> {
         let (invoice, row) = (self.invoice, self.row);
         let is_open = (row.owed && !row.has_nothing_left())
             || (row.debt.is_ok() && invoice.is_returned_in(row));
+        let is_submitted = invoice.owner == Owner::Operator && invoice.balance.due_minor > 0;
+        if !self.is_ours(is_open) {
+            return Step::Ask(match invoice.owner {
+                Owner::Source if is_open => Question::OtherSource(invoice.source.clone()),
+                _ if is_open => Question::OtherOwner,
+                _ if is_submitted && row.debt.is_err() && !row.has_no_trace() => {
+                    Question::MayBeSubmitted(invoice.debt.clone())
+                }
+                _ => return Step::NotOurs,
+            });
+        }
         let step = match self.other_invoice() {
-            _ if !self.is_ours() && is_open => {
-                return Step::Ask(Question::OtherOwner(invoice.source.clone()));
-            }
-            _ if !self.is_ours() => return Step::NotOurs,
             Some(question) => Step::Ask(question),
             None if is_open => self.plan_open().unwrap_or_else(Step::Ask),
             None => self.plan_closed(),
         };
         // A file has submitted 80, and the row is in question. The source adopts the 80 as it is,
         // so that no worker without the table charges it.
-        let adopts = is_open && invoice.owner == Owner::Operator && invoice.balance.due_minor > 0;
-        if adopts && matches!(step, Step::Ask(_)) && self.setup.may_change_ledger {
+        if is_open && is_submitted && matches!(step, Step::Ask(_)) && self.setup.may_change_ledger {
             return Step::Report(self.report(invoice.row_open, |it| is_listed(row, it)));
         }
         step
     }
 
-    fn is_ours(self) -> bool {
+    fn is_ours(self, is_open: bool) -> bool {
         let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+        let has_its_payment = row.names_any(invoice.payments()) || invoice.is_returned_in(row);
+        let is_paid = invoice.balance.due_minor == 0 && !invoice.payments().is_empty();
         match invoice.owner {
             Owner::Source if invoice.source == setup.name => true,
             // Another source may still have that name, so only the row can claim the invoice.
             Owner::Source if setup.former_name == Some(&invoice.source) => {
                 let is_unattempted = !invoice.is_fixed() && row.debt.as_ref() == Ok(&invoice.debt);
-                (row.owed && (row.fence.is_some() || is_unattempted))
-                    || row.names_any(invoice.payments())
-                    || invoice.is_returned_in(row)
+                has_its_payment || (row.owed && (row.fence.is_some() || is_unattempted))
             }
             // Version 0.2 has submitted rows as an operator does.
-            Owner::Operator if invoice.is_old => {
-                !row.has_no_trace() || !invoice.payments().is_empty()
-            }
-            // A file's invoice 17 for Ana's 80 is not the row 17 for Ben's 50.
+            Owner::Operator if invoice.is_old && (is_open || is_paid) => true,
+            // A file's invoice 17 for Ana's 80 is not the row 17 for Ben's 50, open or closed.
             Owner::Operator => match &row.debt {
                 Ok(debt) => debt.customer == invoice.debt.customer,
-                Err(_) => !row.has_no_trace(),
+                Err(_) if is_open => true,
+                Err(_) => has_its_payment && row.written_by.iter().all(|it| it == setup.name),
             },
             _ => false,
         }
@@ -260,9 +277,10 @@ impl Pair<'_> {
         // got the id 3. A row that has the result of a decline was only postponed.
         let attempts = invoice.invoice.attempts;
         let is_known = row.is_recognised && !(row.state == RowState::Paid && attempts == 1);
-        let (row_s, invoice_s) = (row.due_s?, invoice.due_s?);
-        let is_other = row_s != invoice_s && row.owed && attempts > 0 && !is_known;
-        (is_other && !setup.trust_row_ids).then_some(Question::OtherDueDate { row_s, invoice_s })
+        let may_differ = row.owed && attempts > 0 && !is_known && !setup.trust_row_ids;
+        let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
+        let (row, invoice) = (time(row.due_s?), time(invoice.due_s?));
+        (may_differ && row != invoice).then_some(Question::OtherDueDate { row, invoice })
     }
 
     /// The report that the row is open with `amount_minor`.

@@ -161,10 +161,10 @@ impl Pair<'_> {
     }
 
     fn other_debt(self, debt: &Debt) -> Question {
-        Question::OtherDebt {
-            row: debt.clone(),
-            invoice: self.invoice.with_amount(self.invoice.row_open),
-            payments: self.invoice.payments().to_vec(),
+        let stated = self.invoice.with_amount(self.invoice.row_open);
+        match self.invoice.payments() {
+            [] => Question::OtherDebt(debt.clone(), stated),
+            payments => Question::OtherPaidDebt(debt.clone(), stated, payments.join(", ")),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Each line is `invoice | row | step`. An invoice is its status and amount, and then its entries.
-//! `ours` is a payment of billingd, `page` one of another program, and `lost` a dispute of the entry
-//! before it. A row has a fence and a file of version 2 without `payments`, unless it says otherwise.
+//! `ours` is a payment of billingd, `page` one of another program, `wire` a transfer, and `lost` a
+//! dispute of the entry before it. Unless a row says otherwise, it has a fence, and its source is
+//! the only one and has a file of version 2 without `payments`.
 
 use billing_client::v1::{EntryKind, StopReason};
 use billing_core::FencingToken;
@@ -27,6 +28,7 @@ const TABLE: &str = "
     pending 80                              | open 80 later                  | Wait
     pending 80                              | hidden                         | Wait
     pending 80 payable                      | hidden                         | Cancel
+    failed 80 payable                       | failed                         | Wait
     pending 80 new                          | void                           | Cancel
     pending 80                              | void                           | void
     pending 80                              | gone unfenced                  | void
@@ -40,9 +42,11 @@ const TABLE: &str = "
     # The row changes during or after our charge.
     paid 80, ours 80                        | void                           | void
     paid 80, ours 80                        | paid                           | paid
+    paid 80, ours 80                        | gone                           | void
+    review 80 closed owed=0, ours 80        | gone                           | Overpaid
     paid 80, ours 80                        | paid lists=ours                | Nothing
     paid 80, ours 80                        | open 50                        | open 50
-    paid 80 refunded=50, ours 80            | open 50                        | OtherDebt
+    paid 80 refunded=50, ours 80            | open 50                        | OtherPaidDebt
     review 80 row=50 owed=50, ours 80       | open 50                        | Overpaid
     paid 80, ours 80                        | open 80 names=ours reopened    | ReopenedAfterPayment
 
@@ -52,7 +56,9 @@ const TABLE: &str = "
     review 80 row=50, page 30, page2 50     | paid                           | paid
     review 80, page 30 asked                | paid                           | paid
     review 80, page 80, page2 80            | paid                           | paid
-    review 80 closed owed=0, a 80, b 80     | paid                           | paid a b
+    review 80 closed owed=0, a 30, b 50     | paid                           | paid a b
+    review 80 old closed owed=0, a 80, b 80 | paid                           | paid a b
+    review 80 old closed owed=0, page 30    | paid                           | paid page
     review 80, page 80 asked                | void                           | void
     review 80, page 80 asked                | paid lists=cheque              | paid cheque
     review 80, page 80, page2 80            | paid lists=page                | paid page page2
@@ -68,7 +74,7 @@ const TABLE: &str = "
     # Money goes back.
     failed 80, ours 80, lost 30             | paid names=ours                | Book
     failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
-    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherDebt
+    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherPaidDebt
     pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
     failed 80, page 80 struck               | paid                           | paid page
     failed 80, page 80 struck               | gone                           | paid page
@@ -89,19 +95,36 @@ const TABLE: &str = "
     awaiting, ours 80                       | open 80 unfenced date=1        | open 80
     awaiting, page 30, ours 50              | paid lists=page names=ours     | open 50 page
     awaiting, ours 80                       | gone unfenced                  | Nothing
+    awaiting, ours 50, page 30              | paid lists=page names=ours     | open 50
+    awaiting, wire 30, ours 50              | paid lists=wire names=ours     | open 50 wire
+    awaiting, ours 50, wire 30              | paid lists=wire names=ours     | Nothing
+    awaiting, ours 80, again 80 ours        | paid names=again               | open 80
+    awaiting, page 80                       | paid lists=page                | Nothing
+    awaiting, ours 80                       | paid unfenced                  | Nothing
+    awaiting, ours 80                       | paid names=ours by=fees        | Nothing
+    awaiting, ours 80                       | paid names=ours shared         | Nothing
+    awaiting, ours 80                       | paid shared by=invoices        | open 80
 
     # Other owners.
     paid 80 of=api, ours 80                 | gone unfenced                  | NotOurs
     paid 80 of=file, ours 80                | gone unfenced                  | NotOurs
     pending 80 of=fees                      | void                           | NotOurs
-    paid 80 of=fees, ours 80                | open 80                        | OtherOwner
+    paid 80 of=fees, ours 80                | open 80                        | OtherSource
     pending 80 of=file                      | open 80                        | open 80
     pending 80 of=file                      | open 90                        | open 80
     pending 80 of=file                      | open 50 customer=ben           | OtherOwner
-    pending 80 of=file                      | void unfenced                  | void
+    pending 80 of=file                      | void unfenced                  | MayBeSubmitted
+    pending 80 of=file new                  | paid names=other               | MayBeSubmitted
+    pending 80 of=file old                  | paid unfenced                  | MayBeSubmitted
+    pending 80 of=file payable              | hidden                         | MayBeSubmitted
+    pending 80 of=file                      | void 80                        | void
+    pending 80 of=file old                  | void 50 customer=ben           | NotOurs
+    paid 80 of=file, ours 80                | void                           | NotOurs
+    failed 80 of=file, ours 80, lost 30     | paid names=ours                | Book
+    paid 80 of=file, ours 80                | paid names=ours by=fees        | NotOurs
     pending 80 of=former                    | open 80                        | open 80
     pending 80 of=former                    | void                           | NotOurs
-    paid 80 of=former, ours 80              | open 80 unfenced               | OtherOwner
+    paid 80 of=former, ours 80              | open 80 unfenced               | OtherSource
 ";
 
 #[test]
@@ -113,6 +136,7 @@ fn each_line_has_its_step() {
             name: "invoices",
             former_name: Some("former"),
             lists_payments: Words(cells[1]).value("lists").is_some(),
+            is_only_source: !Words(cells[1]).has("shared"),
             marks_failures: true,
             may_change_ledger: true,
             was_written: Words(cells[1]).has("written"),
@@ -187,7 +211,8 @@ fn row(words: Words) -> Row {
     };
     row.status = Some(words.first().replace("hidden", "open"));
     row.debt = words.debt().ok_or_else(String::new);
-    (row.owed, row.reopened) = (row.debt.is_ok(), words.has("reopened"));
+    row.owed = row.debt.is_ok() && !words.has("void");
+    (row.written_by, row.reopened) = (words.value("by"), words.has("reopened"));
     (row.due_s, row.due_later) = (words.number("date"), words.has("later"));
     row.is_recognised = !words.has("unfenced");
     row.fence = row.is_recognised.then_some(FencingToken(1));
@@ -212,6 +237,9 @@ fn ledger(text: &'static str) -> InLedger {
         (entry.own, entry.struck) = (words.has("ours"), words.has("struck"));
         (entry.doubtful, entry.counted_by_source) = (words.has("asked"), words.has("counted"));
         entry.set_kind(EntryKind::Payment);
+        if words.has("wire") {
+            entry.set_kind(EntryKind::Transfer);
+        }
         if words.has("lost") {
             entry.set_kind(EntryKind::Dispute);
             entry.payment_id = balance.entries.last().unwrap().entry_id.clone();
