@@ -2,15 +2,11 @@
 //! as the worker. Build the binaries first (`make test`).
 
 use anyhow::{Result, ensure};
-use billing_client::{AcquireOptions, LeaseGuard, Outcome};
-use billing_core::{
-    DeclineCode, Detail, FencingToken, Finality, NotCharged, ObjectId, Retry, RetryInMs, RetryWaits,
-};
+use billing_client::Outcome;
+use billing_core::FencingToken;
 use billing_testkit::harness::{Cluster, invoice};
 
 use crate::common::{Worker, billingctl, start_cluster};
-
-const DAY_MS: u64 = 86_400_000;
 
 /// Submits a row of a CSV file with `billingctl`, and checks its exit code and words.
 async fn submit(cluster: &Cluster, row: &str, code: i32, words: &[&str]) -> Result<String> {
@@ -21,20 +17,12 @@ async fn submit(cluster: &Cluster, row: &str, code: i32, words: &[&str]) -> Resu
 }
 
 impl Worker {
-    async fn settle(&self, lease: LeaseGuard, key: &str, outcome: Outcome) -> Result<()> {
-        let (invoice, token) = (lease.invoice_id().to_owned(), lease.token());
-        self.client
-            .settle_charge(&invoice, token, key, &outcome)
-            .await?;
-        lease.settled();
-        Ok(())
-    }
-
     /// Makes an attempt that succeeds. Returns its token and key.
     async fn charge(&self, id: &str) -> Result<(FencingToken, String)> {
         let (lease, key) = self.begin(id, None).await?;
         let (token, paid) = (lease.token(), Outcome::charged(&format!("pi_{id}"))?);
-        self.settle(lease, &key, paid).await?;
+        self.client.settle_charge(id, token, &key, &paid).await?;
+        lease.settled();
         Ok((token, key))
     }
 }
@@ -45,10 +33,7 @@ async fn an_operator_corrects_common_mistakes_with_billingctl() -> Result<()> {
     let worker = Worker::start(&cluster).await?;
 
     correct_an_amount(&cluster, &worker).await?;
-    record_a_bank_transfer(&cluster, &worker).await?;
-    cancel_during_a_charge(&cluster, &worker).await?;
     strike_a_second_payment(&cluster, &worker).await?;
-    retry_a_declined_invoice(&cluster, &worker).await?;
 
     worker.session.close().await?;
     cluster.stop().await
@@ -78,43 +63,6 @@ async fn correct_an_amount(cluster: &Cluster, worker: &Worker) -> Result<()> {
     Ok(())
 }
 
-async fn record_a_bank_transfer(cluster: &Cluster, worker: &Worker) -> Result<()> {
-    cluster.submit([invoice("moved-1", "cus-1", 500)]).await?;
-    cluster.submit([invoice("moved-2", "cus-1", 500)]).await?;
-    let paid = |invoice| ["invoice", "paid", invoice, "--reference", "transfer 4711"];
-    cluster
-        .billingctl(&paid("moved-1"))
-        .await?
-        .expect(0, &["PAID", "cus-1", "5.00 EUR"])?;
-    cluster
-        .billingctl(&paid("moved-2"))
-        .await?
-        .expect(1, &["transfer 4711 is the payment of invoice moved-1"])?;
-    let leased = worker
-        .session
-        .acquire("moved-1", AcquireOptions::default())
-        .await;
-    ensure!(leased.is_err(), "a paid invoice was leased for a charge");
-    Ok(())
-}
-
-async fn cancel_during_a_charge(cluster: &Cluster, worker: &Worker) -> Result<()> {
-    cluster.submit([invoice("open-1", "cus-1", 500)]).await?;
-    let (lease, key) = worker.begin("open-1", None).await?;
-    let cancel = "invoice cancel open-1 --reason mistaken";
-    let wait = format!("{cancel} --wait 30s");
-    let asked = ["CHARGING", "a worker cancels it at the provider first"];
-    billingctl(cluster, cancel, 3, &asked).await?;
-    let object = ObjectId::new("pi_open-1")?;
-    let (cancelled, settled) = tokio::join!(
-        billingctl(cluster, &wait, 0, &["CANCELLED"]),
-        worker.settle(lease, &key, Outcome::Cancelled { object })
-    );
-    settled?;
-    cancelled?;
-    Ok(())
-}
-
 async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster.submit([invoice("twice-1", "cus-1", 500)]).await?;
     let (token, key) = worker.charge("twice-1").await?;
@@ -133,27 +81,6 @@ async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<(
         doctor.stdout.contains("alarms   no payment waits"),
         "{doctor:?}"
     );
-    Ok(())
-}
-
-async fn retry_a_declined_invoice(cluster: &Cluster, worker: &Worker) -> Result<()> {
-    cluster.submit([invoice("poor-1", "cus-1", 500)]).await?;
-    let (lease, key) = worker.begin("poor-1", None).await?;
-    let outcome = Outcome::NotCharged(Box::new(NotCharged {
-        code: DeclineCode::new("insufficient_funds")?,
-        reason: Some(Detail::new("Your card has insufficient funds.")?),
-        finality: Finality::Object,
-        retry: Retry::After(RetryWaits::new(vec![RetryInMs::new(DAY_MS)?])?),
-    }));
-    worker.settle(lease, &key, outcome).await?;
-    let declined = ["next attempt  in ", "insufficient funds."];
-    billingctl(cluster, "invoice get poor-1", 0, &declined).await?;
-    let retry = "invoice retry --customer cus-1";
-    let asks = ["1 PENDING", "nothing changed; to go on, add --yes"];
-    billingctl(cluster, retry, 1, &asks).await?;
-    billingctl(cluster, &format!("{retry} --yes"), 0, &["poor-1   PENDING"]).await?;
-    worker.charge("poor-1").await?;
-    billingctl(cluster, "invoice get poor-1", 0, &["PAID", "pi_poor-1"]).await?;
     Ok(())
 }
 

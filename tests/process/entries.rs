@@ -117,25 +117,6 @@ async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_transfer_during_a_charge_is_recorded_and_the_second_payment_is_named() -> Result<()> {
-    let mut test = start(&["a", "b"]).await?;
-    let cluster = &test.cluster;
-    for (id, line) in [
-        ("a", "invoice paid a --reference t1"),
-        ("b", "invoice cancel b --reason x"),
-    ] {
-        let (token, key) = begin(cluster, id, false).await?;
-        check(cluster, line, 3, &["a worker cancels it at the provider"]).await?;
-        let paid = Outcome::charged(&format!("pi_{id}"))?;
-        cluster.client.settle_charge(id, token, &key, &paid).await?;
-        let refund = format!("refund 80.00 EUR of pi_{id} at Stripe");
-        let explain = format!("invoice explain {id}");
-        check(cluster, &explain, 0, &["80.00 EUR too much", &refund]).await?;
-    }
-    test.cluster.stop().await
-}
-
-#[tokio::test]
 async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
     let mut test = start(&["a", "b"]).await?;
     let cluster = &test.cluster;

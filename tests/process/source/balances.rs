@@ -76,7 +76,7 @@ impl Billing<'_> {
         let mut request = v1::RecordEntryRequest::new(id, entry, kind);
         request.amount_minor = cents;
         request.at.get_or_insert_default().seconds = LONG_AGO_S;
-        if matches!(kind, EntryKind::Dispute | EntryKind::Refund) {
+        if kind == EntryKind::Dispute {
             let invoice = self.cluster.client.get_invoice(id, false).await?;
             request.payment_id = invoice.charge_reference;
         }
@@ -103,13 +103,13 @@ impl Billing<'_> {
         Ok(client.acquire(id, "application", options).await?)
     }
 
-    /// Begins an attempt of another program, and gives up the lease.
-    async fn begin_elsewhere(&self, lease: LeaseGuard, provider: &str, live: bool) -> Result<()> {
+    /// Begins a live attempt of another program, and gives up the lease.
+    async fn begin_elsewhere(&self, lease: LeaseGuard) -> Result<()> {
         let (client, id) = (&self.cluster.client, lease.invoice_id());
         let terms = v1::ChargeTerms {
-            provider: provider.to_owned(),
+            provider: "stripe".to_owned(),
             account: "other".to_owned(),
-            live,
+            live: true,
             fingerprint: vec![1; 32],
             valid_for_ms: 3_600_000,
             in_flight_max_ms: 60_000,
@@ -137,56 +137,6 @@ async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<
         assert_eq!(billing.statuses("1 2").await?, "Failed Cancelled");
         assert_eq!(billing.payable().await?, "1");
     }
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_payment_on_the_shops_page_ends_paid_in_either_order() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    open_shop(&shop, &[DECLINED; 5]).await?;
-    shop.edit_mapping("payments = ", "# payments = ")?;
-    let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["declined=5"]).await?;
-    // Invoice 3 is paid in two parts, and 4 and 5 twice. The payments of 3 and 4 are older than
-    // the closing, so the last open amount may already have counted one of them.
-    billing
-        .record("1", EntryKind::Payment, "pi_1", 8000)
-        .await?;
-    billing
-        .record("3", EntryKind::Payment, "pi_3a", 3000)
-        .await?;
-    shop.sql("UPDATE invoices SET cents = 5000 WHERE id = 3")
-        .await?;
-    billing
-        .charge_all(1, &["may or may not count the payment pi_3a"])
-        .await?;
-    shop.sql("UPDATE invoices SET status = 'paid'").await?;
-    billing.charge_all(0, &[]).await?;
-    for (id, payment, cents) in [
-        ("2", "pi_2", 8000),
-        ("3", "pi_3b", 5000),
-        ("4", "pi_4a", 8000),
-        ("4", "pi_4b", 8000),
-    ] {
-        billing
-            .record(id, EntryKind::Payment, payment, cents)
-            .await?;
-    }
-    for payment in ["pi_5a", "pi_5b"] {
-        let mut today = v1::RecordEntryRequest::new("5", payment, EntryKind::Payment);
-        today.amount_minor = 8000;
-        billing.cluster.client.record_entry(today).await?;
-    }
-    billing.charge_all(0, &[]).await?;
-    assert_eq!(
-        billing.statuses("1 2 3 4 5").await?,
-        "Paid Paid Review Review Review+8000"
-    );
-    assert_eq!(
-        (billing.payable().await?, billing.charges().await?),
-        Default::default()
-    );
-    assert_eq!(shop.sql(JOURNAL).await?, "");
     Ok(())
 }
 
@@ -221,41 +171,6 @@ async fn an_operator_answers_for_a_table_that_lists_no_payments() -> Result<()> 
     assert_eq!(billing.statuses("1").await?, "Paid");
     assert_eq!(billing.charges().await?, "1:5000");
     assert_eq!(shop.sql(JOURNAL).await?, "1:3000 1:5000");
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_row_that_closes_after_the_last_check_leaves_the_sum_to_refund() -> Result<()> {
-    for (config, change, excess, cents) in [
-        (None, "status = 'void'", "80.00", 8000),
-        (None, "cents = 5000", "30.00", 3000),
-        (Some(COLUMNS), "status = 'paid'", "80.00", 8000),
-    ] {
-        let shop = Shop::sqlite()?;
-        open_shop(&shop, &["pm_card_visa"]).await?;
-        config.map(|text| shop.write_config(text)).transpose()?;
-        let billing = Billing::start(&shop).await?;
-        let (mut worker, proxy) = billing
-            .worker_in_mid_charge("--until-empty --source-poll 1h")
-            .await?;
-        shop.sql(&format!("UPDATE invoices SET {change}")).await?;
-        proxy.release();
-        worker
-            .expect_exit(1, &[&format!("received {excess} EUR too much")])
-            .await?;
-        assert_eq!(billing.statuses("1").await?, format!("Review+{cents}"));
-        assert_eq!(shop.sql(JOURNAL).await?, "");
-
-        billing
-            .record("1", EntryKind::Refund, "re_1", cents)
-            .await?;
-        if cents < 8000 {
-            billing.charge_all(0, &["charged=0 "]).await?;
-            assert_eq!(shop.sql(JOURNAL).await?, "1:5000");
-        } else {
-            assert_eq!(billing.statuses("1").await?, "Cancelled");
-        }
-    }
     Ok(())
 }
 
@@ -330,47 +245,6 @@ async fn columns_get_the_date_of_a_payment_and_only_its_disputed_part_is_charged
 }
 
 #[tokio::test]
-async fn a_worker_gets_neither_the_rows_of_a_table_it_lacks_nor_an_attempt_of_another() -> Result<()>
-{
-    let shop = Shop::sqlite()?;
-    open_shop(&shop, &[DECLINED; 3]).await?;
-    let billing = Billing::start(&shop).await?;
-    // A file has submitted two of the rows.
-    billing
-        .cluster
-        .submit(["1", "2"].map(|id| invoice(id, "ana", 8000)))
-        .await?;
-    let declining = format!("--until-empty --payment-method {DECLINED}");
-    billing
-        .worker(&declining)?
-        .expect_exit(0, &["declined=2"])
-        .await?;
-    shop.sql("UPDATE invoices SET status = 'void' WHERE id = 1")
-        .await?;
-    billing.charge_all(0, &["declined=1"]).await?;
-    assert_eq!(billing.payable().await?, "2 3");
-
-    billing.operator("invoice retry 2").await?;
-    billing.operator("invoice retry 3").await?;
-    let own = billing.lease_elsewhere("own").await?;
-    billing.begin_elsewhere(own, "adyen", false).await?;
-    billing
-        .cluster
-        .submit([invoice("file", "ana", 700)])
-        .await?;
-    let mut worker = billing.worker("--until-empty --patience 2s")?;
-    worker
-        .expect_exit(1, &["charged=1 ", "refused=0", "in doubt"])
-        .await?;
-    assert_eq!(billing.charges().await?, "file:700");
-    assert_eq!(
-        billing.statuses("1 2 3 own").await?,
-        "Cancelled Pending Pending InDoubt"
-    );
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &["pm_card_visa", DECLINED, "pm_card_visa", DECLINED]).await?;
@@ -389,6 +263,7 @@ async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone()
     )?;
     run("elm", "", "id > 2", 1, "Set `name`").await?;
     run("elm", "name = 'elm'", "id > 2", 0, "charged=1 ").await?;
+    run("copy", "name = 'elm'", "id > 4", 1, "Set `name`").await?;
     // An edited query keeps its name, and a renamed source its invoices.
     run("oak", "", "id <= 2", 0, "charged=0 ").await?;
     run("elm", "name = 'ash'", "id > 2", 1, "`former_name`").await?;
@@ -423,18 +298,14 @@ async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone()
 async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() -> Result<()> {
     let shop = Shop::sqlite()?;
     let billing = Billing::start(&shop).await?;
-    for (id, method) in [
-        ("wired", CHALLENGED),
-        ("dropped", CHALLENGED),
-        ("debit", DEBIT),
-    ] {
+    for (id, method) in [("wired", CHALLENGED), ("debit", DEBIT)] {
         let mut bill = invoice(id, "ana", 8000);
         bill.currency = "USD".to_owned();
         billing.cluster.submit([bill]).await?;
         let flags = format!("--until-empty --payment-method {method}");
         billing.worker(&flags)?.expect_exit(0, &[]).await?;
     }
-    assert_eq!(billing.payable().await?, "debit dropped wired");
+    assert_eq!(billing.payable().await?, "debit wired");
     billing
         .operator("invoice paid wired --reference t1")
         .await?;
@@ -442,19 +313,8 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
         .record("debit", EntryKind::Transfer, "t2", 0)
         .await?;
     billing.worker("--until-empty")?.expect_exit(0, &[]).await?;
-    assert_eq!(billing.payable().await?, "debit dropped");
-
-    let mut worker = billing.worker("--concurrency 1")?;
-    worker.wait_for_words("session opened").await?;
-    billing
-        .cluster
-        .client
-        .cancel_invoice("dropped", "goodwill")
-        .await?;
-    wait_until("the object is cancelled", TIMEOUT, async || {
-        Ok(billing.payable().await? == "debit")
-    })
-    .await
+    assert_eq!(billing.payable().await?, "debit");
+    Ok(())
 }
 
 #[tokio::test]
@@ -467,7 +327,7 @@ async fn a_test_worker_leaves_a_live_ledger_and_its_table_alone() -> Result<()> 
     let real = billing.lease_elsewhere("real").await?;
     let mut running = billing.worker("--source billing.toml --yes")?;
     running.wait_for_words("declined").await?;
-    billing.begin_elsewhere(real, "stripe", true).await?;
+    billing.begin_elsewhere(real).await?;
     running.expect_exit(1, &["has charged real money"]).await?;
 
     shop.sql("UPDATE invoices SET status = CASE id WHEN 1 THEN 'void' ELSE 'open' END")

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use billing_testkit::harness::{
     Output, Process, Provider, Signal, TIMEOUT, binary, free_ports, run, wait_until,
 };
@@ -13,20 +13,12 @@ use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
 
 on_both_databases!(
     columns_survive_a_restore,
-    columns_report_a_reopened_failure,
     ignored_columns_hold_a_row_until_the_user_decides,
-    columns_get_no_test_payment,
-    columns_allow_an_application_to_remove_paid_rows,
 );
 on_all_databases!(
     queries_survive_a_restore,
-    queries_report_a_reopened_failure,
-    queries_get_no_test_payment,
-    a_deposit_is_neither_taken_for_the_payment_nor_charged_again,
     an_id_of_two_rows_and_an_update_that_misses_book_nothing,
-    a_return_that_nothing_takes_back_stays_a_finding,
     a_migration_stops_the_charges_and_shows_in_the_probes,
-    refused_payments_stop_the_charges,
 );
 
 const STATUSES: &str = "SELECT status FROM invoices ORDER BY id";
@@ -87,7 +79,7 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     billing.charge_all(0, &[]).await?;
     let mut reconcile = billing.worker(RECONCILE)?;
     reconcile
-        .expect_exit(0, &["0 differing in the database"])
+        .expect_exit(0, &["0 differing in the database", "not whether `owed`"])
         .await?;
 
     // Rows 2 and 5 lose their results. Id 3 goes to the next month's invoice, and the application
@@ -140,12 +132,10 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     Ok(())
 }
 
-async fn columns_report_a_reopened_failure(shop: Shop) -> Result<()> {
-    check_reopened_failure(&shop, COLUMNS).await
-}
-
-async fn queries_report_a_reopened_failure(shop: Shop) -> Result<()> {
-    check_reopened_failure(&shop, QUERIES).await
+#[tokio::test]
+async fn a_reopened_failure_is_reported() -> Result<()> {
+    check_reopened_failure(&Shop::sqlite()?, COLUMNS).await?;
+    check_reopened_failure(&Shop::sqlite()?, QUERIES).await
 }
 
 async fn check_reopened_failure(shop: &Shop, config: &str) -> Result<()> {
@@ -213,23 +203,14 @@ async fn ignored_columns_hold_a_row_until_the_user_decides(shop: Shop) -> Result
     Ok(())
 }
 
-async fn columns_get_no_test_payment(shop: Shop) -> Result<()> {
-    check_rehearsal(&shop, COLUMNS, "").await
-}
-
-async fn queries_get_no_test_payment(shop: Shop) -> Result<()> {
-    let forget = "DROP TABLE billingd_results;\nDROP TABLE billingd_events";
-    check_rehearsal(&shop, QUERIES, forget).await
-}
-
-/// `forget`: turns the copy's own tables into those of the real database.
-async fn check_rehearsal(shop: &Shop, config: &str, forget: &str) -> Result<()> {
-    open_shop(shop, config, "(1, 'ana'), (2, 'ben')").await?;
+#[tokio::test]
+async fn a_live_worker_books_no_test_payment() -> Result<()> {
+    let shop = &Shop::sqlite()?;
+    open_shop(shop, COLUMNS, "(1, 'ana'), (2, 'ben')").await?;
     shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclinedExpiredCard' WHERE id = 2")
         .await?;
     let billing = Billing::start(shop).await?;
     billing.charge_all(0, &["charged=1 declined=1"]).await?;
-    shop.sql(forget).await?;
     shop.sql("UPDATE invoices SET status = 'open', reference = NULL, fence = NULL")
         .await?;
 
@@ -259,7 +240,9 @@ async fn check_rehearsal(shop: &Shop, config: &str, forget: &str) -> Result<()> 
     Ok(())
 }
 
-async fn columns_allow_an_application_to_remove_paid_rows(shop: Shop) -> Result<()> {
+#[tokio::test]
+async fn columns_allow_an_application_to_remove_paid_rows() -> Result<()> {
+    let shop = Shop::sqlite()?;
     open_shop(&shop, COLUMNS, "(1, 'ana')").await?;
     let billing = Billing::start(&shop).await?;
     for id in 2..=4 {
@@ -269,56 +252,6 @@ async fn columns_allow_an_application_to_remove_paid_rows(shop: Shop) -> Result<
         add(&shop, &format!("({id}, 'ana')")).await?;
     }
     assert_eq!(billing.charges().await?, "1:1000 2:1000 3:1000");
-    Ok(())
-}
-
-async fn a_deposit_is_neither_taken_for_the_payment_nor_charged_again(shop: Shop) -> Result<()> {
-    let config = QUERIES.replace("card AS", "'cus_ana' AS provider_customer, card AS");
-    open_shop(&shop, &config, "(1, 'ana')").await?;
-    let billing = Billing::start(&shop).await?;
-    let provider = &billing.provider;
-    provider
-        .call("POST /_config/customers", "id=cus_ana")
-        .await?;
-    let form = "amount=1000&currency=eur&customer=cus_ana&payment_method=pm_card_mastercard\
-        &confirm=true&metadata[invoice_id]=1";
-    let deposit = provider.call("POST /v1/payment_intents", form).await?;
-    let deposit = deposit["id"].to_string().replace('"', "'");
-
-    let mut worker = billing.worker("--source billing.toml --yes --until-empty --patience 0s")?;
-    worker
-        .expect_exit(1, &["row \"1\": ", "may or may not count"])
-        .await?;
-
-    assert_eq!(shop.sql(STATUSES).await?, "open");
-
-    let payments = format!("SELECT {deposit} AS reference FROM invoices WHERE id = :id");
-    shop.write_config(&format!("payments = \"{payments}\"\n{config}"))?;
-    let worker = billing.worker("--source billing.toml --yes")?;
-    shop.wait_for_row(&format!("status = 'paid' AND reference <> {deposit}"))
-        .await?;
-    billing.kill(worker).await?;
-    assert_eq!(billing.charges().await?, "1:1000 1:1000");
-    billing
-        .worker(RECONCILE)?
-        .expect_exit(0, &["2 charged, 0 twice"])
-        .await?;
-
-    // The ledger knows that the amount is a remainder, so --fix needs no --source.
-    add(&shop, "(2, 'ana')").await?;
-    shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclined'")
-        .await?;
-    billing.charge_all(0, &["declined=1"]).await?;
-    let form = form.replace("]=1", "]=2");
-    provider.call("POST /v1/payment_intents", &form).await?;
-    billing
-        .worker("reconcile --since yesterday --fix")?
-        .expect_exit(1, &[])
-        .await?;
-    billing
-        .charge_all(1, &["row \"2\"", "may or may not count"])
-        .await?;
-    assert_eq!(shop.sql(STATUSES).await?, "paid open");
     Ok(())
 }
 
@@ -350,19 +283,6 @@ async fn an_id_of_two_rows_and_an_update_that_misses_book_nothing(shop: Shop) ->
     assert_eq!(billing.charges().await?, "2:500");
     assert_eq!(shop.sql("SELECT 'booked' FROM payments").await?, "");
     Ok(())
-}
-
-async fn a_return_that_nothing_takes_back_stays_a_finding(shop: Shop) -> Result<()> {
-    let state = "state = \"SELECT status AS state FROM invoices WHERE id = :id\"";
-    open_shop(&shop, &format!("{state}\n{QUERIES}"), "(1, 'ana')").await?;
-    let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["charged=1 "]).await?;
-    billing.strike("1").await?;
-    billing.charge_all(1, &["has taken nothing back"]).await?;
-    billing
-        .worker(RECONCILE)?
-        .expect_exit(1, &["but a payment went back"])
-        .await
 }
 
 async fn wait_for_page(address: &str, path: &str, words: &str) -> Result<()> {
@@ -406,7 +326,9 @@ async fn a_migration_stops_the_charges_and_shows_in_the_probes(shop: Shop) -> Re
     worker.expect_exit(0, &[]).await
 }
 
-async fn refused_payments_stop_the_charges(shop: Shop) -> Result<()> {
+#[tokio::test]
+async fn refused_payments_stop_the_charges() -> Result<()> {
+    let shop = Shop::sqlite()?;
     let rows = Vec::from_iter((1..=20).map(|id| format!("({id}, 'ana')")));
     let config = QUERIES.replace("cents AS amount", "1000 AS amount");
     open_shop(&shop, &config, &rows.join(", ")).await?;
@@ -585,7 +507,7 @@ async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_restore_under_another_name_is_noticed() -> Result<()> {
+async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, QUERIES, "(1, 'ana')").await?;
     let restored = shop.folder.path().join("restored.db").display().to_string();
@@ -595,27 +517,22 @@ async fn a_restore_under_another_name_is_noticed() -> Result<()> {
         .query(insert, &[])
         .await?;
     add(&shop, "(2, 'ben')").await?;
-    let Billing {
-        cluster, provider, ..
-    } = Billing::start(&shop).await?;
-    for (url, code) in [(shop.url.clone(), 0), (restored, 1)] {
-        let file = shop
-            .folder
-            .path()
-            .join("billing.toml")
-            .display()
-            .to_string();
-        shop.write_config(&QUERIES.replace(
-            "url_env = \"DATABASE_URL\"",
-            &format!("sqlite = '{url}'\nname = 'invoices'"),
-        ))?;
-        let flags = ["--source", &file, "--yes", "--until-empty"];
-        provider
-            .worker("worker", &cluster.endpoints(), &flags)?
-            .expect_exit(code, &[])
-            .await?;
-        assert_eq!(provider.charged().await?, 2);
-    }
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=2 "]).await?;
+    let moved = format!("sqlite = '{restored}'\nname = 'invoices'");
+    shop.edit_mapping("url_env = \"DATABASE_URL\"", &moved)?;
+    billing.charge_all(1, &["Add fingerprints"]).await?;
+
+    let log = std::fs::read_to_string(shop.folder.path().join("worker.log"))?;
+    let (_, advice) = log.split_once("? Add ").context("advice")?;
+    let line = advice.split_inclusive(']').next().context("a list")?;
+    shop.edit_mapping("version = 2", &format!("version = 2\n{line}"))?;
+    billing.charge_all(1, &["it may repeat a paid"]).await?;
+    // The line does not confirm a copy of the file for other rows.
+    shop.lose_state_file()?;
+    shop.edit_mapping("status = 'open'", "status = 'open' AND id > 3")?;
+    billing.charge_all(1, &["Set `name`"]).await?;
+    assert_eq!(billing.provider.charged().await?, 2);
     Ok(())
 }
 

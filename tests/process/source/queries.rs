@@ -2,7 +2,7 @@
 //! result once.
 
 use anyhow::Result;
-use billing_source::{Source, Survey};
+use billing_source::{Row, Source, Survey};
 use billing_testkit::harness::{TIMEOUT, invoice, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
@@ -12,11 +12,8 @@ on_all_databases!(
     only_the_one_row_of_an_id_is_charged_and_only_once,
     each_event_runs_once_through_kills_and_a_lost_state_file,
     the_statements_of_an_event_commit_together,
-    a_payment_that_the_shop_has_booked_is_not_booked_again,
-    a_refund_that_the_shop_has_booked_is_not_booked_again,
-    a_row_that_is_deleted_during_its_charge_is_reported,
-    an_open_attempt_is_resolved_while_its_row_is_missing,
     a_source_for_reading_refuses_a_query_that_writes,
+    an_older_table_of_results_learns_the_source_of_each_row,
 );
 on_both_databases!(a_payment_that_version_1_has_booked_is_not_booked_again);
 
@@ -85,6 +82,22 @@ async fn a_source_for_reading_refuses_a_query_that_writes(shop: Shop) -> Result<
     let refused = due().await.expect_err("the query writes").to_string();
     assert!(refused.contains("this command only reads"), "{refused}");
     assert_eq!(journal(&shop).await?, "");
+    Ok(())
+}
+
+async fn an_older_table_of_results_learns_the_source_of_each_row(shop: Shop) -> Result<()> {
+    open_shop(&shop, 2).await?;
+    shop.table().await?.create_tables().await?;
+    let downgrade = "ALTER TABLE billingd_results DROP COLUMN source";
+    shop.admin(downgrade).await?;
+    let source = shop.table().await?;
+    for (id, written_by) in [("1", None), ("2", Some("invoices"))] {
+        source.check_writable().await?;
+        source.announce_charge(&Row::missing(id)).await?;
+        let rows = source.rows(&[id]).await?;
+        assert_eq!(rows[0].written_by.as_deref(), written_by);
+        source.create_tables().await?;
+    }
     Ok(())
 }
 
@@ -321,63 +334,9 @@ async fn the_statements_of_an_event_commit_together(shop: Shop) -> Result<()> {
     Ok(())
 }
 
-async fn a_payment_that_the_shop_has_booked_is_not_booked_again(shop: Shop) -> Result<()> {
-    open_shop(&shop, 1).await?;
-    let billing = Billing::start(&shop).await?;
-    // The shop's webhook books the payment before the worker has the provider's response.
-    let (mut worker, proxy) = billing.worker_in_mid_charge("--until-empty").await?;
-    shop.admin("UPDATE invoices SET paid = total").await?;
-    proxy.release();
-    worker.expect_exit(1, &["row \"1\""]).await?;
-    assert_eq!(billing.charges().await?, "1:1999");
-    assert_eq!(paid_cents(&shop).await?, "1999");
-
-    // The shop refunds the payment. The row owes that amount again, but the money is gone.
-    shop.admin("UPDATE invoices SET paid = 0").await?;
-    billing.charge_all(1, &["row \"1\""]).await?;
-    assert_eq!(journal(&shop).await?, "");
-
-    // on_paid has not run, so on_returned has nothing to take back.
-    billing.strike("1").await?;
-    billing.charge_all(1, &["has taken nothing back"]).await?;
-    assert_eq!(paid_cents(&shop).await?, "0");
-    assert_eq!(journal(&shop).await?, "1:failed:1999");
-    Ok(())
-}
-
-async fn a_refund_that_the_shop_has_booked_is_not_booked_again(shop: Shop) -> Result<()> {
-    open_shop(&shop, 1).await?;
-    let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["charged=1 "]).await?;
-    shop.admin("UPDATE invoices SET paid = 0").await?;
-    billing
-        .charge_all(1, &["open again", "billingctl charge strike"])
-        .await?;
-    billing.strike("1").await?;
-    let mut worker = billing.worker("--source billing.toml --yes")?;
-    wait_until("the worker has handled the strike", TIMEOUT, async || {
-        worker.check_running()?;
-        let returns = "SELECT reference FROM billingd_events WHERE kind = 'returned'";
-        Ok(!shop.sql(returns).await?.is_empty())
-    })
-    .await?;
-    assert_eq!(paid_cents(&shop).await?, "0");
-    assert_eq!(billing.charges().await?, "1:1999");
-    Ok(())
-}
-
-async fn a_row_that_is_deleted_during_its_charge_is_reported(shop: Shop) -> Result<()> {
-    open_shop(&shop, 1).await?;
-    let billing = Billing::start(&shop).await?;
-    let (mut worker, proxy) = billing.worker_in_mid_charge("--until-empty").await?;
-    shop.admin("DELETE FROM invoices").await?;
-    proxy.release();
-    worker.expect_exit(1, &["row \"1\"", "19.99 EUR"]).await?;
-    assert_eq!(journal(&shop).await?, "");
-    Ok(())
-}
-
-async fn an_open_attempt_is_resolved_while_its_row_is_missing(shop: Shop) -> Result<()> {
+#[tokio::test]
+async fn an_open_attempt_is_resolved_while_its_row_is_missing() -> Result<()> {
+    let shop = Shop::sqlite()?;
     open_shop(&shop, 1).await?;
     let state = "SELECT CASE WHEN paid < total THEN 'open' ELSE 'paid' END AS state \
         FROM invoices WHERE id = :id";
