@@ -76,6 +76,8 @@ pub struct Table<R, const N: usize> {
     sums: [u64; 2],
     /// The user has said that a number after an amount is not a part of it.
     pub numbers_after_amount: bool,
+    /// Selects the rows that need no value in a required column.
+    pub may_be_incomplete: fn(&[String; N]) -> bool,
 }
 
 impl<R: Read, const N: usize> Table<R, N> {
@@ -115,6 +117,7 @@ impl<R: Read, const N: usize> Table<R, N> {
             broken_ids: Vec::new(),
             sums: [0; 2],
             numbers_after_amount: false,
+            may_be_incomplete: |_| false,
         })
     }
 
@@ -319,7 +322,7 @@ impl<R: Read, const N: usize> Table<R, N> {
             let has_quotes = (cell.starts_with("=\"") && cell.ends_with('"'))
                 || self.header.places[nth].is_some_and(|place| record.padded.contains(&place));
             let name = column.name;
-            if column.needs_value && cell.is_empty() {
+            if column.needs_value && cell.is_empty() && !(self.may_be_incomplete)(cells) {
                 return Err(format!("{name} is missing"));
             }
             let fault = if cell.contains('\n') {

@@ -54,10 +54,13 @@ pub struct InvoiceSheet {
     /// What the amounts mean in a file with one line per item.
     #[arg(long, value_enum, value_name = "HOW", help_heading = HEADING)]
     pub items: Option<ItemAmounts>,
-    /// A column that only seems to show a payment, an open amount or a void invoice. May be
-    /// repeated.
+    /// A column that only seems to show a payment, a credit, an open amount or a void invoice. May
+    /// be repeated.
     #[arg(long, value_name = "HEADING", help_heading = HEADING)]
     pub ignore_column: Vec<String>,
+    /// A row that has the sum of its neighbours is an invoice, and not their total.
+    #[arg(long, help_heading = HEADING)]
+    pub no_total_rows: bool,
     #[command(flatten)]
     pub zone: Zone,
 }

@@ -5,7 +5,7 @@ use billing_sheets::{CUSTOMER_ID, Column, INVOICE_ID};
 pub const STATUS: Column = Column::optional("status")
     .keyword()
     .aliases("invoicestatus paymentstatus zahlstatus zahlungsstatus");
-pub const COLUMNS: [Column; 8] = [
+pub const COLUMNS: [Column; 9] = [
     INVOICE_ID,
     CUSTOMER_ID,
     Column::required("amount_minor")
@@ -30,6 +30,7 @@ pub const COLUMNS: [Column; 8] = [
     Column::optional("transaction_type")
         .keyword()
         .aliases("type belegart"),
+    Column::optional("debit_mark").keyword(),
 ];
 pub type Cells = [String; COLUMNS.len()];
 // Indexes into `COLUMNS` and `Cells`.

@@ -10,6 +10,8 @@ pub enum Kind {
     Item,
     /// The amount before payments.
     Total,
+    /// An amount in the invoice's currency. The other amounts may be in the company's.
+    Foreign,
     /// The amount after payments.
     Open,
     /// Xero deducts payments from its "amount due". Stripe does not.
@@ -96,7 +98,7 @@ const AMBIGUOUS_HEADINGS: [(Kind, &str); 3] = [
         Kind::PaidIfAmount,
         "payment received collected amountcollected collectedamount receivedamount deposit \
          deposits depositamount prepayment downpayment credit credits creditamount creditnotes \
-         zahlung zahlungen gutschrift erhalten",
+         zahlung zahlungen gutschrift erhalten creditnote creditmemo return haben",
     ),
     (
         Kind::OpenIfAmount,
@@ -108,9 +110,15 @@ const AMBIGUOUS_HEADINGS: [(Kind, &str); 3] = [
     ),
 ];
 const PREFIXES: [&str; 4] = ["", "invoice", "is", "invoiceis"];
-const SUFFIXES: [&str; 6] = ["", "utc", "minor", "cent", "cents", "incents"];
+const SUFFIXES: [&str; 7] = ["", "utc", "signed", "minor", "cent", "cents", "incents"];
 /// Parts of other headings. The first match counts.
-const PARTS: [(Kind, &str); 5] = [
+const PARTS: [(Kind, &str); 6] = [
+    (
+        Kind::Foreign,
+        "incurrency amountcurrency foreignamount foreigntotal foreignbalance foreignopen \
+         foreigncurrency transactioncurrency documentcurrency invoicecurrency fremdwahrung \
+         belegwahrung endevise",
+    ),
     (Kind::Status, "status"),
     (
         Kind::Open,
@@ -132,6 +140,14 @@ const PARTS: [(Kind, &str); 5] = [
 const UNRELATED: &str = "customerbalance clientbalance accountbalance creditbalance clientpaidtodate \
     startingbalance endingbalance openingbalance runningbalance customerstatus clientstatus \
     customertype subscription plan tier expected days policy terms";
+
+/// Whether an amount is in the company's currency, like Odoo's `Amount Due Signed`.
+pub fn names_company_currency(heading: &str) -> bool {
+    const WORDS: &str = "signed companycurrency basecurrency basegrandtotal basetotal homecurrency \
+        homeamount homebalance hometotal localcurrency lcy bcy hauswahrung basiswahrung";
+    let heading = folded(heading);
+    WORDS.split(' ').any(|word| heading.contains(word)) && !heading.contains("incurrency")
+}
 
 /// None: the column is known to say nothing about the invoice. An unknown one may be a status, as
 /// with "paid" in a column of notes.

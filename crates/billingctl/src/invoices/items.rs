@@ -29,11 +29,11 @@ impl Terms {
             .into_iter()
             .find_map(|(differs, name)| differs.then_some(name))
     }
+}
 
-    fn money(&self, minor: i64) -> String {
-        let sign = if minor < 0 { "-" } else { "" };
-        format!("{sign}{}", Money::new(minor.unsigned_abs(), self.currency))
-    }
+pub fn signed_money(minor: i64, currency: Currency) -> String {
+    let sign = if minor < 0 { "-" } else { "" };
+    format!("{sign}{}", Money::new(minor.unsigned_abs(), currency))
 }
 
 /// What the amounts of several lines with one id mean.
@@ -87,6 +87,7 @@ impl Items {
     /// None: the items add up to zero. The error continues the words "invoice ID".
     pub fn invoice(&self, invoice_id: &str, rule: Rule) -> Result<Option<v1::Invoice>, String> {
         let terms = &self.terms;
+        let money = |minor| signed_money(minor, terms.currency);
         if let Some((line, name)) = self.conflict {
             return Err(format!(
                 "has another {name} in line {line} than in line {}",
@@ -97,15 +98,15 @@ impl Items {
         if let Some(stated) = terms.invoice_amount.filter(|stated| *stated != amount) {
             return Err(format!(
                 "has items of {}, but a total or open amount of {}: name that column as amount in --columns, with --items once",
-                terms.money(amount),
-                terms.money(stated)
+                money(amount),
+                money(stated)
             ));
         }
         if amount == 0 {
             return Ok(None);
         }
         AmountMinor::new(amount.try_into().unwrap_or(0))
-            .map_err(|bound| format!("adds up to {}; {bound}", terms.money(amount)))?;
+            .map_err(|bound| format!("adds up to {}; {bound}", money(amount)))?;
         Ok(Some(v1::Invoice {
             invoice_id: invoice_id.to_owned(),
             customer_id: terms.customer_id.clone(),
@@ -123,7 +124,8 @@ impl Items {
         if count == 1 {
             return Ok(self.sum);
         }
-        let [each, sum] = [self.first_amount, self.sum].map(|minor| self.terms.money(minor));
+        let [each, sum] =
+            [self.first_amount, self.sum].map(|minor| signed_money(minor, self.terms.currency));
         match (rule, self.amounts_differ) {
             (
                 Rule::Sum {

@@ -11,6 +11,8 @@ mod settlement;
 mod statuses;
 #[cfg(test)]
 pub mod tests;
+mod total_rows;
+mod unread;
 mod whole_file;
 
 pub use billing_sheets::{Broken, Unreadable};

@@ -39,6 +39,8 @@ pub struct Notation {
     /// `--time-zone`, or its default, decides a due date in the first rows.
     pub depends_on_zone: bool,
     currency: Option<Currency>,
+    /// From a heading such as `Betrag (EUR)`.
+    heading_currency: Option<Currency>,
 }
 
 #[derive(Clone, Copy)]
@@ -60,6 +62,10 @@ impl Notation {
         let says_minor = names_minor_units(heading);
         let is_ours = is_one_of("amountminor", heading);
         let mark = DecimalMark::proved_by(column(AMOUNT));
+        let words = heading.split(|c: char| !c.is_alphabetic());
+        let heading_currency = words
+            .filter(|word| !is_one_of("all top", word))
+            .find_map(|word| Currency::new(word).ok());
         let heading = quoted(heading);
         let mut sheet = sheet.clone();
         let (mut flags, mut questions) = (Vec::new(), Vec::new());
@@ -102,6 +108,7 @@ impl Notation {
                 Some(Dates::Mdy) => Some(DateOrder::MonthFirst),
             },
             currency: sheet.currency,
+            heading_currency,
         };
         // The wrong unit would charge a hundred times too much or too little.
         match notation.unit {
@@ -191,6 +198,11 @@ impl Notation {
         if is_rounded(text) {
             let fault = "may be rounded; format the column as a number";
             return Err(format!("amount {} {fault}", quoted(text)));
+        }
+        if let Some(named) = self.heading_currency.filter(|named| *named != currency) {
+            return Err(format!(
+                "the amount's heading says {named}, but the row is in {currency}: name the amount in the invoice's currency in --columns"
+            ));
         }
         let proved = self.mark.filter(|mark| mark.is_plausible(text, currency));
         match self.unit {

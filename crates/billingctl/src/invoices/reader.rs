@@ -2,11 +2,12 @@
 //! so the cluster has the same bounds.
 
 use std::{
+    collections::BTreeSet,
     io::{self, Read},
     iter, slice, vec,
 };
 
-use billing_core::{CustomerId, InvoiceId, Priority};
+use billing_core::{Currency, CustomerId, InvoiceId, Priority};
 use billing_sheets::{
     Broken, Entry, Row, Skipped, Table, Unreadable, customer_id, is_formula_error, is_one_of,
     is_total, quoted, wrong,
@@ -14,12 +15,14 @@ use billing_sheets::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT},
+    columns::{AMOUNT, COLUMNS, CURRENCY, CUSTOMER, Cells, DUE_AT},
     headings::Kind,
     items::{Rule, Terms},
     notation::{Notation, Proposal},
-    settlement::{NotOwed, Settlement},
-    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED},
+    settlement::{NotOwed, Settlement, not_ignored},
+    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, is_mark, mark_pairs},
+    total_rows::TotalRows,
+    unread::UnreadColumns,
 };
 use crate::args::{InvoiceSheet, ItemAmounts};
 
@@ -97,6 +100,12 @@ pub struct InvoiceLines<R> {
     settlement: Settlement,
     items: Option<ItemAmounts>,
     previous_id: String,
+    previous_customer: String,
+    unread: UnreadColumns,
+    /// None: the operator has said that the file has no totals.
+    total_rows: Option<TotalRows>,
+    /// The currencies of the lines whose amount is right only if that is the company's currency.
+    assumed_currencies: BTreeSet<Currency>,
 }
 
 impl<R: Read> InvoiceLines<R> {
@@ -104,6 +113,7 @@ impl<R: Read> InvoiceLines<R> {
     pub fn open(input: R, sheet: &InvoiceSheet) -> Result<(Self, Option<Proposal>), Unreadable> {
         let mut table = Table::open_with_proposal(input, COLUMNS, &sheet.sheet.options())?;
         table.numbers_after_amount = sheet.numbers_after_amount;
+        table.may_be_incomplete = |cells| other_document(cells).is_some();
         let sample: Vec<_> = iter::from_fn(|| next_entry(&mut table))
             .take(SAMPLE_ROWS)
             .collect::<io::Result<_>>()?;
@@ -123,13 +133,19 @@ impl<R: Read> InvoiceLines<R> {
                 quoted(header.heading(AMOUNT).unwrap_or_default())
             )));
         }
+        let unread = not_ignored(header, &sheet.ignore_column)
+            .filter(|(place, _)| !settlement.reads(*place) || settlement.is_status(*place));
         let lines = InvoiceLines {
+            unread: UnreadColumns::new(unread),
             sample: sample.into_iter(),
             table,
             notation,
             settlement,
             items: sheet.items,
             previous_id: String::new(),
+            previous_customer: String::new(),
+            total_rows: (!sheet.no_total_rows).then(TotalRows::default),
+            assumed_currencies: BTreeSet::new(),
         };
         Ok((lines, proposal))
     }
@@ -178,6 +194,33 @@ impl<R: Read> InvoiceLines<R> {
         }
     }
 
+    /// Asks the questions that need all lines. Returns notes for the operator.
+    pub(super) fn finish(&self) -> Result<Vec<String>, Unreadable> {
+        let total = || {
+            self.total_rows
+                .as_ref()?
+                .question(!self.table.is_verbatim())
+        };
+        if let Some(question) = self.unread.question().or_else(total) {
+            return Err(Unreadable::Refused(question));
+        }
+        let mut notes = Vec::from_iter(self.unread.notes());
+        let heading = quoted(self.table.header().heading(AMOUNT).unwrap_or_default());
+        match Vec::from_iter(&self.assumed_currencies)[..] {
+            [] => {}
+            [only] => notes.push(format!(
+                "{heading} is in the company's currency, and is read as {only}"
+            )),
+            [one, other, ..] => {
+                return Err(Unreadable::Refused(format!(
+                    "{heading} is in the company's currency, but invoices are in {one} and {other}: \
+                     export the open amount in the invoice's currency, and name it in --columns"
+                )));
+            }
+        }
+        Ok(notes)
+    }
+
     /// None: the file has ended.
     pub(super) fn read(&mut self) -> Result<Option<ParsedLine>, Unreadable> {
         let Some(entry) = self
@@ -196,16 +239,44 @@ impl<R: Read> InvoiceLines<R> {
                 _,
             ) => {
                 let id = cells[0].clone();
-                self.previous_id.clone_from(&id);
-                let content = match self.content(cells, &all) {
+                let content = match self.content(&cells, &all) {
                     Ok(content) => content,
                     Err(NotOwed::Settled(cause)) => Content::Settled { id, cause },
-                    Err(NotOwed::Unclear(reason)) => self.broken(line, vec![id], reason)?,
+                    Err(NotOwed::Unclear(reason)) => {
+                        // A label is no further line of the invoice above it.
+                        if !id.is_empty() {
+                            self.previous_id.clone_from(&id);
+                        }
+                        self.broken(line, vec![id], reason)?
+                    }
                 };
+                if let Some(rows) = &mut self.total_rows {
+                    let amount = self
+                        .notation
+                        .currency(&cells[CURRENCY])
+                        .and_then(|currency| {
+                            Ok((
+                                self.notation.signed_amount(&cells[AMOUNT], currency)?,
+                                currency,
+                            ))
+                        });
+                    rows.add(
+                        line,
+                        &cells[0],
+                        amount.ok(),
+                        matches!(content, Content::Item { .. }),
+                    );
+                }
+                if !cells[0].is_empty() {
+                    [self.previous_id, self.previous_customer, ..] = cells;
+                }
                 (line, content)
             }
             (Entry::Skipped(Skipped { line, reason }), _) => (line, Content::Skipped { reason }),
             (Entry::Broken(Broken { line, reason }), ids) => {
+                if let Some(rows) = &mut self.total_rows {
+                    rows.add_broken();
+                }
                 (line, self.broken(line, ids, reason)?)
             }
         };
@@ -236,7 +307,7 @@ impl<R: Read> InvoiceLines<R> {
     }
 
     /// `all` are the cells of the whole row, `cells` those of the columns.
-    fn content(&self, cells: Cells, all: &[String]) -> Result<Content, NotOwed> {
+    fn content(&mut self, cells: &Cells, all: &[String]) -> Result<Content, NotOwed> {
         let [
             id,
             customer,
@@ -246,19 +317,30 @@ impl<R: Read> InvoiceLines<R> {
             priority,
             status,
             transaction_type,
+            debit_mark,
         ] = cells;
-        for cell in [&transaction_type, &status] {
-            if is_one_of(CREDITS, cell) || is_one_of(OTHER_DOCUMENTS, cell) {
-                let may_reduce_invoice =
-                    is_one_of(CREDITS, cell) && !self.settlement.amount_is_open();
-                return Ok(Content::OtherDocument {
-                    id,
-                    cause: quoted(cell),
-                    may_reduce_invoice,
-                });
-            } else if is_one_of(SETTLED, cell) {
-                return Err(NotOwed::Settled(quoted(cell)));
+        let id = id.clone();
+        if let Some((cell, is_credit)) = other_document(cells) {
+            // A payment of 50 below the same customer's invoice of 80 may leave only 30.
+            let may_belong_above =
+                id.is_empty() && (customer.is_empty() || *customer == self.previous_customer);
+            if is_credit && may_belong_above && !self.settlement.deducts_payments() {
+                return Err(NotOwed::Unclear(format!(
+                    "{} has no number, and no column has open amounts: export them, or delete the row",
+                    quoted(cell)
+                )));
             }
+            return Ok(Content::OtherDocument {
+                id,
+                cause: quoted(cell),
+                may_reduce_invoice: is_credit && !self.settlement.amount_is_open(),
+            });
+        }
+        if let Some(cell) = [transaction_type, status]
+            .into_iter()
+            .find(|cell| is_one_of(SETTLED, cell))
+        {
+            return Err(NotOwed::Settled(quoted(cell)));
         }
         if is_total(&id) || self.may_be_label(&id) {
             if self.table.is_verbatim() || !is_total(&id) {
@@ -274,21 +356,21 @@ impl<R: Read> InvoiceLines<R> {
         let customer = match self.table.header().heading(CUSTOMER) {
             // Under this heading, a space is a typing error and not part of a name.
             Some("customer_id") => {
-                CustomerId::new(&customer).map_err(|bound| wrong(&customer, &bound))?
+                CustomerId::new(customer).map_err(|bound| wrong(customer, &bound))?
             }
-            _ => customer_id(&customer)?,
+            _ => customer_id(customer)?,
         };
-        let currency = self.notation.currency(&currency)?;
+        let currency = self.notation.currency(currency)?;
         let amount = if self.settlement.per_item {
-            self.notation.signed_amount(&amount, currency)?
+            self.notation.signed_amount(amount, currency)?
         } else {
-            let minor = self.notation.amount(&amount, currency)?;
-            let minor = minor.ok_or_else(|| NotOwed::Settled(quoted(&amount)))?;
+            let minor = self.notation.amount(amount, currency)?;
+            let minor = minor.ok_or_else(|| NotOwed::Settled(quoted(amount)))?;
             minor.get().cast_signed()
         };
         let parse = |text: &str| self.notation.signed_amount(text, currency).ok();
-        let owed = self.settlement.owed(amount, &status, all, parse)?;
-        for (name, cell) in [("status", &status), ("transaction_type", &transaction_type)] {
+        let owed = self.settlement.owed(amount, status, all, parse)?;
+        for (name, cell) in [("status", status), ("transaction_type", transaction_type)] {
             let words = cell.replace(|c: char| c.is_ascii_digit(), "");
             if !(cell.is_empty() || is_one_of(OWED, &words) || is_one_of(PARTLY_PAID, cell)) {
                 return Err(NotOwed::Unclear(format!(
@@ -297,20 +379,45 @@ impl<R: Read> InvoiceLines<R> {
                 )));
             }
         }
-        let due = (!due.is_empty()).then(|| self.notation.due_at(&due));
+        let is_debit = debit_mark.is_empty()
+            || is_one_of(OWED, debit_mark)
+            || mark_pairs().any(|(debit, _)| is_mark(debit, debit_mark));
+        if !is_debit {
+            return Err(wrong(debit_mark, &"debit_mark must be a mark such as D or C").into());
+        }
+        let due = (!due.is_empty()).then(|| self.notation.due_at(due));
         let terms = Terms {
             customer_id: customer.to_string(),
             currency,
             due_at: due.transpose()?.map(|due| (due.seconds, due.nanos)),
-            priority: self::priority(&priority)?,
+            priority: self::priority(priority)?,
             invoice_amount: owed.invoice_amount,
         };
+        let is_repeated = id == self.previous_id && !self.settlement.per_item;
+        self.unread
+            .add(all, if is_repeated { 0 } else { owed.amount }, currency);
+        if owed.is_currency_assumed {
+            self.assumed_currencies.insert(currency);
+        }
         Ok(Content::Item {
             id,
             terms,
             amount: owed.amount,
         })
     }
+}
+
+/// The cell that says that a row is no invoice, and whether the row is a payment or a credit.
+fn other_document([.., status, transaction_type, debit_mark]: &Cells) -> Option<(&str, bool)> {
+    if !debit_mark.is_empty() && mark_pairs().any(|(_, credit)| is_mark(credit, debit_mark)) {
+        return Some((debit_mark, true));
+    }
+    [transaction_type, status, debit_mark]
+        .into_iter()
+        .find_map(|cell| {
+            let is_credit = is_one_of(CREDITS, cell);
+            (is_credit || is_one_of(OTHER_DOCUMENTS, cell)).then_some((cell.as_str(), is_credit))
+        })
 }
 
 fn priority(text: &str) -> Result<i32, String> {

@@ -5,10 +5,11 @@ use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
 
 use super::{
     columns::AMOUNT,
-    headings::{Kind, Meaning, meaning},
+    headings::{Kind, Meaning, meaning, names_company_currency},
     notation::names_minor_units,
     statuses::{
         AFTER_PAID, CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES,
+        is_zero,
     },
 };
 
@@ -31,6 +32,8 @@ pub struct Owed {
     pub amount: i64,
     /// If `amount` is that of one item: what another column says that the whole invoice owes.
     pub invoice_amount: Option<i64>,
+    /// `amount` is in the company's currency, and the row does not show that the invoice is too.
+    pub is_currency_assumed: bool,
 }
 
 struct Column {
@@ -67,9 +70,8 @@ impl Cell<'_> {
 
     /// Empty, `no`, `$0.00` or `0000-00-00`.
     fn is_unset(self) -> bool {
-        let is_zero = self.text.contains('0') && !self.text.contains(|c| matches!(c, '1'..='9'));
         matches!(self.text, "" | "-" | "–" | "—")
-            || is_zero
+            || is_zero(self.text)
             || (!self.text.starts_with('#')
                 && [NO, NOTHING, OWED]
                     .iter()
@@ -115,6 +117,9 @@ impl Cell<'_> {
 struct Evidence<'a> {
     total: Option<i64>,
     open: Vec<(Cell<'a>, i64)>,
+    foreign: Vec<(Cell<'a>, i64)>,
+    /// All totals, in whatever unit or currency.
+    totals: Vec<(Cell<'a>, i64)>,
     /// Payments and credits.
     deductions: Vec<(Cell<'a>, i64)>,
     /// A cell that shows a payment, but not its amount.
@@ -128,6 +133,17 @@ pub struct Settlement {
     pub amount_kind: Option<Kind>,
     /// The amount is that of one item.
     pub per_item: bool,
+    in_company_currency: bool,
+}
+
+/// The unused headings that neither `--columns` nor `--ignore-column` has switched off.
+pub fn not_ignored<'a>(
+    header: &'a Header,
+    ignored: &[String],
+) -> impl Iterator<Item = (usize, &'a String)> {
+    header.unused().filter(move |(_, heading)| {
+        !header.is_declined(heading) && ignored.iter().all(|name| folded(name) != folded(heading))
+    })
 }
 
 impl Settlement {
@@ -145,15 +161,11 @@ impl Settlement {
             ));
         }
         let amount_heading = header.heading(AMOUNT).unwrap_or_default();
+        let in_company_currency = names_company_currency(amount_heading);
         // The CSV of `invoice list`. Its `owed_minor` is the amount before payments.
         let is_own_list = amount_heading == "amount_minor"
             && ["owed_minor", "due_minor"].into_iter().all(is_unused);
-        let columns = header.unused().filter_map(|(place, heading)| {
-            if header.is_declined(heading)
-                || ignored.iter().any(|name| folded(name) == folded(heading))
-            {
-                return None;
-            }
+        let columns = not_ignored(header, ignored).filter_map(|(place, heading)| {
             let mut meaning = match heading.as_str() {
                 "owed_minor" if is_own_list => return None,
                 "due_minor" if is_own_list => meaning("open_minor")?,
@@ -161,7 +173,10 @@ impl Settlement {
             };
             // A program that writes billingd's own format has worked out what is owed.
             if amount_heading == "amount_minor"
-                && matches!(meaning.kind, Kind::PaidIfAmount | Kind::OpenIfAmount)
+                && matches!(
+                    meaning.kind,
+                    Kind::PaidIfAmount | Kind::OpenIfAmount | Kind::Foreign
+                )
             {
                 meaning.kind = Kind::Status;
             }
@@ -169,8 +184,13 @@ impl Settlement {
                 meaning.kind,
                 Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
             ) {
-                meaning.is_certain &=
-                    names_minor_units(heading) == names_minor_units(amount_heading);
+                meaning.is_certain &= names_minor_units(heading)
+                    == names_minor_units(amount_heading)
+                    && names_company_currency(heading) == in_company_currency;
+            }
+            // 110 EUR may be the rest of 100 GBP, and not the amount before payments.
+            if meaning.kind == Kind::Due && names_company_currency(heading) != in_company_currency {
+                meaning.kind = Kind::Open;
             }
             Some(Column {
                 place,
@@ -179,11 +199,14 @@ impl Settlement {
             })
         });
         let amount_kind = meaning(amount_heading)
-            .filter(|meaning| meaning.is_certain || meaning.kind == Kind::Item)
+            .filter(|meaning| {
+                meaning.is_certain || matches!(meaning.kind, Kind::Item | Kind::Foreign)
+            })
             .map(|meaning| meaning.kind);
         Ok(Settlement {
             columns: columns.collect(),
             amount_kind,
+            in_company_currency,
             per_item: sums_items || amount_kind == Some(Kind::Item),
         })
     }
@@ -204,6 +227,13 @@ impl Settlement {
                     )
             )
         })
+    }
+
+    /// Whether any word in this column may pass, because it may not be a status after all.
+    pub fn is_status(&self, place: usize) -> bool {
+        self.columns
+            .iter()
+            .any(|it| it.place == place && it.meaning.kind == Kind::Status)
     }
 
     fn has(&self, kind: Kind) -> bool {
@@ -254,6 +284,7 @@ impl Settlement {
         if self.amount_kind == Some(Kind::Total) && !self.per_item {
             evidence.total = Some(amount);
         }
+        let is_currency_assumed = self.check_other_amounts(amount, &evidence)?;
         let open = match self.open_amount(amount, &evidence)? {
             Some((kind, open)) => Some(evidence.check_open_amount(kind, open)?),
             None => self.after_deductions(amount, &evidence)?,
@@ -277,14 +308,49 @@ impl Settlement {
         }
         Ok(match self.per_item {
             true => Owed {
+                is_currency_assumed,
                 amount,
                 invoice_amount: open.or(evidence.total).filter(|_| !self.amount_is_open()),
             },
             false => Owed {
+                is_currency_assumed,
                 amount: open.unwrap_or(amount),
                 invoice_amount: None,
             },
         })
+    }
+
+    /// Odoo shows an invoice of 100 USD as 90 in the company's EUR, and a credit note of 30 as 30
+    /// beside -30. Neither 90 USD nor 30 is owed. Returns [`Owed::is_currency_assumed`].
+    fn check_other_amounts(&self, amount: i64, evidence: &Evidence) -> Result<bool, NotOwed> {
+        let Evidence {
+            total,
+            foreign,
+            totals,
+            ..
+        } = evidence;
+        if let Some((cell, _)) = totals
+            .iter()
+            .chain(foreign)
+            .find(|(_, it)| *it < 0 && amount > 0)
+        {
+            return Err(cell.question("so the row may be a credit"));
+        }
+        let Some((cell, _)) = foreign.first() else {
+            return Ok(self.in_company_currency);
+        };
+        let agrees = |value: i64| match self.in_company_currency {
+            true => value == total.unwrap_or(amount),
+            false => value == amount || totals.iter().any(|(_, other)| *other == value),
+        };
+        if self.amount_kind == Some(Kind::Foreign) || foreign.iter().any(|(_, it)| agrees(*it)) {
+            return Ok(false);
+        }
+        Err(NotOwed::Unclear(format!(
+            "{}, so the amount may be in the company's currency: export the open amount in the \
+             invoice's currency, and name it in --columns",
+            cell.shown()
+        )))
     }
 
     /// The open amount that the row states, and the kind of its column.
@@ -351,8 +417,13 @@ impl<'a> Evidence<'a> {
     ) -> Result<(), NotOwed> {
         let (Meaning { kind, is_certain }, text) = (cell.column.meaning, cell.text);
         let is = |words| is_one_of(words, text);
+        let nonzero = || parse(text).filter(|it| *it != 0).map(|it| (cell, it));
         match kind {
-            Kind::Total if is_certain => self.total = self.total.or(parse(text)),
+            Kind::Total => {
+                self.totals.extend(nonzero());
+                self.total = self.total.or(parse(text).filter(|_| is_certain));
+            }
+            Kind::Foreign => self.foreign.extend(nonzero()),
             // In a note, this word can be about anything.
             Kind::Status if is("closed") && !folded(&cell.column.heading).contains("stat") => {}
             Kind::Status if is(SETTLED) || (is_certain && (is(CREDITS) || is(OTHER_DOCUMENTS))) => {
@@ -380,7 +451,7 @@ impl<'a> Evidence<'a> {
                 let paid = parse(text).filter(|paid| *paid != 0);
                 self.deductions.extend(paid.map(|paid| (cell, paid.abs())));
             }
-            Kind::Amount | Kind::Item | Kind::Total | Kind::Status => {}
+            Kind::Amount | Kind::Item | Kind::Status => {}
             Kind::Open | Kind::Due => match parse(text) {
                 // A flag must not become a charge of 1.00.
                 Some(_) if text == "1" => return Err(cell.question("which is a flag or an amount")),

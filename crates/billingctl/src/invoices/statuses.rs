@@ -1,6 +1,8 @@
 //! The words with which exports say whether a row is owed. All are in lower case, without accents,
 //! spaces and punctuation.
 
+use billing_sheets::is_one_of;
+
 /// Statuses and transaction types of rows to charge, without their digits: `Overdue 5 days`.
 pub const OWED: &str = "open unpaid notpaid outstanding due notdue notdueyet duetoday duetomorrow \
     dueindays overdue overdueday overduedays pastdue sent unsent notsent viewed issued approved \
@@ -15,8 +17,9 @@ pub const SETTLED: &str = "paid deposited closed void voided cancelled canceled 
 pub const PARTLY_PAID: &str =
     "partial partiallypaid overduepartiallypaid partlypaid teilbezahlt teilweisebezahlt";
 /// Types of rows that may reduce an invoice with the same number.
-pub const CREDITS: &str =
-    "payment creditmemo creditnote salescreditnote refund zahlung gutschrift storno";
+pub const CREDITS: &str = "payment creditmemo creditnote salescreditnote customercreditnote \
+    outrefund refund zahlung gutschrift storno stornorechnung rechnungskorrektur avoir abono \
+    notadecredito notadicredito creditnota kreditnota";
 /// Types of rows that have nothing to do with an invoice with the same number.
 pub const OTHER_DOCUMENTS: &str = "salesreceipt estimate quote accpay angebot";
 /// Words after "paid" in a note about a payment. "Paid search" is none.
@@ -25,3 +28,23 @@ pub const YES: &str = "yes y true t x ja j wahr";
 pub const NO: &str = "no n false f nein falsch";
 /// What databases and scripts write for an empty cell.
 pub const NOTHING: &str = "null none nil na nan nat";
+/// How accounts mark a debit and a credit. 380 and 381 are the codes of electronic invoices.
+const MARK_PAIRS: &str = "d/c dr/cr debit/credit s/h soll/haben d/k debet/kredit debet/credit d/h \
+    debe/haber d/a dare/avere debito/credito wn/ma +/- i/c si/sc inv/cn inv/crn invoice/credit r/g \
+    re/gs f/a facture/avoir factura/abono fattura/notadicredito factuur/creditnota \
+    faktura/kreditnota outinvoice/outrefund 380/381 借/贷 借方/貸方";
+
+pub fn mark_pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    MARK_PAIRS
+        .split(' ')
+        .filter_map(|pair| pair.split_once('/'))
+}
+
+pub fn is_mark(mark: &str, cell: &str) -> bool {
+    cell == mark || is_one_of(mark, cell)
+}
+
+/// Such as `$0.00` or `0000-00-00`.
+pub fn is_zero(cell: &str) -> bool {
+    cell.contains('0') && !cell.contains(|c| matches!(c, '1'..='9'))
+}

@@ -1,9 +1,10 @@
 //! Reads a file to its end before it returns an invoice, because the last line may belong to the
-//! first invoice. The lines of a large file wait in a temporary file.
+//! first invoice. The lines of a large file wait in a temporary file, if there can be one.
 
 use std::{
     collections::{HashMap, HashSet},
     io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write},
+    path::Path,
 };
 
 use billing_proto::v1;
@@ -58,6 +59,8 @@ pub struct Invoices {
     groups: HashMap<IdHash, Group>,
     rule: Rule,
     pub last_line: u64,
+    /// What the operator should know about the file as a whole.
+    pub notes: Vec<String>,
 }
 
 impl Invoices {
@@ -66,7 +69,7 @@ impl Invoices {
         mut lines: InvoiceLines<impl Read>,
         mut progress: impl FnMut(u64),
     ) -> Result<Invoices, Unreadable> {
-        let mut spool = BufWriter::new(SpooledTempFile::new(SPOOL_MEMORY_BYTES_MAX));
+        let mut spool = BufWriter::new(new_spool(&std::env::temp_dir()));
         let (mut seen, mut groups) = (HashSet::new(), HashMap::new());
         let (mut last_line, mut broken) = (0, 0);
         while let Some(line) = lines.read()? {
@@ -91,6 +94,7 @@ impl Invoices {
             }
         }
         drop(seen);
+        let notes = lines.finish()?;
         let spool = spool
             .into_inner()
             .map_err(|error| spool_error(error.into()))?;
@@ -109,7 +113,13 @@ impl Invoices {
             groups,
             rule,
             last_line,
+            notes,
         })
+    }
+
+    /// Starts again with the first line.
+    pub fn rewind(&mut self) -> io::Result<()> {
+        self.spool.rewind()
     }
 
     fn outcome(
@@ -122,7 +132,10 @@ impl Invoices {
         let broken = |reason| Some(Outcome::Broken(Broken { line, reason }));
         let nothing = |id: &str, cause: &str| Skipped {
             line,
-            reason: format!("{}, which has nothing to charge ({cause})", quoted(id)),
+            reason: match id {
+                "" => format!("a line without a number ({cause})"),
+                id => format!("{}, which has nothing to charge ({cause})", quoted(id)),
+            },
         };
         let (id, alone) = match content {
             Content::Item { id, terms, amount } => (id, Items::new(line, terms, amount)),
@@ -202,6 +215,14 @@ fn add_to_groups(groups: &mut HashMap<IdHash, Group>, line: &ParsedLine) {
     }
 }
 
+/// If `folder` is not writable, all lines stay in memory. The limits of a file bound them.
+fn new_spool(folder: &Path) -> SpooledTempFile {
+    match tempfile::tempfile_in(folder).and_then(|mut probe| probe.write_all(&[0])) {
+        Ok(()) => SpooledTempFile::new_in(SPOOL_MEMORY_BYTES_MAX, folder),
+        Err(_) => SpooledTempFile::new(usize::MAX),
+    }
+}
+
 fn next_line(spool: &mut impl BufRead) -> io::Result<Option<ParsedLine>> {
     let mut frame = Vec::new();
     match spool.read_until(0, &mut frame)? {
@@ -214,6 +235,14 @@ fn next_line(spool: &mut impl BufRead) -> io::Result<Option<ParsedLine>> {
 
 fn spool_error(error: io::Error) -> io::Error {
     io::Error::other(format!(
-        "a file of this size needs a temporary file in TMPDIR: {error}"
+        "cannot write to TMPDIR: {error}; with TMPDIR=/dev/null the lines stay in memory"
     ))
+}
+
+#[test]
+fn a_large_file_needs_no_writable_folder() {
+    let lines = vec![0; SPOOL_MEMORY_BYTES_MAX + 1];
+    new_spool(Path::new("/dev/null"))
+        .write_all(&lines)
+        .expect("room in memory");
 }
