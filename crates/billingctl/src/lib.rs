@@ -8,6 +8,7 @@ mod authority;
 mod cluster;
 mod commands;
 mod doctor;
+mod expected;
 mod failure;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use billing_core::Money;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::TimeArg;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
@@ -101,6 +102,10 @@ pub enum Invoice {
         /// whole debt: billingd deducts the recorded payments and credit notes from it.
         #[arg(long)]
         correct_attempted: bool,
+        /// What your books say that the file's invoices owe, now or later, such as '412.50 EUR'.
+        /// Repeat it for each currency. On a difference nothing is submitted, and the exit code is 1.
+        #[arg(long, value_name = "SUM", value_parser = crate::expected::sum)]
+        expect_total: Vec<Money>,
         #[command(flatten)]
         sheet: super::InvoiceSheet,
     },
@@ -261,6 +266,10 @@ pub struct Retry {
     /// The reason, for the audit log.
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
+    /// Charge the customer's present default payment method, and no longer the one that the
+    /// application named.
+    #[arg(long)]
+    pub default_method: bool,
     /// Do not ask before retrying many invoices. Needed without a terminal.
     #[arg(long, short)]
     pub yes: bool,

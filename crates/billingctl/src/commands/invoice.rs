@@ -24,8 +24,19 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             file,
             dry_run,
             correct_attempted,
+            expect_total,
             sheet,
-        } => submit::file(context, &file, dry_run, correct_attempted, &sheet).await,
+        } => {
+            submit::file(
+                context,
+                &file,
+                dry_run,
+                correct_attempted,
+                &expect_total,
+                &sheet,
+            )
+            .await
+        }
         Verb::Generate(generate) => self::generate(context, generate).await,
         Verb::Get { invoice_id, read } => {
             let client = context.cluster.client().await?;

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::Read,
+    io::{self, Read},
     path::Path,
 };
 
@@ -20,6 +20,7 @@ use super::{
 use crate::{
     args::{Format, InvoiceSheet},
     cluster::Cluster,
+    expected,
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
     output::{
@@ -136,13 +137,6 @@ impl Report {
         }
     }
 
-    fn add_to_totals(&mut self, invoice: &v1::Invoice) {
-        if let Ok(currency) = Currency::new(&invoice.currency) {
-            let amount = invoice.amount_minor.unsigned_abs();
-            self.totals.add(&invoice.invoice_id, amount, currency);
-        }
-    }
-
     fn verdict(&self) -> Result<Exit, Problem> {
         if self.not_taken() == 0 {
             return Ok(Exit::Done);
@@ -170,7 +164,11 @@ pub fn total_json(total: &Total) -> Json {
 /// Describes the first invoice of a file, or the first broken line of a file without one.
 fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
     let mut first_broken = None;
-    for outcome in Invoices::read(lines, |_| {}).ok()?.map_while(Result::ok) {
+    let invoices = match Invoices::read(lines, |_| {}) {
+        Ok(invoices) => invoices,
+        Err(error) => return Some(format!("it is then refused: {error}")),
+    };
+    for outcome in invoices.map_while(Result::ok) {
         match outcome {
             Outcome::Invoice(line) => return described(line),
             Outcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
@@ -192,12 +190,46 @@ fn described(Line { number, invoice }: Line) -> Option<String> {
     ))
 }
 
+/// Returns the differences from the user's books, and adds the sums by due date to the notes.
+fn compare(
+    invoices: &mut Invoices,
+    expected: &[Money],
+    now: &jiff::Zoned,
+) -> io::Result<Vec<String>> {
+    if expected.is_empty() {
+        return Ok(Vec::new());
+    }
+    let [mut all, mut due, mut later] = <[Totals; 3]>::default();
+    for outcome in invoices.by_ref() {
+        if let Outcome::Invoice(Line { invoice, .. }) = outcome? {
+            let is_later = invoice
+                .due_at
+                .is_some_and(|at| at.seconds > now.timestamp().as_second());
+            add_to(if is_later { &mut later } else { &mut due }, &invoice);
+            add_to(&mut all, &invoice);
+        }
+    }
+    invoices.rewind()?;
+    invoices
+        .notes
+        .push(format!("due now: {due}; due later: {later}"));
+    Ok(expected::differences(expected, &all))
+}
+
+fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
+    if let Ok(currency) = Currency::new(&invoice.currency) {
+        let amount = invoice.amount_minor.unsigned_abs();
+        totals.add(&invoice.invoice_id, amount, currency);
+    }
+}
+
 /// `invoice submit FILE`
 pub async fn file(
     mut context: Context<'_, '_>,
     path: &Path,
     dry_run: bool,
     correct_attempted: bool,
+    expected: &[Money],
     sheet: &InvoiceSheet,
 ) -> Result<Exit, Problem> {
     let now = context.now_in(&sheet.zone);
@@ -220,7 +252,14 @@ pub async fn file(
             return Err(Problem::refused(what.join("; "), next));
         }
         context.confirm(&what.join("; "))?;
-        let again = file(context, path, dry_run, correct_attempted, &proposal.sheet);
+        let again = file(
+            context,
+            path,
+            dry_run,
+            correct_attempted,
+            expected,
+            &proposal.sheet,
+        );
         return Box::pin(again).await;
     }
     let has_open_amounts = lines.deducts_payments();
@@ -230,10 +269,17 @@ pub async fn file(
         progress.update(line, &format!("{line} lines read"))
     });
     progress.finish();
-    let invoices = invoices.map_err(refused)?;
+    let mut invoices = invoices.map_err(refused)?;
+    let differences = compare(&mut invoices, expected, &now).map_err(|it| refused(it.into()))?;
+    // The report of a dry run names the broken and skipped lines, which may explain a difference.
+    let dry_run = dry_run || !differences.is_empty();
     let last_line = invoices.last_line;
     let mut progress = Progress::new(streams.stderr, terminal, clock, Some(last_line));
-    for note in [ignored_columns, zone_note].into_iter().flatten() {
+    for note in [ignored_columns, zone_note]
+        .iter()
+        .flatten()
+        .chain(&invoices.notes)
+    {
         progress.say(&format!("{}: {note}\n", clean(&name)));
     }
     let reporter = Reporter::new(name.clone(), progress, format);
@@ -269,6 +315,10 @@ pub async fn file(
     reporter.progress.finish();
     let verdict = report.verdict();
     Printer::new(streams.stdout, format, streams.stdout_columns).card(report.card())?;
+    if !differences.is_empty() {
+        let next = "nothing was submitted; look for the difference in the lines and columns above";
+        return Err(Problem::refused(differences.join("\n"), next));
+    }
     verdict
 }
 
@@ -409,7 +459,7 @@ impl<'a> Submission<'a> {
         let Some(cluster) = self.cluster else {
             self.report.submitted += batch.len() as u64;
             for line in &batch {
-                self.report.add_to_totals(&line.invoice);
+                add_to(&mut self.report.totals, &line.invoice);
             }
             self.reporter.progress.update(position, &self.report.text());
             return Ok(());
@@ -434,7 +484,7 @@ impl<'a> Submission<'a> {
             .collect();
         for (position, invoice) in (0..).zip(&invoices) {
             if !refused.contains(&position) {
-                self.report.add_to_totals(invoice);
+                add_to(&mut self.report.totals, invoice);
             }
         }
         for refused in answer.refused {
