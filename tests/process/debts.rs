@@ -56,11 +56,22 @@ async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()>
     let awaiting = ctl(&test, "invoice list --awaiting -o name", 0, &[])?;
     assert_eq!(awaiting, "Nº 17\ncredited\n");
     ctl(&test, "doctor | cat", 0, &["entries wait for 2 invoices"])?;
+    let part = "invoice paid early --reference t2 --amount '1.00 EUR' --even-if-unknown";
+    ctl(&test, part, 0, &[])?;
+    let rest = test.write("paid.csv", "invoice_id,reference\nearly,t3\n")?;
+    let rest = format!("invoice paid --file {rest}");
+    ctl(&test, &format!("{rest} --dry-run"), 0, &[])?;
+    ctl(
+        &test,
+        &format!("{rest} --yes"),
+        0,
+        &["is not submitted yet"],
+    )?;
     let export = "invoice_id,customer_id,Balance,currency\nNº 17,ana,50.00,EUR\n";
     let export = test.write("export.csv", export)?;
     let export = format!("invoice submit {export} --columns amount=Balance --amounts decimal");
     ctl(&test, &export, 1, &["may have deducted them"])?;
-    let lines = "Nº 17,ana,8000,EUR\ncredited,ben,5000,EUR\nvoid,cy,100,EUR";
+    let lines = "Nº 17,ana,8000,EUR\ncredited,ben,5000,EUR\nvoid,cy,100,EUR\nearly,di,900,EUR";
     ctl(&test, &submit(&test, lines)?, 0, &[])?;
 
     let open_amounts = format!("{export} --correct-attempted");

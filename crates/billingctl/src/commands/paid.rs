@@ -11,7 +11,10 @@ use billing_proto::v1::{EntryKind, InvoiceStatus};
 use futures::StreamExt;
 
 use super::{
-    bulk::{self, Action, Change, PAYS_A_PART, plan::was_struck},
+    bulk::{
+        self, Action, Change, PAYS_A_PART,
+        plan::{is_early_part, was_struck},
+    },
     cancellation::has_open_payment,
     context::{Context, call_each},
     entry::{self, Typed},
@@ -200,13 +203,24 @@ async fn file(
     let mark = |payment: Payment| async move {
         let client = cluster.client().await?;
         let action = Action::MarkPaid(&payment.reference);
-        let marked = action.send(&client, &payment.invoice_id).await;
-        Ok::<_, Problem>((payment, or_rejection(marked)?))
+        let marked = or_rejection(action.send(&client, &payment.invoice_id).await)?;
+        let state = match marked {
+            Ok(InvoiceStatus::Paid) | Err(_) => None,
+            Ok(_) => cluster.invoice(&payment.invoice_id).await.ok(),
+        };
+        let early = state.filter(|state| state.awaits_debt);
+        let is_part = early.map(|state| is_early_part(&state, &payment.reference));
+        Ok::<_, Problem>((payment, marked, is_part))
     };
-    let outcome = call_each(payments, mark, |(payment, marked)| {
-        match marked {
-            Ok(InvoiceStatus::Paid) => report.paid += 1,
-            Ok(open) if has_open_payment(open) || open == InvoiceStatus::Review => {
+    let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {
+        match (marked, is_early_part) {
+            (Ok(InvoiceStatus::Paid), _) => report.paid += 1,
+            (Ok(_), Some(false)) => {
+                let note = "recorded; its invoice is not submitted yet, and will not be charged";
+                reporter.line(payment.line, note);
+                report.paid += 1;
+            }
+            (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
                 let see = quoted(&payment.invoice_id);
                 let note = format!(
                     "recorded, but a charge may have taken the money too: billingctl invoice get {see}"
@@ -214,14 +228,13 @@ async fn file(
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
             }
-            Ok(_) => {
-                let message = Message {
+(Ok(_), _) => { let message = Message {
                     what: PAYS_A_PART.to_owned(),
                     next: "the rest needs a reference of its own".to_owned(),
                 };
                 report.refuse(&mut reporter, payment, message);
             }
-            Err(rejection) => report.refuse(&mut reporter, payment, explained(&rejection)),
+            (Err(rejection), _) => report.refuse(&mut reporter, payment, explained(&rejection)),
         }
         let recorded = report.paid + report.unknown;
         let text = format!("{recorded} of {count} recorded");

@@ -26,7 +26,7 @@ pub async fn by_id<'a>(
     let read = |(invoice_id, action): (String, Action<'a>)| async move {
         Ok(
             match or_rejection(client.get_balance(&invoice_id, false).await)? {
-                Ok(state) => change(action, state.into()),
+                Ok(state) => named_change(action, state.into()),
                 Err(rejection) => Change::refused(invoice_id, explained(&rejection).what),
             },
         )
@@ -94,6 +94,21 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
     }
 }
 
+/// Unlike a filter, an id lets a payment in full wait for its invoice.
+fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
+    let outcome = match (action, state.awaits_debt) {
+        (Action::MarkPaid(it), true) if is_early_part(&state, it) => {
+            Outcome::Refused(PAYS_A_PART.to_owned())
+        }
+        (Action::MarkPaid(_), true) => Outcome::Planned,
+        _ => return change(action, state),
+    };
+    Change {
+        outcome,
+        ..change(action, state)
+    }
+}
+
 fn change(action: Action<'_>, state: InvoiceState) -> Change {
     Change {
         outcome: predict(action, &state),
@@ -141,6 +156,14 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
         (Action::Requeue(_), ..) if state.lost_a_payment() => Outcome::Refunded,
         (.., None) => Outcome::Planned,
     }
+}
+
+/// Whether this payment waits for its invoice with an amount, and not as a payment in full.
+pub fn is_early_part(state: &InvoiceState, reference: &str) -> bool {
+    state
+        .entries()
+        .iter()
+        .any(|it| it.entry_id == reference && it.amount_minor > 0)
 }
 
 pub fn was_struck(reference: &str) -> String {
