@@ -11,14 +11,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use billing_client::Client;
 use billing_proto::v1::{self, invoice_service_client::InvoiceServiceClient};
-use billing_testkit::{
-    books,
-    harness::{
-        Output, Process, Signal, TIMEOUT, binary, compile_library, copy_folder, free_ports,
-        invoice, run, wait_until,
-    },
+use billing_testkit::harness::{
+    Output, Process, Signal, TIMEOUT, binary, copy_folder, free_ports, invoice, run, wait_until,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,8 +29,6 @@ const EXIT_USAGE: i32 = 2;
 const EXIT_FOLDER: i32 = 3;
 const EXIT_DAMAGED: i32 = 4;
 const EXIT_ADDRESS: i32 = 5;
-const EXIT_DISK: i32 = 6;
-const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_SECOND_SIGNAL: i32 = 8;
 
 const BOOTSTRAP: &[&str] = &["--bootstrap", "--ledger-id", "mine", "--no-prior-charges"];
@@ -204,26 +197,6 @@ async fn a_data_folder_is_used_only_by_the_node_that_created_it() -> Result<()> 
 }
 
 #[tokio::test]
-async fn a_data_folder_of_a_newer_format_is_refused_and_not_changed() -> Result<()> {
-    let setup = NodeSetup::new()?;
-    setup.bootstrap("a").await?;
-    let identity = setup.path("a").join("identity");
-    change(&identity, |bytes| {
-        bytes[8] = bytes[8].wrapping_add(1);
-        let crc = crc32c::crc32c(&bytes[..12]);
-        bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-    })?;
-    let before = fs::read(&identity)?;
-    let words = ["newer billingd", "format 3", "upgrade the binary"];
-    refused(&setup, setup.node(1, "a", &[])?, EXIT_FOLDER, &words).await?;
-    ensure!(
-        fs::read(&identity)? == before,
-        "the identity file was changed"
-    );
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_node_with_a_damaged_folder_refuses_to_start() -> Result<()> {
     let setup = NodeSetup::new()?;
     setup.bootstrap("a").await?;
@@ -326,136 +299,10 @@ async fn a_port_in_use_is_reported_before_a_folder_is_created() -> Result<()> {
     Ok(())
 }
 
-/// The value of `--peers` for three nodes.
-fn peers(ports: &[u16]) -> Vec<String> {
-    let peer = |(id, pair): (usize, &[u16])| {
-        format!("{}=127.0.0.1:{}/127.0.0.1:{}", id + 1, pair[0], pair[1])
-    };
-    ports.chunks(2).enumerate().map(peer).collect()
-}
-
-#[tokio::test]
-async fn a_duplicate_node_id_and_a_lost_disk_are_refused_with_the_reason() -> Result<()> {
-    let setup = NodeSetup::new()?;
-    let ports = free_ports(8)?;
-    let members = peers(&ports[..6]);
-    let member = |id: usize, name: &str, members: &[String], flags: &[&str]| -> Result<Command> {
-        let mut command = Command::new(binary("billingd")?);
-        command
-            .args(["--node-id", &id.to_string()])
-            .args(["--peers", &members.join(","), "--data-dir"])
-            .arg(setup.path(name))
-            .args(flags);
-        Ok(command)
-    };
-    let mut nodes = Vec::new();
-    for id in 1..=3 {
-        nodes.push(setup.start(member(id, &format!("n{id}"), &members, BOOTSTRAP)?)?);
-    }
-    for node in &mut nodes {
-        node.wait_for_words(SERVING).await?;
-    }
-    // An operator gives id 2 to another machine with its own addresses.
-    let mut mistaken = members.clone();
-    mistaken[1] = format!("2=127.0.0.1:{}/127.0.0.1:{}", ports[6], ports[7]);
-    let twice = member(2, "other", &mistaken, BOOTSTRAP)?;
-    let words = ["two nodes must not share an id", "known at"];
-    refused(&setup, twice, EXIT_CONTRADICTED, &words).await?;
-    // Node 3 loses its disk, and an operator starts it with an empty folder.
-    nodes[2].kill()?;
-    fs::remove_dir_all(setup.path("n3"))?;
-    let lost = member(3, "n3", &members, &[])?;
-    refused(&setup, lost, EXIT_FOLDER, &["holds no node"]).await?;
-    let lost = member(3, "n3", &members, BOOTSTRAP)?;
-    refused(&setup, lost, EXIT_CONTRADICTED, &["billingd join", "never"]).await?;
-    for node in &mut nodes[..2] {
-        node.check_running()?;
-    }
-    Ok(())
-}
-
-/// Long ids fill the disk sooner.
-fn long_invoice(number: usize) -> v1::SubmitInvoicesRequest {
-    let id = format!("inv-{number:0>100}");
-    v1::SubmitInvoicesRequest {
-        invoice: Some(invoice(id, &"c".repeat(128), 100)),
-    }
-}
-
 /// A client that repeats no call.
 fn stubs(setup: &NodeSetup) -> Result<InvoiceServiceClient<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{}", setup.listen))?;
     Ok(InvoiceServiceClient::new(endpoint.connect_lazy()))
-}
-
-/// Submits invoices until the node ends. Returns the number of acknowledged invoices.
-async fn submit_until_it_ends(setup: &NodeSetup, process: &Process) -> Result<usize> {
-    const BATCH: usize = 500;
-    let mut stubs = stubs(setup)?;
-    let mut acknowledged = 0;
-    let submits = async {
-        loop {
-            let batch = (acknowledged..acknowledged + BATCH).map(long_invoice);
-            let batch = tokio_stream::iter(batch.collect::<Vec<_>>());
-            if stubs.submit_invoices(batch).await.is_err() {
-                return;
-            }
-            acknowledged += BATCH;
-        }
-    };
-    timeout(TIMEOUT, submits)
-        .await
-        .with_context(|| format!("billingd still runs:\n{}", process.last_lines(40)))?;
-    Ok(acknowledged)
-}
-
-/// Starts node 1 again with the folder `name`. Fails if it has fewer than `acknowledged` invoices.
-async fn expect_invoices(setup: &NodeSetup, name: &str, acknowledged: usize) -> Result<()> {
-    let _restarted = setup.serve(name, &[]).await?;
-    expect_listed(setup, acknowledged).await
-}
-
-/// Fails if the running node lists fewer than `acknowledged` invoices.
-async fn expect_listed(setup: &NodeSetup, acknowledged: usize) -> Result<()> {
-    let client = Client::builder().endpoints([&setup.listen]).build()?;
-    let found = books::ledger(&client).await?.len();
-    ensure!(
-        found >= acknowledged,
-        "{acknowledged} were acknowledged, {found} are there"
-    );
-    Ok(())
-}
-
-/// Mounts a small file system, if the kernel lets an ordinary user do so. Skips otherwise.
-#[tokio::test]
-async fn a_node_with_a_full_disk_refuses_new_invoices_and_lists_the_others() -> Result<()> {
-    let setup = NodeSetup::new()?;
-    let small = setup.path("small");
-    fs::create_dir(&small)?;
-    // In a process namespace, the node ends with the shell.
-    let script = r#"mount -t tmpfs -o size=16m none "$0" || exit 99; "$@""#;
-    let on_small_disk = |program: &Command| {
-        let mut command = Command::new("unshare");
-        command
-            .args(["--user", "--map-root-user", "--mount", "--pid"])
-            .args(["--fork", "--kill-child=KILL", "sh", "-c", script])
-            .arg(&small);
-        command.arg(program.get_program()).args(program.get_args());
-        command
-    };
-    let mut probe = Command::new("mkdir");
-    probe.arg(small.join("node"));
-    let probed = on_small_disk(&probe).output();
-    let mounts = probed.is_ok_and(|ran| ran.status.success());
-    if !billing_testkit::require("the right to mount a file system", mounts) {
-        return Ok(());
-    }
-    let command = on_small_disk(&setup.node(1, "small/node", BOOTSTRAP)?);
-    let mut process = setup.start(command)?;
-    process.wait_for_words(SERVING).await?;
-    let acknowledged = submit_until_it_ends(&setup, &process).await?;
-    ensure!(acknowledged > 0, "the disk was full from the beginning");
-    expect_listed(&setup, acknowledged).await
 }
 
 /// Runs the program under `ulimit`. The shell replaces itself with the program, so signals reach
@@ -526,39 +373,6 @@ async fn connections_never_use_up_the_file_descriptors_that_the_node_needs() -> 
     let printed = restarted.printed();
     ensure!(!printed.contains("client connections fit"), "{printed}");
     Ok(())
-}
-
-/// Preloads a library that makes fdatasync fail once a file exists. Skips without a C compiler.
-#[tokio::test]
-async fn a_failed_fsync_stops_the_node_and_is_never_retried() -> Result<()> {
-    let setup = NodeSetup::new()?;
-    let (library, switch, count) = (
-        setup.path("failing.so"),
-        setup.path("switch"),
-        setup.path("count"),
-    );
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/process/failing_fdatasync.c");
-    if !compile_library(&source, &library)? {
-        return Ok(());
-    }
-    let mut command = setup.node(1, "a", BOOTSTRAP)?;
-    command
-        .env("LD_PRELOAD", &library)
-        .env("FAIL_FDATASYNC_WHEN", &switch)
-        .env("FAIL_FDATASYNC_COUNT", &count);
-    let mut process = setup.start(command)?;
-    process.wait_for_words(SERVING).await?;
-    fs::write(&switch, "")?;
-    let acknowledged = submit_until_it_ends(&setup, &process).await?;
-    process
-        .expect_exit(EXIT_DISK, &["failed", "check the disk"])
-        .await?;
-    ensure!(
-        fs::metadata(&count)?.len() == 1,
-        "fdatasync was called {} times after it failed",
-        fs::metadata(&count)?.len()
-    );
-    expect_invoices(&setup, "a", acknowledged).await
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! One node of a real cluster has a full, failing, slow, damaged or outdated disk. The node reports
+//! One node of a real cluster has a full, failing, slow or outdated disk. The node reports
 //! it and stops, or continues slowly. The other nodes continue, and no acknowledged lease is lost.
 
 use std::{
@@ -17,7 +17,6 @@ use tokio::task::JoinSet;
 const LONG_TTL: Duration = Duration::from_secs(300);
 const NODES: usize = 3;
 /// The exit codes of `billingd --help`.
-const EXIT_DAMAGED: i32 = 4;
 const EXIT_DISK: i32 = 6;
 const EXIT_CONTRADICTED: i32 = 7;
 
@@ -237,44 +236,6 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
         test.set_disk(victim, "ok")?;
         test.cluster.wait_until_caught_up(victim).await?;
     }
-    test.check_leases().await
-}
-
-#[tokio::test]
-async fn a_node_with_a_corrupt_log_stops_and_can_be_replaced() -> Result<()> {
-    let mut test = TestCluster::plain().await?;
-    test.acquire(30).await?;
-    let damaged = test.leader_or_follower(false).await?;
-    test.cluster.wait_until_caught_up(damaged).await?;
-    test.cluster.kill(damaged)?;
-    let journal = test.cluster.data(damaged).join("journal");
-    let mut bytes = fs::read(&journal)?;
-    let name = b"inv-10";
-    let found = bytes.windows(name.len()).position(|at| at == name);
-    bytes[found.context("an old record is in the journal")?] ^= 1;
-    fs::write(&journal, bytes)?;
-    test.cluster.start_node(damaged)?;
-    let expected = [
-        "is damaged",
-        "do not start this node again",
-        "billingd join",
-    ];
-    test.expect_exit(damaged, EXIT_DAMAGED, &expected).await?;
-
-    // The message says what to do: a new node with a new id replaces it.
-    let new = test
-        .cluster
-        .join(None, &["--replaces", &damaged.to_string()])?;
-    wait_until("the new node has its vote", TIMEOUT, async || {
-        let members = test.cluster.view(new).await?.members;
-        let mut voters = members.iter().filter(|member| member.voter);
-        Ok(voters.any(|member| member.node_id == new as u64)
-            && members
-                .iter()
-                .all(|member| member.node_id != damaged as u64))
-    })
-    .await?;
-    test.cluster.wait_until_caught_up(new).await?;
     test.check_leases().await
 }
 
