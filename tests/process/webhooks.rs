@@ -325,6 +325,8 @@ async fn a_cancellation_ends_only_the_attempt_with_its_object() -> Result<()> {
     let cancelled = test.event("payment_intent.canceled").await?;
     test.check(&cancelled, "200 recorded", Status::Pending)
         .await?;
+    // The bank has declined, so the next debit waits for a day.
+    assert!(test.invoice().await?.next_attempt_in_ms > 80_000_000);
     test.retry_with(ENDLESS_DEBIT, Status::Waiting).await?;
     test.check(&cancelled, "200 ignored", Status::Waiting).await
 }
@@ -414,7 +416,7 @@ async fn a_refund_ends_a_review_until_it_fails() -> Result<()> {
         "",
     )
     .await?;
-    let failed = test.event("charge.refund.updated").await?;
+    let failed = test.event("refund.updated").await?;
     test.check(&failed, "200 recorded", Status::Review).await?;
     test.check(&refunded, "200 ignored", Status::Review).await
 }

@@ -1,5 +1,7 @@
 //! The provider's own record of its charges, refunds, disputes and unpaid objects.
 
+use std::ops::Deref;
+
 use billing_core::{Currency, CustomerId, IdempotencyKey, InvoiceId, ObjectId};
 
 /// A charge that succeeded or still may.
@@ -34,6 +36,11 @@ impl ProviderCharge {
         self.reference() == reference || self.id.as_str() == reference
     }
 
+    /// Always true: the unit of every currency is known.
+    pub fn has_certain_unit(&self) -> bool {
+        true
+    }
+
     /// The text of `invoice`, or empty.
     pub(crate) fn named(&self) -> &str {
         self.invoice.as_ref().map_or("", InvoiceId::as_str)
@@ -58,6 +65,54 @@ impl ProviderCharge {
             returns.remove(first);
         }
         returns
+    }
+}
+
+/// A charge with all that it says about its invoice and its customer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NamedCharge {
+    pub charge: ProviderCharge,
+    pub paid_by: PaidBy,
+    /// A different id under the second metadata key. See [`NamedCharge::choose_invoice`].
+    pub(crate) second_invoice: Option<InvoiceId>,
+}
+
+impl Deref for NamedCharge {
+    type Target = ProviderCharge;
+
+    fn deref(&self) -> &ProviderCharge {
+        &self.charge
+    }
+}
+
+/// The customer of a payment, as its metadata and as the provider name them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PaidBy {
+    pub(crate) in_metadata: Option<Box<str>>,
+    at_provider: Option<Box<str>>,
+}
+
+impl PaidBy {
+    pub fn new(in_metadata: Option<&str>, at_provider: Option<&str>) -> PaidBy {
+        PaidBy {
+            in_metadata: in_metadata.map(Box::from),
+            at_provider: at_provider.map(Box::from),
+        }
+    }
+
+    /// Whether the payment counts for an invoice whose payers have these ids.
+    ///
+    /// Two programs may both have an invoice 7 of 80, so Ben's 80 do not pay Ana's. A job's 80 with
+    /// `customer_id=42` do, if the provider has taken them from `cus_ana`. So do 80 without a name.
+    pub fn is_among(&self, payer_ids: &[impl AsRef<str>]) -> bool {
+        let is_payer = |id: &str| payer_ids.iter().any(|payer| payer.as_ref() == id);
+        self.in_metadata.as_deref().is_none_or(is_payer) || self.at_provider().is_some_and(is_payer)
+    }
+
+    /// The provider's id of the customer. None: a guest.
+    pub fn at_provider(&self) -> Option<&str> {
+        self.at_provider.as_deref()
     }
 }
 
@@ -220,7 +275,7 @@ pub enum BooksAnswer {
 /// Has the items of one list. Leaves out failed charges, and objects that have ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BooksPage {
-    pub charges: Vec<ProviderCharge>,
+    pub charges: Vec<NamedCharge>,
     pub returns: Vec<ProviderReturn>,
     pub objects: Vec<OpenObject>,
     /// Set if there is another page: the id and creation time of this page's last item.

@@ -9,7 +9,7 @@ use crate::endpoint::Endpoint;
 use crate::pace::Rates;
 use crate::payers::Payers;
 use crate::profile::{KeyedHttpApi, Profile, ProfileError};
-use crate::provider::ChargeKind;
+use crate::provider::{ChargeKind, MetadataKey};
 use crate::secret::{KeyMode, SecretKey};
 use crate::tls::{TlsError, TlsHandshake};
 
@@ -33,6 +33,18 @@ pub struct GateConfig {
     /// Check before each attempt whether the invoice was charged outside this ledger.
     pub look_for_earlier_payments: bool,
     pub payers: Payers,
+}
+
+/// Where a gate looks for the payments of other programs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LookSettings {
+    /// Names an invoice, as `invoice_id` does.
+    pub invoice_key: Option<MetadataKey>,
+    /// No search before a charge, so a guest's payment is not seen then.
+    pub skip_search: bool,
+    /// No look for charges without a PaymentIntent before a charge.
+    pub skip_charges_api: bool,
 }
 
 /// Why the configuration was refused.

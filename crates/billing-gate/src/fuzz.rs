@@ -75,6 +75,7 @@ pub fn answer(bytes: &[u8]) {
                     100,
                 )),
                 Safe(SafeCall::ListPayments(&query)),
+                Safe(SafeCall::ListDirectCharges(&query)),
                 Safe(SafeCall::DefaultMethod("cus_1")),
                 Safe(SafeCall::ReadBooks(&BooksQuery::Charge("ch_1".to_owned()))),
                 Safe(SafeCall::ReadBooks(&BooksQuery::Charge("pi_1".to_owned()))),

@@ -2,7 +2,7 @@
 //! once the lease may be lost or the send window is over.
 //!
 //! `exchange.rs` sends the requests. `objects.rs` charges through single-use objects, `keys.rs`
-//! with idempotency keys alone. `earlier.rs` looks for payments made outside this ledger,
+//! with idempotency keys alone. `looks.rs` finds other payments, and `earlier.rs` acts on them.
 //! `settle.rs` reports the outcome to the ledger. `entries.rs` records payments, refunds and
 //! disputes, and `events.rs` webhook events. `closing.rs` ends payments that are no longer wanted.
 //! `orders.rs` charges for applications, and `customer.rs` lets the customer pay. `several.rs`
@@ -16,15 +16,16 @@ mod entries;
 pub(crate) mod events;
 mod exchange;
 mod keys;
+mod looks;
 mod objects;
 mod orders;
 mod payments_cache;
+mod refusals;
 mod settle;
 mod several;
 mod shared_search;
 mod waits;
 
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use billing_core::{
@@ -41,7 +42,7 @@ pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
 use self::waits::WAIT_MIN;
-use crate::config::{GateConfig, GateError, terms};
+use crate::config::{GateConfig, GateError, LookSettings, terms};
 use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
 use crate::metrics::GateMetrics;
@@ -71,6 +72,7 @@ const LEDGER_BACK_OFF_MAX: Duration = Duration::from_secs(5);
 pub struct Gate {
     env: Env,
     config: GateConfig,
+    looks: LookSettings,
     provider: Box<dyn Provider>,
     connections: Connections,
     /// Headers of every request, with the credential.
@@ -79,10 +81,10 @@ pub struct Gate {
     metrics: GateMetrics,
     payers: RwLock<Payers>,
     payments: payments_cache::PaymentsCache,
+    direct_charges: looks::DirectCharges,
     searches: shared_search::SharedSearches,
     terms: Terms,
-    /// First attempts that the provider has rejected for an unknown reason since the last charge.
-    rejections_in_a_row: AtomicU32,
+    refusals: refusals::RecentRefusals,
 }
 
 /// Why the provider cannot be used.
@@ -124,6 +126,8 @@ enum Finding {
     Processing,
     /// The attempt's object waits for 3-D Secure. It was created at this Unix second.
     AwaitsCustomer(ObjectId, u64),
+    /// The same for a bank transfer of which nothing has arrived.
+    AwaitsTransfer(ObjectId, u64),
     /// Nothing succeeded on the attempt's object, and it can be confirmed. Holds the decline of its
     /// last confirmation.
     Confirmable(Option<Refusal>),
@@ -197,6 +201,15 @@ enum NoSend<'a> {
 impl Gate {
     /// Connects to nothing yet. Reads the environment variables `HTTPS_PROXY` and `NO_PROXY`.
     pub fn new(env: Env, config: GateConfig) -> Result<Gate, GateError> {
+        Gate::with_looks(env, config, LookSettings::default())
+    }
+
+    /// As [`Gate::new`]. All gates of an account need the same `invoice_key`.
+    pub fn with_looks(
+        env: Env,
+        config: GateConfig,
+        looks: LookSettings,
+    ) -> Result<Gate, GateError> {
         if config.profile.api == Api::None {
             return Err(GateError::NoProvider(config.provider));
         }
@@ -206,7 +219,8 @@ impl Gate {
             profile: config.provider.clone(),
             source,
         })?;
-        let provider = provider::for_profile(&config.provider, &config.profile)?;
+        let invoice_key = looks.invoice_key.clone();
+        let provider = provider::with_invoice_key(&config.provider, &config.profile, invoice_key)?;
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,
@@ -216,12 +230,19 @@ impl Gate {
             payers: RwLock::new(config.payers.clone()),
             payments: payments_cache::PaymentsCache::default(),
             searches: shared_search::SharedSearches::default(),
-            rejections_in_a_row: AtomicU32::new(0),
+            direct_charges: looks::DirectCharges::default(),
+            refusals: refusals::RecentRefusals::default(),
+            looks,
             env,
             config,
             provider,
             terms,
         })
+    }
+
+    /// Where the gate looks for the payments of other programs.
+    pub fn looks(&self) -> &LookSettings {
+        &self.looks
     }
 
     /// Whether real money moves.
@@ -642,7 +663,7 @@ impl Gate {
         let finding = match (objects, attempt.withdrawn) {
             (_, true) => self.continue_withdrawn(&job).await,
             (true, false) => match self.look_up_recorded(attempt, job.context()).await {
-                Finding::Confirmable(_) if !decline_counts => Finding::Confirmable(None),
+                Finding::Confirmable(_) if !decline_counts => Finding::NothingFound,
                 finding => finding,
             },
             (false, false) => self.look_up_key(attempt, job.context()).await,

@@ -33,11 +33,13 @@ mod webhooks;
 pub use assumptions::{
     CheckError, CheckOptions, CheckReport, CheckRow, Verdict, check_assumptions,
 };
+pub use billing_core::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 pub use books::{
-    BooksError, ChargeState, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderCharge, ProviderReturn,
+    ReturnKind, ReturnState,
 };
 pub use client::bill_of;
-pub use config::{GateConfig, GateError};
+pub use config::{GateConfig, GateError, LookSettings};
 pub use endpoint::{BadUrl, Endpoint};
 pub use gate::events::EventRecorder;
 pub use gate::{
@@ -55,7 +57,8 @@ pub use payers::{Payer, PayerChoice, Payers};
 pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};
 pub use profile::{Api, Profile, ProfileError, SHIPPED};
 pub use provider::{
-    BadDetail, BadSecrets, ChargeDetails, ProviderRead, ReadQuery, amount_from_stripe,
+    BadDetail, BadSecrets, ChargeDetails, MetadataKey, ProviderError, ProviderRead, ReadQuery,
+    amount_from_stripe,
 };
 pub use secret::{KeyMode, SecretError, SecretKey};
 pub use urgent::urgently;

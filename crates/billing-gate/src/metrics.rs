@@ -40,6 +40,8 @@ pub struct GateMetrics {
     pub request_seconds: Histogram,
     /// How long all requests together have waited for the rate limit or for a pause.
     pub wait_seconds: Counter<f64, AtomicU64>,
+    /// Searches that the provider has refused. Their charges went on without them.
+    pub searches_refused: Counter,
 }
 
 /// Counts by kind. Each kind exists from the start, so that Prometheus sees its first increase.
@@ -73,6 +75,7 @@ impl GateMetrics {
             webhooks: KindCounts::new(&WEBHOOK_RESULTS),
             request_seconds: Histogram::new(exponential_buckets(0.005, 2.0, 15)),
             wait_seconds: Counter::default(),
+            searches_refused: Counter::default(),
         }
     }
 
@@ -85,11 +88,14 @@ impl GateMetrics {
             ProviderAnswer::Charged(_) | ProviderAnswer::ChargedTwice { .. } => "charged",
             ProviderAnswer::Refused(refusal) if refusal.by_bank => "declined",
             ProviderAnswer::Refused(_) => "rejected",
-            ProviderAnswer::Processing(_) | ProviderAnswer::AwaitsCustomer { .. } => "processing",
+            ProviderAnswer::Processing(_)
+            | ProviderAnswer::AwaitsCustomer { .. }
+            | ProviderAnswer::AwaitsTransfer { .. } => "processing",
             ProviderAnswer::OtherParameters | ProviderAnswer::Unclear(_) => "unclear",
             ProviderAnswer::Ready
             | ProviderAnswer::Confirmable { .. }
             | ProviderAnswer::Cancelled(_)
+            | ProviderAnswer::CancelledAfterDecline(..)
             | ProviderAnswer::NothingFound
             | ProviderAnswer::Payments(_)
             | ProviderAnswer::Books(_)

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use billing_core::{RefusalKind, refusal_kind};
+
 /// Why the provider did not carry out a request.
 #[derive(Debug)]
 pub(crate) struct Obstacle {
@@ -23,18 +25,7 @@ pub(crate) enum ObstacleKind {
 }
 
 impl ObstacleKind {
-    const ALL: [Self; 8] = [
-        Self::NotConnected,
-        Self::RateLimited,
-        Self::KeyRefused,
-        Self::EarlierPayments,
-        Self::AmountChanged,
-        Self::AwaitsCustomer,
-        Self::KeyUsed,
-        Self::NotPrepared,
-    ];
-
-    /// The code that the ledger stores with the attempt.
+    /// The code that the ledger stores with the attempt. `refusal_kind` must know it.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotConnected => "not_connected",
@@ -52,7 +43,7 @@ impl ObstacleKind {
 /// Whether an attempt with this code was held up, so that the same charge may succeed later. Any other
 /// code is a refusal.
 pub fn is_obstacle(code: &str) -> bool {
-    ObstacleKind::ALL.iter().any(|kind| kind.code() == code)
+    refusal_kind(code, false) == RefusalKind::Obstacle || code == ObstacleKind::KeyRefused.code()
 }
 
 impl Obstacle {

@@ -11,8 +11,8 @@ const MANDATE_PREFIX: &str = "mandate_";
 pub struct Payer {
     /// The provider's id of the customer. None: a test card, which belongs to no customer.
     pub provider_customer: Option<String>,
-    /// Empty: the customer's default payment method at the provider. At Stripe, a space and the id
-    /// of a mandate may follow, see [`Payer::with_mandate`].
+    /// Empty: the customer's default payment method at the provider. At Stripe, a space or `+` and
+    /// the id of a mandate may follow, see [`Payer::with_mandate`].
     pub payment_method: String,
 }
 
@@ -34,7 +34,7 @@ impl Payer {
     }
 
     pub(crate) fn method_and_mandate(&self) -> (&str, Option<&str>) {
-        match self.payment_method.split_once(' ') {
+        match self.payment_method.split_once([' ', '+']) {
             Some((method, mandate)) if mandate.starts_with(MANDATE_PREFIX) => {
                 (method, Some(mandate))
             }

@@ -74,8 +74,9 @@ pub enum PaymentChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportedPayment {
     pub id: ObjectId,
-
     pub invoice: InvoiceId,
+    /// A different id under the second metadata key.
+    pub second_invoice: Option<InvoiceId>,
     /// The key of the attempt that created it. None: another program or the first release did.
     pub key: Option<IdempotencyKey>,
 }

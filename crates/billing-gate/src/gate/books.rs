@@ -10,8 +10,8 @@ use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Gate;
 use crate::books::{
-    BooksAnswer, BooksError, BooksPage, BooksQuery, ChargeState, List, OpenObject, PageQuery,
-    ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    BooksAnswer, BooksError, BooksPage, BooksQuery, ChargeState, List, NamedCharge, OpenObject,
+    PageQuery, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
 use crate::obstacle::ObstacleKind;
 use crate::port::Account;
@@ -57,6 +57,14 @@ impl Gate {
     /// The charge with this id, or the charge of the object with this id. None: the provider has
     /// no such charge, or it failed.
     pub async fn find_charge(&self, reference: &str) -> Result<Option<ProviderCharge>, BooksError> {
+        Ok(self.find_named_charge(reference).await?.map(|it| it.charge))
+    }
+
+    /// As [`Gate::find_charge`], with all of its names.
+    pub async fn find_named_charge(
+        &self,
+        reference: &str,
+    ) -> Result<Option<NamedCharge>, BooksError> {
         if !self.is_payment_id(reference) {
             return Ok(None);
         }
@@ -132,6 +140,16 @@ impl Gate {
         &self,
         created: Range<u64>,
         mut found: impl FnMut(ProviderCharge),
+    ) -> Result<(), BooksError> {
+        self.list_named_charges(created, |it| found(it.charge))
+            .await
+    }
+
+    /// As [`Gate::list_charges`], with all of their names.
+    pub async fn list_named_charges(
+        &self,
+        created: Range<u64>,
+        mut found: impl FnMut(NamedCharge),
     ) -> Result<(), BooksError> {
         self.list(List::Charges, created.clone(), |page| {
             let charges = page.charges.into_iter();
@@ -238,7 +256,7 @@ impl Gate {
 
     async fn read_charges(&self, query: BooksQuery) -> Result<BooksPage, BooksError> {
         let mut page = self.read_page(query).await?;
-        for charge in &mut page.charges {
+        for NamedCharge { charge, .. } in &mut page.charges {
             // A charge stays marked as disputed after the merchant has won.
             if charge.state == ChargeState::Disputed {
                 let disputes = self.read_returns(ReturnKind::Dispute, charge).await?;

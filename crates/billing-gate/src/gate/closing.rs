@@ -12,8 +12,8 @@ use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;
 use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ChargeParams, ReadQuery, Refusal};
+use crate::port::{Attempt, HeldLease, LedgerPort, read_or_empty};
+use crate::provider::{CallContext, ChargeParams, ProviderAnswer, Refusal};
 
 /// What became of an object that had to be closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,8 @@ impl Gate {
         let completed = self.complete_balance(ledger, &key.invoice).await;
         match self.cancel_withdrawn(ledger, &key.invoice, &id).await {
             Finding::Cancelled(object) => {
-                if let Err(why) = completed {
+                let kept = self.keep_decline(ledger, &key.invoice, &object).await;
+                if let Err(why) = completed.and(kept) {
                     return not_yet(&why);
                 }
                 let cancelled = Settlement::Cancelled { object };
@@ -203,61 +204,61 @@ impl Gate {
         }
     }
 
-    /// Cancels the object after the ledger has its decline, which the cancellation erases.
+    /// Cancels the object, unless it holds a part of a bank transfer and something is still due.
     ///
-    /// A credit note of 10 withdraws a running debit of 80, and the bank then returns the debit as
-    /// not authorized. Without that decline, a worker would present the remaining 70.
+    /// The customer has sent 30 of 80 and gets a credit note of 10. A cancellation would put the 30
+    /// into their balance at the provider, and a worker would charge 70.
     async fn cancel_withdrawn(
         &self,
         ledger: &impl LedgerPort,
         invoice: &InvoiceId,
         object: &ObjectId,
     ) -> Finding {
-        let attempt = match ledger.balance(invoice).await {
-            Ok(recorded) => recorded
-                .invoice
-                .and_then(|read| may_lack_decline(&read, object)),
+        let recorded = match ledger.balance(invoice).await {
+            Ok(recorded) => recorded,
             Err(failure) => return Finding::Unclear(format!("cannot read the attempt: {failure}")),
         };
-        if let Some(attempt) = attempt {
-            match self.look_up_object(object, CallContext::NO_CHARGE).await {
-                Finding::Confirmable(Some(refusal)) => {
-                    if let Err(why) = self.record_decline(ledger, &attempt, &refusal).await {
-                        return Finding::Unclear(why);
-                    }
-                }
-                Finding::Confirmable(None) | Finding::AwaitsCustomer(..) => {}
-                Finding::Processing => {
-                    let cancelled = self.cancel_running(ledger, &attempt, object).await;
-                    return cancelled.unwrap_or_else(Finding::Unclear);
-                }
-                finding => return finding,
+        let is_due = recorded.balance.iter().any(|it| it.due_minor > 0);
+        if recorded.customer_attempt && recorded.attempt_outdated && is_due {
+            match self.retrieve(object, CallContext::NO_CHARGE).await {
+                Ok(ProviderAnswer::AwaitsTransfer {
+                    part_paid: true, ..
+                }) => return Finding::Processing,
+                Ok(_) => {}
+                Err(finding) => return finding,
             }
         }
         self.cancel(object, CallContext::NO_CHARGE).await
     }
 
-    /// The bank may refuse the debit just before the cancellation. Only its charge shows that then.
-    async fn cancel_running(
+    /// Records the decline of a cancelled object. Must succeed before the cancellation is reported,
+    /// because that ends the attempt.
+    ///
+    /// A credit note of 10 withdraws a running debit of 80, and the bank then returns the debit as
+    /// not authorized. Without that decline, a worker would present the remaining 70.
+    pub(super) async fn keep_decline(
         &self,
         ledger: &impl LedgerPort,
-        attempt: &Attempt,
+        invoice: &InvoiceId,
         object: &ObjectId,
-    ) -> Result<Finding, String> {
-        let finding = self.cancel(object, CallContext::NO_CHARGE).await;
-        if matches!(finding, Finding::Cancelled(_)) {
-            let mut query = ReadQuery::payment_intent(object.as_str());
-            query.path += "?expand[]=latest_charge";
-            let intent = self.read(&query).await?.body;
-            if let Some(code) = intent["latest_charge"]["failure_code"].as_str() {
-                let refusal = Refusal::while_cancelled(code);
-                self.record_decline(ledger, attempt, &refusal).await?;
+    ) -> Result<(), String> {
+        let recorded = read_or_empty(ledger, invoice).await;
+        let recorded = recorded.map_err(|failure| format!("cannot read the attempt: {failure}"))?;
+        let Some(attempt) = may_lack_decline(&recorded, object) else {
+            return Ok(());
+        };
+        match self.retrieve(object, CallContext::NO_CHARGE).await {
+            Ok(ProviderAnswer::CancelledAfterDecline(_, refusal)) => {
+                self.record_decline(ledger, &attempt, &refusal).await
             }
+            Ok(ProviderAnswer::Cancelled(_)) => Ok(()),
+            Ok(_) | Err(_) => Err(format!(
+                "cannot read the last charge of the cancelled {object}"
+            )),
         }
-        Ok(finding)
     }
 
-    /// Records the decline of a withdrawn attempt. That needs no lease, and does not end the attempt.
+    /// Needs no lease, and does not end the attempt.
     async fn record_decline(
         &self,
         ledger: &impl LedgerPort,
@@ -282,8 +283,9 @@ impl Gate {
     }
 }
 
-/// The withdrawn attempt to which a decline on this object would belong.
-fn may_lack_decline(read: &v1::GetInvoiceResponse, object: &ObjectId) -> Option<Attempt> {
+/// The attempt to which a decline on this object would belong.
+fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<Attempt> {
+    let read = recorded.invoice.as_ref()?;
     let open = read.open_attempt.as_ref()?;
     // The ledger opens an attempt without a token only to have the object cancelled.
     let by_worker = open.token != FencingToken::NONE.0 && !is_customer_attempt(open);
@@ -292,7 +294,8 @@ fn may_lack_decline(read: &v1::GetInvoiceResponse, object: &ObjectId) -> Option<
     let may_be_older = is_with_opener && open.number > 1;
     let attempt = Attempt::try_from(open).ok()?;
     let has_object = attempt.object.as_ref() == Some(object);
-    (attempt.withdrawn && has_object && by_worker && !may_be_older).then_some(attempt)
+    let is_its_own = recorded.attempt_was_pending || (attempt.withdrawn && !may_be_older);
+    (has_object && by_worker && is_its_own).then_some(attempt)
 }
 
 /// The ledger's view of the job's attempt. None: it has ended.

@@ -109,8 +109,16 @@ impl Gate {
     ) -> Result<PaymentForm, Finding> {
         let object = match (self.prepare_object(job).await, &job.attempt.object) {
             (Ok((object, _)), _) => object,
-            // The customer has come back, to a challenge or after the send window.
-            (Err(Finding::AwaitsCustomer(..) | Finding::Confirmable(_)), Some(object)) => {
+            // The customer is back: at a challenge, after the send window, or to pay in another
+            // way than by transfer. The same object takes at most one of the two payments.
+            (
+                Err(
+                    Finding::AwaitsCustomer(..)
+                    | Finding::AwaitsTransfer(..)
+                    | Finding::Confirmable(_),
+                ),
+                Some(object),
+            ) => {
                 self.check_no_other_payment(job, Some(object)).await?;
                 self.check_still_due(job, None).await?;
                 object.clone()
@@ -130,7 +138,7 @@ impl Gate {
     }
 
     /// Ends a customer attempt whose time is over: records its payment, or else cancels its object. A
-    /// bank debit that has begun goes on.
+    /// bank debit that has begun goes on, and a bank transfer gets a week.
     pub async fn end_customer_attempt<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,

@@ -1,40 +1,31 @@
-//! Looks for payments of the invoice that the ledger may lack, and records them: those of another
-//! ledger on the same account, of the shop, or of this ledger before a restore. Runs before every
-//! attempt. Reads the provider's list of the customer's payments, which never lags. A search adds
-//! the payments of guests and of former customers.
+//! Records payments of the invoice that the ledger may lack: those of another ledger on the same
+//! account, of the shop, or of this ledger before a restore. Runs before every attempt.
 //!
 //! With single-use objects, two ledgers that check at the same time cannot both charge: each gate
 //! creates its object before it lists the payments, so the later one sees the earlier object and
 //! cancels it. With keys alone both can charge, see docs/guarantees.md.
 
-use std::slice;
 use std::time::Duration;
 
-use billing_core::{Bill, Charged, FencingToken, Finality, InvoiceId, ObjectId, rule};
+use billing_core::{Bill, Charged, FencingToken, Finality, ObjectId, rule};
 use billing_proto::v1;
+use futures::FutureExt;
+use futures::future::{join, try_join};
 
 use super::entries::{FoundPayment, Ignored, id_among};
+use super::looks::{NotListed, PaymentKind, merged, or_unknown_customer};
 use super::several::{Target, meant_for};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
 use crate::books::{ChargeState, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{HeldLease, LedgerPort};
-use crate::provider::{
-    CallContext, Payment, PaymentState, PaymentsQuery, ProviderAnswer, Refusal, RetryAdvice,
-    SafeCall,
-};
+use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::entries;
 use crate::webhooks::{EventError, try_later};
 
-/// How long before the due date to look. An invoice without a due date is due when it is submitted,
-/// and another ledger may have charged it long before.
-const LOOK_BACK_S: u64 = 366 * 86_400;
-/// Payments of one listing. A customer with more is only charged with --skip-earlier-payments.
-const PAYMENTS_MAX: usize = 20_000;
-/// Stripe's largest page first. The next size follows a page that could not be read, because it
-/// may have exceeded `ANSWER_BYTES_MAX`.
-const PAGE_SIZES: [u32; 3] = [100, 25, 5];
+/// The looks beside a creation are repeated if they began longer ago than this.
+const LOOK_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// What a look at one customer's payments has shown about an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,19 +39,6 @@ pub enum PayerPayments {
     Running(ObjectId),
 }
 
-/// Why the gate has no list of a customer's payments.
-#[derive(Debug, thiserror::Error)]
-enum NotListed {
-    #[error("this provider cannot list payments")]
-    Unsupported,
-    #[error("{}", .0.why)]
-    Hindered(Obstacle),
-    #[error("the provider refuses to list payments: {}", .0.code)]
-    Refused(Refusal),
-    #[error("{0}")]
-    Unreadable(String),
-}
-
 impl Gate {
     /// Records what this customer of the provider or a guest has paid for the bill. Needs no lease.
     ///
@@ -72,19 +50,14 @@ impl Gate {
         bill: &Bill,
         customer: &str,
     ) -> Result<PayerPayments, EventError> {
-        if !self.config.look_for_earlier_payments {
+        if !self.looks_for_payments() {
             return Ok(PayerPayments::Nothing);
         }
-        let mut payments = match self.payments_of(customer, bill).await {
-            Err(NotListed::Unsupported) => return Ok(PayerPayments::Nothing),
-            // The provider does not know the customer.
-            Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Vec::new(),
-            listed => listed.map_err(try_later)?,
-        };
-        self.add_found(bill, &mut payments)
+        let listed = self.payments_of(PaymentKind::Usual, customer, bill);
+        let (listed, beside) = join(listed, self.look_beside(ledger, bill, customer)).await;
+        let payments = merged(ledger, or_unknown_customer(listed), beside).await;
+        self.record_meant(ledger, bill, payments.map_err(try_later)?)
             .await
-            .map_err(try_later)?;
-        self.record_meant(ledger, bill, payments).await
     }
 
     /// Records those of a customer's payments that may be for the bill, each on its own invoice.
@@ -95,7 +68,9 @@ impl Gate {
         mut payments: Vec<Payment>,
     ) -> Result<PayerPayments, EventError> {
         payments.retain(|payment| match payment.state {
-            PaymentState::Charged(_) | PaymentState::Processing => true,
+            PaymentState::Charged(_) | PaymentState::Processing | PaymentState::AwaitsTransfer => {
+                true
+            }
             // A correction of the invoice closes billingd's own object.
             PaymentState::AwaitsCustomer => !payment.by_billingd && self.is_recent(payment),
             PaymentState::Confirmable | PaymentState::Ended => false,
@@ -103,7 +78,9 @@ impl Gate {
         let (mut seen, mut running) = (PayerPayments::Nothing, None);
         for (payment, target) in meant_for(ledger, bill, &payments).await? {
             let PaymentState::Charged(charged) = &payment.state else {
-                running = Some(payment.id);
+                if self.is_running(&payment).await {
+                    running = Some(payment.id);
+                }
                 continue;
             };
             let found = self.look_up_payment(payment.id.as_str()).await;
@@ -123,12 +100,53 @@ impl Gate {
 
     /// Whether the customer may still be at the payment's 3-D Secure page.
     fn is_recent(&self, payment: &Payment) -> bool {
-        (self.env.clock.wall_ms() / 1_000).saturating_sub(payment.created) < CUSTOMER_PRESENT_S
+        self.age_s(payment.created) < CUSTOMER_PRESENT_S
     }
 
-    /// The Unix second from which payments of the bill are looked for.
-    fn look_from(&self, bill: &Bill) -> u64 {
-        (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
+    /// Whether the payment may succeed without a request of a ledger.
+    async fn is_running(&self, payment: &Payment) -> bool {
+        match payment.state {
+            PaymentState::Processing => true,
+            PaymentState::AwaitsCustomer => self.is_recent(payment),
+            PaymentState::AwaitsTransfer => {
+                self.is_transfer_awaited(&payment.id, payment.created).await
+            }
+            PaymentState::Charged(_) | PaymentState::Confirmable | PaymentState::Ended => false,
+        }
+    }
+
+    /// The provider lists payments by customer. Only test cards are charged without one.
+    fn customer_to_check<'a, L, H>(&self, job: &ChargeJob<'a, L, H>) -> Option<&'a str> {
+        job.customer
+            .filter(|_| self.looks_for_payments() && rule!(EarlierPaymentsChecked))
+    }
+
+    /// Awaits the creation of the attempt's object, and returns it with the result of
+    /// `check_no_other_payment`. Only the list of objects has to follow the creation.
+    pub(super) async fn check_around<L: LedgerPort, H: HeldLease>(
+        &self,
+        job: &ChargeJob<'_, L, H>,
+        creation: impl Future<Output = Result<ObjectId, Finding>>,
+    ) -> Result<(ObjectId, Result<(), Finding>), Finding> {
+        let creation = Box::pin(creation);
+        let Some(customer) = self.customer_to_check(job) else {
+            return Ok((creation.await?, Ok(())));
+        };
+        let fresh_until = self.env.clock.boottime() + LOOK_AGE_MAX;
+        let create_then_list = async {
+            let ours = creation.await?;
+            let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
+            Ok::<_, Finding>((ours, listed.await))
+        };
+        let beside = self.look_beside(job.ledger, job.bill, customer);
+        let ((ours, listed), beside) = try_join(create_then_list, beside.map(Ok)).await?;
+        let checked = match merged(job.ledger, listed, beside).await {
+            Ok(_) if self.env.clock.boottime() > fresh_until => {
+                self.check_no_other_payment(job, Some(&ours)).await
+            }
+            payments => self.check_payments(job, Some(&ours), payments).await,
+        };
+        Ok((ours, checked))
     }
 
     /// Records the invoice's other payments. Fails if that changes what is due, or if one is being
@@ -139,33 +157,33 @@ impl Gate {
         job: &ChargeJob<'_, L, H>,
         ours: Option<&ObjectId>,
     ) -> Result<(), Finding> {
-        // The provider lists payments by customer. Only test cards are charged without one.
-        let Some(customer) = job
-            .customer
-            .filter(|_| self.config.look_for_earlier_payments)
-            .filter(|_| rule!(EarlierPaymentsChecked))
-        else {
+        let Some(customer) = self.customer_to_check(job) else {
             return Ok(());
         };
-        let not_listed = |why| match why {
+        let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
+        let (listed, beside) = match ours.is_none() && self.config.profile.single_use_object {
+            // The other looks run beside the creation of the object.
+            true => (listed.await, Ok(Vec::new())),
+            false => join(listed, self.look_beside(job.ledger, job.bill, customer)).await,
+        };
+        let payments = merged(job.ledger, listed, beside).await;
+        self.check_payments(job, ours, payments).await
+    }
+
+    async fn check_payments<L: LedgerPort, H: HeldLease>(
+        &self,
+        job: &ChargeJob<'_, L, H>,
+        ours: Option<&ObjectId>,
+        payments: Result<Vec<Payment>, NotListed>,
+    ) -> Result<(), Finding> {
+        let listed = payments.map_err(|why| match why {
             NotListed::Hindered(obstacle) => self.held_back(job, obstacle),
             NotListed::Refused(refusal) => Finding::Refused(refusal, self.finality_held_back(job)),
-            NotListed::Unsupported | NotListed::Unreadable(_) => {
-                self.try_later(job, why.to_string())
-            }
-        };
-        let listed = match self.payments_of(customer, job.bill).await {
-            Err(NotListed::Unsupported) => return Ok(()),
-            listed => listed.map_err(not_listed)?,
-        };
+            NotListed::Unreadable(why) => self.try_later(job, why),
+            NotListed::Ledger(failure) => self.unreadable(job, failure.to_string()),
+        })?;
         let names_bill = |payment: &Payment| payment.invoice == job.bill.invoice.as_str();
         let (mut others, for_several): (Vec<_>, _) = listed.into_iter().partition(names_bill);
-        // The check that follows the creation of the object searches, too.
-        if ours.is_some() || !self.config.profile.single_use_object {
-            self.add_found(job.bill, &mut others)
-                .await
-                .map_err(not_listed)?;
-        }
         others.retain(|payment| Some(&payment.id) != ours);
         others.sort_by_key(|payment| payment.created);
         // A payment that has succeeded is recorded even if another one is still running.
@@ -205,7 +223,12 @@ impl Gate {
                     );
                     return Err(self.try_later(job, why));
                 }
-                PaymentState::Confirmable | PaymentState::AwaitsCustomer => {
+                PaymentState::AwaitsTransfer if self.is_running(&other).await => {
+                    return Err(self.other_payment_processing(job, &other.id));
+                }
+                PaymentState::Confirmable
+                | PaymentState::AwaitsCustomer
+                | PaymentState::AwaitsTransfer => {
                     // Another program's payment stays as it is. It may never be confirmed.
                     if other.by_billingd && ours.is_some() && rule!(OtherLedgersObjectCancelled) {
                         self.cancel_other_payment(job, &other.id).await?;
@@ -349,110 +372,6 @@ impl Gate {
             true => Finality::None,
             false => self.finality_unsent(job),
         }
-    }
-
-    /// Adds the payments that name the invoice, whichever customer of the provider has made them.
-    async fn add_found(&self, bill: &Bill, listed: &mut Vec<Payment>) -> Result<(), NotListed> {
-        let (invoice, customer) = (&bill.invoice, bill.customer.as_str());
-        let mut found = match self.search_with_others(invoice).await {
-            Some(found) => found,
-            None => self.search_alone(invoice).await?,
-        };
-        // A search ignores case, and another program may use the same invoice ids.
-        found.retain(|payment| {
-            let named = payment.customer.as_ref();
-            payment.invoice == invoice.as_str() && named.is_none_or(|named| named == customer)
-        });
-        let wanted = self.look_from(bill);
-        found.retain(|found| found.created >= wanted && listed.iter().all(|it| it.id != found.id));
-        listed.extend(found);
-        Ok(())
-    }
-
-    async fn search_alone(&self, invoice: &InvoiceId) -> Result<Vec<Payment>, NotListed> {
-        let mut why = String::new();
-        for size in PAGE_SIZES {
-            let call = SafeCall::FindPayments(slice::from_ref(invoice), size);
-            let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-            let answer = match reply {
-                Ok(reply) => reply.answer,
-                // The provider has just listed payments, so the key only lacks the right to search.
-                Err(obstacle) if obstacle.key_refused() => ProviderAnswer::NothingFound,
-                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
-            };
-            match answer {
-                ProviderAnswer::Payments(page) => return Ok(page.payments),
-                ProviderAnswer::NothingFound => return Ok(Vec::new()),
-                other => why = format!("the search has failed: {other:?}"),
-            }
-        }
-        Err(NotListed::Unreadable(format!(
-            "cannot check another payment: {why}"
-        )))
-    }
-
-    /// The customer's payments that name the bill, or may list or cover it.
-    async fn payments_of(&self, customer: &str, bill: &Bill) -> Result<Vec<Payment>, NotListed> {
-        let wanted = self.look_from(bill);
-        loop {
-            self.list_payments(customer, bill, wanted).await?;
-            // None: another charge has emptied the cache meanwhile.
-            if let Some(payments) = self.payments.of_bill(customer, bill, wanted) {
-                return Ok(payments);
-            }
-        }
-    }
-
-    /// Brings the cache up to date.
-    async fn list_payments(
-        &self,
-        customer: &str,
-        bill: &Bill,
-        wanted: u64,
-    ) -> Result<(), NotListed> {
-        let now = self.env.clock.boottime();
-        let from = self.payments.list_from(customer, bill, wanted, now);
-        let mut query = PaymentsQuery {
-            customer: customer.to_owned(),
-            created_from: from,
-            after: None,
-            size: PAGE_SIZES[0],
-        };
-        let mut listed = Vec::new();
-        while listed.len() < PAYMENTS_MAX {
-            let call = SafeCall::ListPayments(&query);
-            let page = match self.send_without_lease(call, CallContext::NO_CHARGE).await {
-                Ok(reply) => reply.answer,
-                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
-            };
-            let page = match page {
-                ProviderAnswer::Payments(page) => page,
-                ProviderAnswer::Unclear(_) if !self.provider_has(call) => {
-                    return Err(NotListed::Unsupported);
-                }
-                ProviderAnswer::Refused(refusal) => {
-                    return Err(NotListed::Refused(refusal));
-                }
-                other => {
-                    if let Some(smaller) = PAGE_SIZES.into_iter().find(|size| *size < query.size) {
-                        query.size = smaller;
-                        continue;
-                    }
-                    let why = format!("the customer's earlier payments cannot be read: {other:?}");
-                    return Err(NotListed::Unreadable(why));
-                }
-            };
-            listed.extend(page.payments);
-            query.after = page.more_after;
-            if query.after.is_none() {
-                self.payments.add(customer, from, listed, now);
-                return Ok(());
-            }
-        }
-        let why = format!(
-            "customer {customer} has more than {PAYMENTS_MAX} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them"
-        );
-        Err(NotListed::Unreadable(why))
     }
 }
 

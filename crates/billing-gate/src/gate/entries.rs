@@ -27,7 +27,6 @@ pub(super) enum Ignored {
     Struck,
     Live,
     Pending,
-    UnclearUnit,
 }
 
 impl Ignored {
@@ -38,7 +37,6 @@ impl Ignored {
             Ignored::Struck => "the payment was struck",
             Ignored::Live => "the invoice is charged in live mode",
             Ignored::Pending => "the payment has not succeeded yet",
-            Ignored::UnclearUnit => "the provider's unit of this currency is unclear",
         }
     }
 
@@ -82,19 +80,24 @@ pub(super) struct OwnPayment<'a> {
 
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
-    /// the invoice that [`Gate::invoice_of`] finds. Ignores it if the metadata names another customer.
+    /// the invoice that [`Gate::invoice_of`] finds. Ignores it if another customer has paid.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
         payment: &str,
     ) -> Result<Receipt, EventError> {
-        let Some(charge) = self.find_charge(payment).await.map_err(try_later)? else {
+        let Some(mut charge) = self.find_named_charge(payment).await.map_err(try_later)? else {
             return Ok(Receipt::Ignored("the provider shows no such payment"));
         };
-        let Some(target) = target_of(ledger, &charge).await? else {
+        charge.choose_invoice(ledger).await?;
+        let Some(mut target) = target_of(ledger, &charge).await? else {
             return Ok(Ignored::NotOurs.receipt());
         };
-        if is_of_other_customer(&charge, &target.recorded) {
+        target.provider_customer = charge.paid_by.at_provider().and_then(|it| it.parse().ok());
+        let mut read = target.recorded.invoice.iter();
+        let is_new = read.all(|read| id_among(&read.charge_references, &charge).is_none());
+        let payer_ids = self.payer_ids(&target.recorded);
+        if is_new && debt(&target.recorded).is_some() && !charge.paid_by.is_among(&payer_ids) {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
         let returns = self.returns_of(&charge).await.map_err(try_later)?;
@@ -150,9 +153,6 @@ impl Gate {
         }
         if charge.state == ChargeState::Pending {
             return Ok(Some(Ignored::Pending));
-        }
-        if !charge.has_certain_unit() {
-            return Ok(Some(Ignored::UnclearUnit));
         }
         let known = id_among(&read.charge_references, charge);
         if known.is_none() && id_among(&read.struck_references, charge).is_some() {
@@ -371,6 +371,7 @@ async fn record_new(
     let awaited = debt(&target.recorded).is_none().then(|| Awaited {
         owner: None,
         customer: charge.customer.clone(),
+        provider_customer: target.provider_customer.clone(),
     });
     loop {
         if entry.key.is_none() && !is_known(&target.recorded) {
@@ -442,14 +443,6 @@ fn key_of(
     };
     let key = IdempotencyKey::parse(key).ok();
     key.filter(|key| key.invoice == *invoice)
-}
-
-/// Two programs on one account may use the same invoice ids.
-fn is_of_other_customer(charge: &ProviderCharge, recorded: &v1::InvoiceBalance) -> bool {
-    let customers = charge.customer.as_ref().zip(debt(recorded));
-    let differ = customers.is_some_and(|(named, debt)| named.as_str() != debt.customer_id);
-    let mut read = recorded.invoice.iter();
-    differ && read.all(|read| id_among(&read.charge_references, charge).is_none())
 }
 
 /// The id under which `references` has the payment: that of its object, or that of its charge.

@@ -110,7 +110,8 @@ impl EventRecorder {
         let named = payment.invoice.as_str();
         let known = KnownInvoices::read(&self.client, &[named]).await?;
         let is_known = known.target(named, payment.id.as_str(), None).is_some();
-        if payment.key.is_none() && !(is_known && rule!(OutsidePaymentsRecorded)) {
+        let may_be_known = is_known || payment.second_invoice.is_some();
+        if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
             return Ok(Ignored::NotOurs.receipt());
         }
         let recorded = self.gate.record_payment(&self.client, payment.id.as_str());
@@ -178,6 +179,7 @@ impl EventRecorder {
             | Finding::Refused(..)
             | Finding::Cancelled(_)
             | Finding::AwaitsCustomer(..)
+            | Finding::AwaitsTransfer(..)
             | Finding::JustCharged(_)
             | Finding::Charged(_)
             | Finding::ChargedEarlier(_)
@@ -193,7 +195,7 @@ impl EventRecorder {
         }
     }
 
-    /// A cancellation is final, so its report needs neither a look-up nor a lease.
+    /// A cancellation is final, so its report needs no lease.
     async fn cancelled(
         &self,
         payment: &ReportedPayment,
@@ -203,6 +205,10 @@ impl EventRecorder {
         let settlement = Settlement::Cancelled { object };
         let key = match (&invoice.open_attempt, &payment.key) {
             (Some(open), _) if open.provider_object == payment.id.as_str() => {
+                let kept = self
+                    .gate
+                    .keep_decline(&self.client, &payment.invoice, &payment.id);
+                kept.await.map_err(try_later)?;
                 open.idempotency_key.clone()
             }
             (_, Some(key)) => key.to_string(),

@@ -156,7 +156,12 @@ impl Gate {
             }
             None => self.pace.reset_pauses(),
         }
-        let answer = self.provider.interpret(call, context, &response);
+        let mut answer = self.provider.interpret(call, context, &response);
+        if let ProviderAnswer::Refused(refusal) = &mut answer
+            && let Some(error) = &mut refusal.error
+        {
+            error.request_id = hints.request_id;
+        }
         self.metrics.count_answer(&answer);
         Ok(ProviderReply {
             answer,

@@ -9,12 +9,8 @@ use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{Attempt, HeldLease, LedgerPort};
-use crate::provider::{
-    CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall, bounded_detail,
-};
+use crate::provider::{CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall};
 
-const DETAILS_REJECTED: &str =
-    "the provider rejects the payment, perhaps for its description or receipt address";
 const KEY_USED: &str = "the attempt's key was used for another request, as after a restore";
 
 impl Gate {
@@ -120,6 +116,21 @@ impl Gate {
         if job.attempt.key.number != AttemptNumber::FIRST {
             self.check_no_other_payment(job, None).await?;
         }
+        let (object, checked) = self.check_around(job, self.create(job)).await?;
+        if let Err(finding) = checked {
+            self.cancel_unused(&object, job.context()).await;
+            return Err(finding);
+        }
+        if job.params.confirm.is_empty() && !rule!(ObjectRecordedBeforeSecret) {
+            return Ok(object);
+        }
+        self.attach(job, object).await
+    }
+
+    async fn create<L: LedgerPort, H: HeldLease>(
+        &self,
+        job: &ChargeJob<'_, L, H>,
+    ) -> Result<ObjectId, Finding> {
         let mut params = job.params.clone();
         let mut why = String::new();
         for sends in 0..SENDS_MAX {
@@ -144,26 +155,8 @@ impl Gate {
                 ProviderAnswer::Confirmable { object, .. }
                 | ProviderAnswer::AwaitsCustomer { object, .. }
                 | ProviderAnswer::Processing(object)
-                | ProviderAnswer::Cancelled(object) => {
-                    if let Err(finding) = self.check_no_other_payment(job, Some(&object)).await {
-                        self.cancel_unused(&object, job.context()).await;
-                        return Err(finding);
-                    }
-                    if job.params.confirm.is_empty() && !rule!(ObjectRecordedBeforeSecret) {
-                        return Ok(object);
-                    }
-                    return self.attach(job, object).await;
-                }
-                ProviderAnswer::Refused(mut refusal) => {
-                    // The request names no payment method, and its amount and customer are valid.
-                    // So the details are wrong, or the account.
-                    if refusal.retry == RetryAdvice::Unexplained && job.params.by_application {
-                        refusal.retry = RetryAdvice::CorrectPayer;
-                        // The provider's message may quote them, and would go into the audit log.
-                        refusal.message = bounded_detail(DETAILS_REJECTED);
-                    } else if refusal.retry == RetryAdvice::Unexplained {
-                        refusal.retry = RetryAdvice::CorrectAccount;
-                    }
+                | ProviderAnswer::Cancelled(object) => return Ok(object),
+                ProviderAnswer::Refused(refusal) => {
                     return Err(Finding::Refused(refusal, Finality::NoObject));
                 }
                 ProviderAnswer::Unclear(unclear) => {
@@ -366,7 +359,7 @@ impl Gate {
         }
     }
 
-    async fn retrieve(
+    pub(super) async fn retrieve(
         &self,
         object: &ObjectId,
         context: CallContext<'_>,
@@ -408,7 +401,9 @@ impl Gate {
             // The provider refuses to cancel a payment that has ended or is being processed.
             ProviderAnswer::Refused(_) | ProviderAnswer::Unclear(_) => {
                 match self.look_up_object(object, context).await {
-                    Finding::Confirmable(_) | Finding::AwaitsCustomer(..) => {
+                    Finding::Confirmable(_)
+                    | Finding::AwaitsCustomer(..)
+                    | Finding::AwaitsTransfer(..) => {
                         Finding::Unclear(format!("{object} could not be cancelled yet"))
                     }
                     finding => finding,
@@ -423,12 +418,21 @@ fn finding_of_object(answer: ProviderAnswer) -> Finding {
     match answer {
         ProviderAnswer::Charged(charged) => Finding::Charged(charged),
         ProviderAnswer::ChargedTwice { first, others } => Finding::ChargedTwice { first, others },
-        ProviderAnswer::Processing(_) => Finding::Processing,
+        ProviderAnswer::AwaitsTransfer {
+            object,
+            created,
+            part_paid: false,
+        } => Finding::AwaitsTransfer(object, created),
+        ProviderAnswer::Processing(_) | ProviderAnswer::AwaitsTransfer { .. } => {
+            Finding::Processing
+        }
         ProviderAnswer::AwaitsCustomer {
             object, created, ..
         } => Finding::AwaitsCustomer(object, created),
         ProviderAnswer::Confirmable { refused, .. } => Finding::Confirmable(refused),
-        ProviderAnswer::Cancelled(object) => Finding::Cancelled(object),
+        ProviderAnswer::Cancelled(object) | ProviderAnswer::CancelledAfterDecline(object, _) => {
+            Finding::Cancelled(object)
+        }
         ProviderAnswer::Unclear(why) => Finding::Unclear(format!("look-up: {why}")),
         other => Finding::Unclear(format!("look-up: unexpected answer {other:?}")),
     }

@@ -21,6 +21,7 @@ pub enum NoDefaultMethod {
     Missing(String),
     UnknownCustomer(String),
     NoAnswer(String),
+    KeyRefused(String),
 }
 
 /// Tells the ledger that the gate has read the order.
@@ -65,7 +66,10 @@ impl Gate {
     pub async fn default_method_of(&self, customer: &str) -> Result<String, NoDefaultMethod> {
         let call = SafeCall::DefaultMethod(customer);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-        let reply = reply.map_err(|obstacle| NoDefaultMethod::NoAnswer(obstacle.why))?;
+        let reply = reply.map_err(|obstacle| match obstacle.key_refused() {
+            true => NoDefaultMethod::KeyRefused(obstacle.why),
+            false => NoDefaultMethod::NoAnswer(obstacle.why),
+        })?;
         Err(match reply.answer {
             ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),
             ProviderAnswer::DefaultMethod(None) => NoDefaultMethod::Missing(format!(

@@ -81,9 +81,10 @@ impl PaymentsCache {
         let may_change = |payment: &&Payment| match payment.state {
             PaymentState::Ended => false,
             PaymentState::Charged(_) => payment.invoice == bill.invoice.as_str(),
-            PaymentState::Processing | PaymentState::AwaitsCustomer | PaymentState::Confirmable => {
-                true
-            }
+            PaymentState::Processing
+            | PaymentState::AwaitsCustomer
+            | PaymentState::AwaitsTransfer
+            | PaymentState::Confirmable => true,
         };
         let changing = cached.of_bill(bill).into_iter().filter(may_change);
         changing
@@ -113,15 +114,17 @@ impl PaymentsCache {
         cached.complete_from = cached.complete_from.min(from);
         for payment in listed {
             cached.newest = cached.newest.max(payment.created);
-            if !payment.invoice.is_empty() {
+            let second = payment.second_invoice.as_ref().map(ToString::to_string);
+            let first = Some(payment.invoice.clone()).filter(|text| !text.is_empty());
+            for text in first.into_iter().chain(second) {
                 if !payment.by_billingd {
-                    cached.paid_outside.insert(payment.invoice.clone());
+                    cached.paid_outside.insert(text.clone());
                 }
-                let of_invoice = cached
-                    .by_invoice
-                    .entry(payment.invoice.clone())
-                    .or_default();
-                if of_invoice.insert(payment.id.clone(), payment).is_none() {
+                let of_invoice = cached.by_invoice.entry(text).or_default();
+                if of_invoice
+                    .insert(payment.id.clone(), payment.clone())
+                    .is_none()
+                {
                     *count += 1;
                 }
             }

@@ -1,13 +1,12 @@
 //! Reports the outcome of an attempt to the ledger. Repeats the report while its answer is lost, a
 //! limited number of times.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
     AttemptNumber, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged, ObjectId,
-    Outcome as Settlement, Rejection, Retry, RetryWaits, WallTime, rule,
+    Outcome as Settlement, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, WallTime, rule,
 };
 use billing_proto::{Failure, convert};
 
@@ -22,8 +21,6 @@ use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
-/// This many rejections in a row for an unknown reason count as an error of the account.
-const REJECTIONS_IN_A_ROW_MAX: u32 = 10;
 
 /// What the gate tells the ledger about an attempt.
 enum Report<'a> {
@@ -50,6 +47,19 @@ impl Gate {
             Finding::AwaitsCustomer(object, created) => {
                 self.challenged(job, &object, created).await
             }
+            Finding::AwaitsTransfer(object, created) => {
+                match self.is_transfer_awaited(&object, created).await {
+                    true => Finding::Processing,
+                    false => self.cancel(&object, job.context()).await,
+                }
+            }
+            // The attempt's debit was running and no longer is, so it has failed.
+            Finding::Confirmable(None) => match job.ledger.balance(&job.bill.invoice).await {
+                Ok(read) => {
+                    Finding::Confirmable(read.attempt_was_pending.then(Refusal::without_reason))
+                }
+                Err(failure) => Finding::Unclear(format!("cannot read the attempt: {failure}")),
+            },
             finding => finding,
         };
         self.settle_finding(job, finding, other).await
@@ -118,7 +128,9 @@ impl Gate {
                 earlier: true,
             },
             // `settle` has replaced these.
-            Finding::AwaitsCustomer(..) | Finding::AfterOtherPayment(..) => {
+            Finding::AwaitsCustomer(..)
+            | Finding::AwaitsTransfer(..)
+            | Finding::AfterOtherPayment(..) => {
                 self.settle_unclear(job, format!("unexpected finding: {finding:?}"))
                     .await
             }
@@ -160,7 +172,7 @@ impl Gate {
                 .await
             }
             Finding::Processing => {
-                self.rejections_in_a_row.store(0, Ordering::Relaxed);
+                self.refusals.end_row();
                 let look_again =
                     u64::try_from(self.pending_wait(job.bill).as_millis()).unwrap_or(u64::MAX);
                 let expected_by = WallTime(self.env.clock.wall_ms()).plus(look_again);
@@ -190,6 +202,9 @@ impl Gate {
                 .await
             }
             Finding::Cancelled(object) => {
+                if let Err(why) = self.keep_decline(job.ledger, invoice, &object).await {
+                    return self.settle_unclear(job, why).await;
+                }
                 self.report(job, Settlement::Cancelled { object }, |status| {
                     paid_by_other(status).unwrap_or(Outcome::ObjectCancelled { status })
                 })
@@ -204,26 +219,20 @@ impl Gate {
     async fn settle_refused<L: LedgerPort, H: HeldLease>(
         &self,
         job: &ChargeJob<'_, L, H>,
-        refusal: Refusal,
+        mut refusal: Refusal,
         finality: Finality,
     ) -> Outcome {
+        if job.params.by_application && refusal.is_of_unknown_customer() {
+            refusal.code = decline_code(UNKNOWN_CUSTOMER);
+        }
         let settlement = self.not_charged(job.attempt, &refusal, finality);
-        let Refusal {
-            code,
-            message,
-            retry,
-            ..
-        } = refusal;
-        let account_refused = match retry {
-            // One application's input must not stop a charge run.
-            _ if job.params.by_application => false,
-            // Retries do not count, because those of a few bad invoices come one after the other.
-            RetryAdvice::Unexplained if job.attempt.key.number == AttemptNumber::FIRST => {
-                self.rejections_in_a_row.fetch_add(1, Ordering::Relaxed)
-                    >= REJECTIONS_IN_A_ROW_MAX - 1
-            }
-            advice => advice == RetryAdvice::CorrectAccount,
+        let account_refused = self.refusals.add(job, &refusal);
+        // The outcome is logged, and the message may quote an application's details.
+        let message = match job.params.by_application && !account_refused {
+            true => refusal.reason(),
+            false => refusal.message,
         };
+        let code = refusal.code;
         self.report(job, settlement, |status| match account_refused {
             true => Outcome::NotHandled {
                 why: format!(
@@ -249,15 +258,15 @@ impl Gate {
         finality: Finality,
     ) -> Settlement {
         let schedule = self.config.profile.retries.after(refusal.code.as_str());
+        let waits = Vec::from(schedule).into_iter();
+        let waits = waits.map(|wait| wait.max(waits::bounded(refusal.wait_min)));
+        let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);
         let retry = match refusal.retry {
             RetryAdvice::Stop => Retry::Never,
-            RetryAdvice::TryLater => Retry::After(schedule),
-            RetryAdvice::RepeatDebit => {
-                let mut schedule = Vec::from(schedule);
-                schedule.truncate(DEBIT_REPEATS_MAX);
-                RetryWaits::new(schedule).map_or(Retry::Never, Retry::After)
-            }
+            RetryAdvice::TryLater => after(waits.collect()),
+            RetryAdvice::RepeatDebit => after(waits.take(DEBIT_REPEATS_MAX).collect()),
             RetryAdvice::CorrectPayer
+            | RetryAdvice::NotOffered
             | RetryAdvice::CorrectAccount
             | RetryAdvice::ReplaceObject
             | RetryAdvice::Unexplained => {
@@ -266,7 +275,7 @@ impl Gate {
         };
         Settlement::NotCharged(Box::new(NotCharged {
             code: refusal.code.clone(),
-            reason: refusal.message.clone(),
+            reason: refusal.reason(),
             finality,
             retry,
         }))
@@ -326,7 +335,7 @@ impl Gate {
     ) -> Outcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
-        self.rejections_in_a_row.store(0, Ordering::Relaxed);
+        self.refusals.end_row();
         let (charged, earlier) = (charged.clone(), matches!(report, Report::Outcome(_)));
         match self.repeat_settle(job, report, CHARGED_TRIES_MAX).await {
             Ok(status) => {

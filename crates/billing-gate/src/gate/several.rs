@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, InvoiceId};
+use billing_core::{Bill, CustomerId, InvoiceId};
 use billing_proto::{Failure, v1};
 
 use super::Gate;
-use crate::books::ProviderCharge;
+use crate::books::{NamedCharge, ProviderCharge};
 use crate::id_list::{is_punctuated, listed_ids};
 use crate::port::LedgerPort;
 use crate::provider::Payment;
@@ -19,6 +19,8 @@ pub(super) struct Target {
     pub recorded: v1::InvoiceBalance,
     /// The other ids that the payment lists.
     pub others: Vec<InvoiceId>,
+    /// The provider's id of the customer who has paid. A debt that is stated later may name it.
+    pub provider_customer: Option<CustomerId>,
 }
 
 impl Target {
@@ -31,6 +33,7 @@ impl Target {
             invoice: invoice.clone(),
             recorded,
             others,
+            provider_customer: None,
         }
     }
 }
@@ -76,6 +79,30 @@ impl KnownInvoices {
         let has_it = with_entry(v1::EntryKind::Payment).or(with_entry(v1::EntryKind::Transfer));
         let (invoice, recorded) = whole.or(has_it.or(first).copied())?;
         Some(Target::new(invoice, recorded.clone(), named))
+    }
+}
+
+/// Whether a payment with two ids is for the second: the ledger knows it, and has no debt under the
+/// first. 80 with `invoice_id=in_9` and `order_id=17` pay invoice 17, unless `in_9` is a debt too.
+pub(super) async fn is_for_second(
+    ledger: &impl LedgerPort,
+    first: &str,
+    second: &InvoiceId,
+) -> Result<bool, Failure> {
+    let known = KnownInvoices::read(ledger, &[first, second.as_str()]).await?;
+    let first = known.target(first, "", None);
+    Ok(known.0.contains_key(second) && first.is_none_or(|it| debt(&it.recorded).is_none()))
+}
+
+impl NamedCharge {
+    /// If the charge names two ids, makes `invoice` the one that it pays.
+    pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
+        if let Some(second) = &self.second_invoice
+            && is_for_second(ledger, self.named(), second).await?
+        {
+            self.charge.invoice = self.second_invoice.take();
+        }
+        Ok(())
     }
 }
 

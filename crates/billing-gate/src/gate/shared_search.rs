@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use billing_core::InvoiceId;
 use billing_env::within;
-use futures::future::select;
+use futures::future::{join_all, select};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 
 use super::Gate;
-use crate::provider::{CallContext, Payment, ProviderAnswer, SafeCall};
+use crate::provider::{CallContext, Payment, ProviderAnswer};
 use crate::urgent::is_urgent;
 
 /// Stripe allows ten clauses in a query. The next charge begins another search.
-const INVOICES_MAX: usize = 10;
+const CLAUSES_MAX: usize = 10;
 /// The longest time for which a search lets other requests go first.
-const JOIN_WAIT_MAX: Duration = Duration::from_millis(250);
+const JOIN_WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// Stripe's largest page.
 const PAGE_SIZE: u32 = 100;
 
-/// The newest search. Only its charges keep it alive.
+/// The newest ordinary and the newest urgent search. Only its charges keep a search alive.
 #[derive(Default)]
-pub(super) struct SharedSearches(Mutex<Weak<Search>>);
+pub(super) struct SharedSearches([Mutex<Weak<Search>>; 2]);
 
 #[derive(Default)]
 struct Search {
@@ -41,10 +41,10 @@ struct Members {
 }
 
 impl SharedSearches {
-    fn join(&self, invoice: &InvoiceId) -> Arc<Search> {
-        let mut newest = self.0.lock();
+    fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<Search> {
+        let mut newest = self.0[usize::from(is_urgent())].lock();
         let mut search = newest.upgrade().unwrap_or_default();
-        while !search.add(invoice) {
+        while !search.add(invoice, invoices_max) {
             search = Arc::default();
         }
         *newest = Arc::downgrade(&search);
@@ -54,13 +54,13 @@ impl SharedSearches {
 
 impl Search {
     /// False: the search is full, or may have been sent.
-    fn add(&self, invoice: &InvoiceId) -> bool {
+    fn add(&self, invoice: &InvoiceId, invoices_max: usize) -> bool {
         let mut members = self.members.lock();
         if members.closed {
             return false;
         }
         members.invoices.push(invoice.clone());
-        if members.invoices.len() == INVOICES_MAX {
+        if members.invoices.len() == invoices_max {
             members.closed = true;
             self.full.notify_one();
         }
@@ -76,12 +76,10 @@ impl Search {
 
 impl Gate {
     /// All payments that name this invoice or another one of the same search. None: the caller must
-    /// search alone, because it is urgent, no other charge has joined or the answer is not complete.
+    /// search alone, because no other charge has joined or the answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
-        if is_urgent() {
-            return None;
-        }
-        let search = self.searches.join(invoice);
+        let keys = 1 + usize::from(self.looks.invoice_key.is_some());
+        let search = self.searches.join(invoice, CLAUSES_MAX / keys);
         let found = search.found.get_or_init(|| self.send_shared(&search));
         found.await.clone()
     }
@@ -92,16 +90,24 @@ impl Gate {
         if invoices.len() == 1 {
             return None;
         }
-        let call = SafeCall::FindPayments(&invoices, PAGE_SIZE);
-        let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-        match reply.ok()?.answer {
-            ProviderAnswer::Payments(page) if page.more_after.is_none() => Some(page.payments),
-            // A rejection may concern only this query. The account may still have a search.
-            _ => None,
+        let mut searches = Vec::new();
+        for kind in self.payment_kinds() {
+            let call = kind.search(&invoices, PAGE_SIZE);
+            searches.push(self.send_without_lease(call, CallContext::NO_CHARGE));
         }
+        let mut found = Vec::new();
+        for reply in join_all(searches).await {
+            match reply.ok()?.answer {
+                ProviderAnswer::Payments(page) if page.more_after.is_none() => {
+                    found.extend(page.payments)
+                }
+                // A rejection may concern only this query. The account may still have a search.
+                _ => return None,
+            }
+        }
+        Some(found)
     }
 
-    /// The futures must be dropped before the send, because they hold places in the pace's queues.
     async fn wait_for_members(&self, search: &Search) {
         let full = pin!(search.full.notified());
         let others_sent = pin!(self.pace.let_others_go());
@@ -119,11 +125,11 @@ mod tests {
             SharedSearches::default(),
             InvoiceId::new("inv-1").expect("an id"),
         );
-        let joined = Vec::from_iter((0..11).map(|_| searches.join(&invoice)));
+        let joined = Vec::from_iter((0..11).map(|_| searches.join(&invoice, 10)));
         assert_eq!((joined[0].close().len(), joined[10].close().len()), (10, 1));
-        let late = searches.join(&invoice);
+        let late = searches.join(&invoice, 10);
         assert!(!Arc::ptr_eq(&late, &joined[10]));
         drop(late);
-        assert_eq!(searches.join(&invoice).close().len(), 1);
+        assert_eq!(searches.join(&invoice, 10).close().len(), 1);
     }
 }

@@ -4,23 +4,26 @@
 
 use std::time::Duration;
 
-use billing_core::{Bill, RetryInMs};
+use billing_core::{Bill, ObjectId, RetryInMs};
 use billing_env::doubled;
 
 use super::Gate;
 use crate::port::Attempt;
+use crate::provider::ReadQuery;
 
 pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
 /// Allows 120 look-ups in 30 days.
 const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
-/// Allows 90 attempts in 30 days. An attempt usually takes three or four reads.
-const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(8 * 3_600);
+/// Allows 45 attempts in 30 days. An attempt usually takes five to seven reads.
+const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(16 * 3_600);
 /// A running payment is looked up after at most this many times `pending_every`.
 const PENDING_FACTOR_MAX: u32 = 6;
 
 /// For this long after a payment's creation, the customer may be at its 3-D Secure page. Later the
 /// gate cancels such a payment if it is billingd's, and otherwise no longer waits for it.
 pub(super) const CUSTOMER_PRESENT_S: u64 = 3_600;
+/// The same for a bank transfer, from when the customer has chosen it.
+const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
 
 /// The wait after an attempt that does not count. Doubles with each attempt of the invoice.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
@@ -44,6 +47,37 @@ impl Gate {
         let every = self.config.profile.pending_every;
         let day = u32::try_from(self.overdue(bill).as_secs() / 86_400 + 1).unwrap_or(u32::MAX);
         (every * day.min(PENDING_FACTOR_MAX)).min(WAIT_MAX.max(every))
+    }
+
+    /// Seconds since this Unix second.
+    pub(super) fn age_s(&self, created: u64) -> u64 {
+        (self.env.clock.wall_ms() / 1_000).saturating_sub(created)
+    }
+
+    /// Whether a bank transfer for the object may still be on its way.
+    ///
+    /// A card was declined for 80 on 1 May, and the customer chooses a transfer on 20 May. The week
+    /// counts from the 20th, which only the object's payment method shows.
+    pub(super) async fn is_transfer_awaited(&self, object: &ObjectId, created: u64) -> bool {
+        if self.age_s(created) < TRANSFER_AWAITED_S {
+            return true;
+        }
+        let mut query = ReadQuery::payment_intent(object.as_str());
+        query.path += "?expand[]=payment_method";
+        match self.read_with_secrets(&query).await {
+            Ok(read) if read.status.is_success() => {
+                let intent = read.body;
+                // Money may have arrived since the caller's read.
+                let remaining = &intent["next_action"]["display_bank_transfer_instructions"]["amount_remaining"];
+                let chosen = intent["payment_method"]["created"].as_u64();
+                remaining.as_u64() < intent["amount"].as_u64()
+                    || chosen.is_some_and(|chosen| self.age_s(chosen) < TRANSFER_AWAITED_S)
+            }
+            read => {
+                tracing::warn!(%object, ?read, "cannot read when the bank transfer was chosen");
+                true
+            }
+        }
     }
 
     fn overdue(&self, bill: &Bill) -> Duration {

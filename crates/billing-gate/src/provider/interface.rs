@@ -3,6 +3,7 @@
 //! how to add a provider.
 
 use std::fmt;
+use std::time::Duration;
 
 use billing_core::{Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, ObjectId};
 use http::StatusCode;
@@ -10,7 +11,7 @@ use http::header::{HeaderMap, HeaderValue};
 
 use self::ProviderCall::{Money, Safe};
 use super::params::ChargeParams;
-use crate::books::{BooksAnswer, BooksQuery};
+use crate::books::{BooksAnswer, BooksQuery, PaidBy};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::pace::SEARCH;
 use crate::payers::Payer;
@@ -73,6 +74,8 @@ pub struct ResponseHints {
     pub object_locked: bool,
     /// The provider's name for the rate limit that refused the request.
     pub rate_limit: Option<String>,
+    /// The id under which the provider has logged the request.
+    pub request_id: Option<String>,
 }
 
 /// A call to the provider's API. When in doubt, make a new call a `MoneyCall`.
@@ -110,6 +113,10 @@ pub enum SafeCall<'a> {
     ListPayments(&'a PaymentsQuery),
     /// Searches the account for at most this many payments that name one of the invoices. May lag.
     FindPayments(&'a [InvoiceId], u32),
+    /// As `ListPayments`, for charges that another program has made without a single-use object.
+    ListDirectCharges(&'a PaymentsQuery),
+    /// As `FindPayments`, for such charges.
+    FindDirectCharges(&'a [InvoiceId], u32),
     /// Reads the default payment method of the provider's customer.
     DefaultMethod(&'a str),
     /// Reads charges of the whole account, for a reconciliation.
@@ -125,10 +132,13 @@ impl ProviderCall<'_> {
             Safe(SafeCall::Ping | SafeCall::ListPayments(_) | SafeCall::ReadBooks(_)) => 0,
             Money(MoneyCall::CreateObject) => 1,
             Money(MoneyCall::ConfirmObject(_)) => 2,
-            Money(MoneyCall::ChargeByKey) => 3,
+            // No provider has both.
+            Money(MoneyCall::ChargeByKey) | Safe(SafeCall::ListDirectCharges(_)) => 3,
             Safe(SafeCall::CancelObject(_)) => 4,
             Safe(SafeCall::Retrieve(_) | SafeCall::Read(_)) => 5,
-            Safe(SafeCall::FindByKey | SafeCall::FindPayments(..)) => SEARCH,
+            Safe(
+                SafeCall::FindByKey | SafeCall::FindPayments(..) | SafeCall::FindDirectCharges(..),
+            ) => SEARCH,
             Safe(SafeCall::DefaultMethod(_)) => 7,
         }
     }
@@ -182,6 +192,7 @@ impl fmt::Debug for ProviderRead {
 /// Selects payments of one customer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PaymentsQuery {
+    /// Empty: all customers.
     pub customer: String,
     /// Unix seconds by the provider's clock.
     pub created_from: u64,
@@ -237,8 +248,17 @@ pub enum ProviderAnswer {
         created: u64,
         customer: Option<String>,
     },
+    /// The object succeeds if the customer sends a bank transfer. The provider waits for ever.
+    AwaitsTransfer {
+        object: ObjectId,
+        /// Unix seconds by the provider's clock.
+        created: u64,
+        part_paid: bool,
+    },
     /// The object is cancelled and can never succeed.
     Cancelled(ObjectId),
+    /// The same, and a bank has declined its last charge. Only `SafeCall::Retrieve` shows that.
+    CancelledAfterDecline(ObjectId, Refusal),
     /// The provider processed the request and moved no money for it.
     Refused(Refusal),
 
@@ -294,17 +314,54 @@ pub struct Refusal {
     /// True: the customer's bank declined. False: the provider rejected the request.
     pub by_bank: bool,
     pub retry: RetryAdvice,
+    /// The card network fines an earlier retry.
+    pub wait_min: Duration,
+    /// None: the gate or a profile's JSON API has refused.
+    pub error: Option<Box<ProviderError>>,
+}
+
+/// A refusal in the provider's own words.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProviderError {
+    /// The number of the refused attempt.
+    pub attempt: u32,
+    /// The parameter that the provider has rejected.
+    pub param: Option<String>,
+    pub message: Option<String>,
+    /// The id under which the provider has logged the request.
+    pub request_id: Option<String>,
 }
 
 impl Refusal {
+    /// The text for the ledger. The message of a rejected request may quote personal data, which
+    /// the audit log could never forget.
+    pub fn reason(&self) -> Option<Detail> {
+        let Some(error) = self.error.as_ref().filter(|_| !self.by_bank) else {
+            return self.message.clone();
+        };
+        let rejected = error.param.as_deref().unwrap_or("the request");
+        let request = error.request_id.iter().map(|id| format!(", request {id}"));
+        let (code, request) = (&self.code, String::from_iter(request));
+        bounded_detail(&format!(
+            "the provider rejects {rejected} ({code}{request})"
+        ))
+    }
+
+    /// Whether the provider does not know the customer.
+    pub fn is_of_unknown_customer(&self) -> bool {
+        let param = self.error.as_ref().and_then(|it| it.param.as_deref());
+        param == Some("customer") && self.code.as_str() == "resource_missing"
+    }
+
     /// An operator cancelled the invoice before anything was charged.
     pub fn withdrawn() -> Refusal {
-        Refusal::by_gate("withdrawn", RetryAdvice::Stop)
+        Refusal::new("withdrawn", RetryAdvice::Stop)
     }
 
     /// Takes a missing response for a decline. Only a sabotage test uses it.
     pub fn silence() -> Refusal {
-        Refusal::by_gate("no_answer", RetryAdvice::TryLater)
+        Refusal::new("no_answer", RetryAdvice::TryLater)
     }
 
     /// The amount exceeds the operator's `amount_max`.
@@ -312,7 +369,7 @@ impl Refusal {
         let what = format!("{amount} is more than amount_max {max} in the provider's profile");
         Refusal {
             message: bounded_detail(&what),
-            ..Refusal::by_gate("amount_too_large", RetryAdvice::Stop)
+            ..Refusal::new("amount_too_large", RetryAdvice::Stop)
         }
     }
 
@@ -320,21 +377,29 @@ impl Refusal {
     pub fn not_chargeable(why: &str) -> Refusal {
         Refusal {
             message: bounded_detail(why),
-            ..Refusal::by_gate("amount_not_chargeable", RetryAdvice::Stop)
+            ..Refusal::new("amount_not_chargeable", RetryAdvice::Stop)
         }
     }
 
-    /// A debit failed while the gate cancelled it, which has erased the bank's advice on retries.
-    pub fn while_cancelled(code: &str) -> Refusal {
-        Refusal::by_gate(code, RetryAdvice::Stop)
+    /// A payment has failed, and the provider no longer shows why. The account's holder may have
+    /// refused the debit of 80, so only an operator presents it again.
+    pub fn without_reason() -> Refusal {
+        Refusal {
+            message: bounded_detail("the payment has failed, and the provider shows no reason"),
+            by_bank: true,
+            ..Refusal::new("payment_failed", RetryAdvice::Stop)
+        }
     }
 
-    fn by_gate(code: &str, retry: RetryAdvice) -> Refusal {
+    /// Without a message, and not by a bank.
+    pub fn new(code: &str, retry: RetryAdvice) -> Refusal {
         Refusal {
             code: decline_code(code),
             message: None,
             by_bank: false,
             retry,
+            wait_min: Duration::ZERO,
+            error: None,
         }
     }
 }
@@ -351,7 +416,10 @@ pub enum RetryAdvice {
     /// The provider does not know this customer or payment method. An operator has to correct the
     /// payer; the attempt does not count.
     CorrectPayer,
-    /// The merchant's account cannot make this charge. The run stops; the attempt does not count.
+    /// The account cannot take this kind of method or this currency now. Other charges go on, and
+    /// the attempt does not count.
+    NotOffered,
+    /// The merchant's account cannot charge at all. The worker pauses; the attempt does not count.
     CorrectAccount,
     /// The object was created with parameters that exclude this payment method.
     ReplaceObject,
@@ -376,8 +444,9 @@ pub struct Payment {
     pub created: u64,
     /// The invoice in the payment's metadata, or empty.
     pub invoice: String,
-    /// The ledger's customer in the payment's metadata.
-    pub customer: Option<String>,
+    /// A different id under the second metadata key.
+    pub second_invoice: Option<InvoiceId>,
+    pub paid_by: PaidBy,
     /// Made by a billingd cluster: this one, or another on the same account.
     pub by_billingd: bool,
     /// The requested amount, in ISO 4217's minor unit. 0: unreadable.
@@ -393,6 +462,8 @@ pub enum PaymentState {
     Processing,
     /// It succeeds when the customer completes a page, such as that of 3-D Secure.
     AwaitsCustomer,
+    /// It succeeds when a bank transfer arrives. After a part payment it is `Processing`.
+    AwaitsTransfer,
     /// It succeeds when it is confirmed.
     Confirmable,
     /// It failed or was cancelled.

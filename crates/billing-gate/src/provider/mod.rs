@@ -10,18 +10,31 @@ use crate::profile::{Api, Profile, ProfileError};
 
 pub use interface::{
     CallContext, MoneyCall, Payment, PaymentState, PaymentsQuery, Provider, ProviderAnswer,
-    ProviderCall, ProviderRead, ReadQuery, Refusal, ResponseHints, RetryAdvice, SafeCall,
+    ProviderCall, ProviderError, ProviderRead, ReadQuery, Refusal, ResponseHints, RetryAdvice,
+    SafeCall,
 };
 pub(crate) use interface::{bounded_detail, decline_code};
 pub use params::{ChargeKind, ChargeParams};
-pub use stripe::{BadDetail, BadSecrets, ChargeDetails, amount_from_stripe, test_mode};
+pub use stripe::{
+    BadDetail, BadSecrets, ChargeDetails, MetadataKey, amount_from_stripe, test_mode,
+};
 
 /// Creates the provider for the profile's API. `name` is the profile's name, for errors.
 pub fn for_profile(name: &str, profile: &Profile) -> Result<Box<dyn Provider>, ProfileError> {
+    with_invoice_key(name, profile, None)
+}
+
+/// As `for_profile`, with a second metadata key that names an invoice.
+pub fn with_invoice_key(
+    name: &str,
+    profile: &Profile,
+    key: Option<MetadataKey>,
+) -> Result<Box<dyn Provider>, ProfileError> {
+    let keys = stripe::InvoiceKeys(key);
     let api_version = profile.api_version.clone();
     Ok(match profile.api {
-        Api::PaymentIntents => Box::new(stripe::PaymentIntents { api_version }),
-        Api::Charges => Box::new(stripe::Charges { api_version }),
+        Api::PaymentIntents => Box::new(stripe::PaymentIntents { api_version, keys }),
+        Api::Charges => Box::new(stripe::Charges { api_version, keys }),
         // A JSON API may copy Stripe's response headers, as the sandbox's does.
         Api::KeyedHttp | Api::None => {
             Box::new(keyed_http::KeyedHttp::new(name, profile, stripe::hints)?)

@@ -86,17 +86,17 @@ async fn a_debit_of_the_old_amount_that_succeeds_leaves_the_excess_to_refund() {
 }
 
 #[tokio::test]
-async fn a_withdrawn_debit_that_the_bank_refuses_is_not_presented_again() {
-    let fails_after_look_up = Script::Edit(|answer| {
-        if answer["status"] == "requires_payment_method" && answer["latest_charge"].is_string() {
-            answer["status"] = "processing".into();
-        }
-    });
-    for (profile, by_closer, script) in [
-        ("stripe", false, Script::Forward),
-        ("stripe", true, Script::Forward),
-        ("stripe", false, fails_after_look_up),
-        ("stripe-charges", false, Script::Forward),
+async fn a_debit_that_the_bank_refuses_is_not_presented_again_whatever_follows() {
+    let no_charge = Script::Edit(|answer| answer["latest_charge"] = serde_json::Value::Null);
+    for (profile, events, script) in [
+        ("stripe", "transfer", Script::Forward),
+        ("stripe", "transfer, closer", Script::Forward),
+        ("stripe", "transfer, cancel", Script::Forward),
+        ("stripe", "transfer, cancel, closer", Script::Forward),
+        ("stripe", "cancel", Script::Forward),
+        ("stripe", "update", Script::Forward),
+        ("stripe", "update", no_charge),
+        ("stripe-charges", "transfer", Script::Forward),
     ] {
         let (world, customer, _) = invoiced(false).await;
         let proxy = Proxy::start(&world, script).await;
@@ -107,13 +107,19 @@ async fn a_withdrawn_debit_that_the_bank_refuses_is_not_presented_again() {
             "pm_usBankAccount_debitNotAuthorized",
         );
         world.check(&gate, "inv-1", "pending: WAITING").await;
-        world.transfer("t-1", 500);
         world.clock.advance(Duration::from_secs(3_600));
-        if by_closer {
-            assert_eq!(close(&world, &gate).await, Closed::Cancelled);
+        let object = world.view("inv-1").object.map(|it| it.to_string());
+        let path = format!("/v1/payment_intents/{}", object.unwrap_or_default());
+        for event in events.split(", ") {
+            match event {
+                "transfer" => world.transfer("t-1", 500),
+                "cancel" => drop(world.create(&format!("{path}/cancel"), "").await),
+                "update" => drop(world.create(&path, "metadata[note]=seen").await),
+                _ => assert_eq!(close(&world, &gate).await, Closed::Cancelled),
+            }
         }
-        assert_eq!(collect(&world, &gate).await, (Status::Failed, vec![]));
-        assert_eq!(world.total("charges"), 1, "{profile}");
+        let ended = (collect(&world, &gate).await.0, world.total("charges"));
+        assert_eq!(ended, (Status::Failed, 1), "{profile}: {events}");
     }
 }
 

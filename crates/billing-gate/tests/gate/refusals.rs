@@ -1,4 +1,4 @@
-//! Refusals of the provider: the ledger shows the provider's message, and no attempt stays in doubt
+//! Refusals of the provider: the ledger shows their reason, and no attempt stays in doubt
 //! if the provider carried nothing out.
 
 use std::time::Duration;
@@ -48,7 +48,7 @@ async fn a_refused_key_uses_up_no_attempt_and_shows_before_the_first_charge() {
 }
 
 #[tokio::test]
-async fn an_amount_below_the_minimum_fails_at_once_with_the_providers_words() {
+async fn an_amount_below_the_minimum_fails_at_once_and_only_the_caller_gets_the_message() {
     let world = World::with(|settings| settings.amount_min = 2_000).await;
     world.submit("inv-1");
     let no = world.run(&world.gate(VISA), "inv-1").await;
@@ -56,7 +56,9 @@ async fn an_amount_below_the_minimum_fails_at_once_with_the_providers_words() {
         matches!(&no, Outcome::Declined { code, status: InvoiceStatus::Failed, .. } if code.as_str() == "amount_too_small"),
         "{no:?}"
     );
-    world.assert_reason("inv-1", "Amount must be at least");
+    assert!(format!("{no:?}").contains("Amount must be at least"));
+    world.assert_reason("inv-1", "rejects amount (amount_too_small, request req_");
+    assert!(!format!("{:?}", world.view("inv-1")).contains("Amount must"));
 }
 
 #[tokio::test]
@@ -150,7 +152,7 @@ async fn a_missing_object_names_the_command_that_frees_the_invoice() {
 }
 
 #[tokio::test]
-async fn an_error_of_the_merchants_account_stops_the_run_and_uses_up_no_attempt() {
+async fn only_an_error_of_the_whole_account_stops_the_run_and_none_uses_up_an_attempt() {
     const INVALID: &str = "invalid_request_error";
     for (path, status, kind, code) in [
         ("/payment_intents", 400, INVALID, "testmode_charges_only"),
@@ -167,8 +169,12 @@ async fn an_error_of_the_merchants_account_stops_the_run_and_uses_up_no_attempt(
         let proxy = Proxy::start(&world, Script::Reject(path, status, error)).await;
         let refused = proxy.gate(&world, "stripe", &customer, VISA);
         world.submit("inv-1");
+        let expected = match code {
+            "testmode_charges_only" => "key refused",
+            _ => "declined: PENDING",
+        };
         for _ in 0..10 {
-            world.check(&refused, "inv-1", "key refused").await;
+            world.check(&refused, "inv-1", expected).await;
         }
         let poor = world.gate_of_customer(&customer, "pm_card_chargeDeclined");
         for _ in 0..7 {
@@ -181,19 +187,37 @@ async fn an_error_of_the_merchants_account_stops_the_run_and_uses_up_no_attempt(
 }
 
 #[tokio::test]
-async fn an_unknown_rejection_fails_no_invoice_and_the_tenth_in_a_row_stops_the_run() {
+async fn an_unknown_rejection_fails_no_invoice_and_the_tenth_customer_stops_the_run() {
     let world = World::new().await;
     let error = json!({ "type": "invalid_request_error", "message": "Not today." });
     let proxy = Proxy::start(&world, Script::Reject("/confirm", 400, error)).await;
     let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
-    for number in 1..10 {
-        let invoice = format!("inv-{number}");
-        world.submit(&invoice);
-        world.check(&gate, &invoice, "declined: PENDING").await;
-        world.check(&gate, &invoice, "declined: PENDING").await;
+    let removed = world.gate("pm_sandbox_detached");
+    // Each customer has two invoices.
+    for number in 0..22 {
+        let (customer, invoice) = (format!("c{}", number / 2), format!("inv-{number}"));
+        world.submit_for(&customer, &invoice, 1500, "EUR");
+        let expected = if number == 18 {
+            "key refused"
+        } else {
+            "declined: PENDING"
+        };
+        world.check(&gate, &invoice, expected).await;
+        world.submit_for(&customer, &number.to_string(), 1500, "EUR");
+        world
+            .check(&removed, &number.to_string(), "declined: PENDING")
+            .await;
     }
-    world.submit("inv-10");
-    world.check(&gate, "inv-10", "key refused").await;
+}
+
+#[tokio::test]
+async fn a_retry_waits_as_long_as_the_card_network_asks() {
+    let world = World::with_invoice().await;
+    let error = json!({ "type": "card_error", "code": "declined", "network_advice_code": "27" });
+    let proxy = Proxy::start(&world, Script::Reject("/confirm", 402, error)).await;
+    let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
+    world.check(&gate, "inv-1", "declined: PENDING").await;
+    assert_eq!(world.view("inv-1").next_try_in_ms.div_ceil(86_400_000), 4);
 }
 
 #[tokio::test]

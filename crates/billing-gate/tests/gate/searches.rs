@@ -56,7 +56,7 @@ async fn waiting_charges_share_a_search_and_each_finds_its_own_guest() {
 #[tokio::test]
 async fn a_shared_search_that_is_cut_off_hides_no_payment() {
     let cut_off = Script::Edit(|answer| {
-        if answer["object"] == "search_result" {
+        if answer["object"] == "search_result" && answer["data"][0].is_object() {
             let found = answer["data"].as_array_mut().expect("a list");
             let (all, first) = (found.len(), found[0]["metadata"]["invoice_id"].clone());
             found.retain(|payment| payment["metadata"]["invoice_id"] == first);

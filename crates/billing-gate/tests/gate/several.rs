@@ -64,13 +64,13 @@ async fn a_payment_for_two_invoices_stops_both_charges_in_either_order() {
 #[tokio::test]
 async fn a_listed_invoice_that_is_stated_later_is_not_charged() {
     let (world, customer, gate) = invoiced(false).await;
-    pay(&world, &customer, "inv-0,inv-1", 3000, BY_CARD).await;
+    pay(&world, &customer, "inv-0,inv-1", 1500, BY_CARD).await;
     world.run(&gate, "inv-1").await;
     world.submit("inv-0");
     world.run(&gate, "inv-0").await;
     world.assert_charged("inv-0", Status::Review, 0);
     let paid = ["inv-0", "inv-1"].map(|id| world.view(id).balance.paid);
-    assert_eq!(paid, [0, 3000]);
+    assert_eq!(paid, [0, 1500]);
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn payments_of_other_invoices_cost_no_request_and_stop_no_charge() {
     let proxy = Proxy::start(&world, Script::Forward).await;
     let gate = proxy.gate(&world, "stripe", &customer, VISA);
     world.check_paid_once(&gate, "17").await;
-    assert_eq!(proxy.requests().len(), 4, "create, list, search, confirm");
+    assert_eq!(proxy.requests().len(), 6, "create, four looks, confirm");
     let receipt = gate.record_payment(&world.desk, &unknown).await;
     assert!(matches!(receipt, Ok(Receipt::Ignored(_))), "{receipt:?}");
 }

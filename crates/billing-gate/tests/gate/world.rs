@@ -173,7 +173,7 @@ impl LocalLedger for Desk {
 /// A lease that a test can take away.
 pub struct Held {
     pub bill: Bill,
-    known: Option<Attempt>,
+    pub known: Option<Attempt>,
     nothing_in_flight: bool,
     token: FencingToken,
     stands: Arc<AtomicBool>,
@@ -198,7 +198,7 @@ pub struct World {
     pub sandbox: Arc<Sandbox>,
     pub clock: Arc<MovedClock>,
     pub places: Arc<Places>,
-    env: Env,
+    pub env: Env,
 }
 
 impl World {
@@ -411,9 +411,13 @@ impl World {
     }
 
     pub fn submit_amount(&self, invoice: &str, amount_minor: u64, currency: &str) {
+        self.submit_for("ana", invoice, amount_minor, currency);
+    }
+
+    pub fn submit_for(&self, customer: &str, invoice: &str, amount_minor: u64, currency: &str) {
         let submit = SubmitInvoice {
             invoice: id(invoice),
-            customer: CustomerId::new("ana").expect("an id"),
+            customer: CustomerId::new(customer).expect("an id"),
             amount: AmountMinor::new(amount_minor).expect("an amount"),
             currency: Currency::new(currency).expect("a currency"),
             due_at: None,

@@ -16,7 +16,7 @@ use self::units::ProviderUnits;
 use super::interface::ProviderCall::{Money, Safe};
 use super::interface::{
     CallContext, MoneyCall, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints,
-    RetryAdvice, SafeCall, bounded_detail, decline_code,
+    RetryAdvice, SafeCall, bounded_detail,
 };
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
@@ -159,12 +159,11 @@ impl KeyedHttp {
             false => RetryAdvice::TryLater,
         };
         Refusal {
-            code: decline_code(&code),
             message: text(&self.api.decline_message)
                 .as_deref()
                 .and_then(bounded_detail),
             by_bank: true,
-            retry,
+            ..Refusal::new(&code, retry)
         }
     }
 
@@ -320,6 +319,8 @@ impl Provider for KeyedHttp {
             | Safe(
                 SafeCall::CancelObject(_)
                 | SafeCall::FindPayments(..)
+                | SafeCall::FindDirectCharges(..)
+                | SafeCall::ListDirectCharges(_)
                 | SafeCall::Retrieve(_)
                 | SafeCall::ListPayments(_)
                 | SafeCall::ReadBooks(_)

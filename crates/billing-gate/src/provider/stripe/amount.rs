@@ -1,32 +1,16 @@
 //! Converts amounts between ISO 4217's minor unit and Stripe's unit, which differ for a few
 //! currencies. Never rounds: an amount that Stripe cannot express exactly is not charged.
 
-use crate::books::ProviderCharge;
-
-/// Stripe uses two decimals, ISO 4217 none.
-const TIMES_HUNDRED: &[&str] = &["ISK"];
+/// Stripe uses two decimals, ISO 4217 none: 5 UGX are sent as 500. See "Special cases" in
+/// <https://docs.stripe.com/currencies>.
+const TIMES_HUNDRED: &[&str] = &["ISK", "UGX"];
 /// Stripe uses no decimals, ISO 4217 two.
 const BY_HUNDRED: &[&str] = &["MGA"];
 /// Three decimals, and Stripe requires the last one to be zero.
 const TENS_ONLY: &[&str] = &["BHD", "JOD", "KWD", "OMR", "TND"];
-/// Stripe documents these with two decimals on one page and with none on another. They are not
-/// charged until a test charge has shown which is right.
-const UNCLEAR_UNITS: &[&str] = &["UGX"];
-
-impl ProviderCharge {
-    /// False: the provider does not say clearly in which unit it counts this currency.
-    pub fn has_certain_unit(&self) -> bool {
-        !UNCLEAR_UNITS.contains(&self.currency.as_str())
-    }
-}
 
 /// The amount in Stripe's unit, or why Stripe cannot charge it.
 pub fn to_stripe(amount_minor: u64, currency: &str) -> Result<u64, String> {
-    if UNCLEAR_UNITS.contains(&currency) {
-        return Err(format!(
-            "Stripe's documentation contradicts itself about the unit of {currency}"
-        ));
-    }
     if TIMES_HUNDRED.contains(&currency) {
         return amount_minor
             .checked_mul(100)
@@ -71,6 +55,7 @@ mod tests {
             (1500, "USD", 1500),
             (500, "JPY", 500),
             (5, "ISK", 500),
+            (50_000, "UGX", 5_000_000),
             (100_000, "MGA", 1000),
             (5120, "KWD", 5120),
         ] {
@@ -81,7 +66,7 @@ mod tests {
                 "{stripe} {currency}"
             );
         }
-        for (minor, currency) in [(5124, "KWD"), (150, "MGA"), (1500, "UGX")] {
+        for (minor, currency) in [(5124, "KWD"), (150, "MGA")] {
             assert!(to_stripe(minor, currency).is_err(), "{minor} {currency}");
         }
         assert_eq!(from_stripe(150, "ISK"), None);

@@ -1,7 +1,5 @@
 //! The requests and responses that Stripe's two APIs, its books and its events have in common.
 
-use std::collections::BTreeMap;
-
 use billing_core::{AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, Reference};
 use bytes::Bytes;
 use form_urlencoded::Serializer;
@@ -15,7 +13,7 @@ use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::profile::Api;
 use crate::provider::interface::{
     Payment, PaymentsPage, PaymentsQuery, ProviderAnswer, ProviderRead, ReadQuery, Refusal,
-    ResponseHints, RetryAdvice, bounded_detail, decline_code,
+    ResponseHints, RetryAdvice, bounded_detail,
 };
 use crate::secret::SecretKey;
 
@@ -53,7 +51,12 @@ pub fn hints(response: &HttpResponse) -> ResponseHints {
         rate_limit: response
             .header("stripe-rate-limited-reason")
             .map(str::to_owned),
+        request_id: request_id(response).map(str::to_owned),
     }
+}
+
+fn request_id(response: &HttpResponse) -> Option<&str> {
+    response.header("request-id").filter(|id| id.len() <= 64)
 }
 
 /// The amount in Stripe's unit, or why Stripe cannot charge it.
@@ -96,8 +99,10 @@ pub(super) fn form(path: String, body: &str, mut headers: HeaderMap) -> HttpRequ
 /// The path and query of one page of a customer's payments.
 pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     let mut query = Serializer::new(String::new());
+    if !payments.customer.is_empty() {
+        query.append_pair("customer", &payments.customer);
+    }
     query
-        .append_pair("customer", &payments.customer)
         .append_pair("created[gte]", &payments.created_from.to_string())
         .append_pair("limit", &payments.size.to_string());
     if let Some(after) = &payments.after {
@@ -107,11 +112,18 @@ pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
 }
 
 /// The path and query of a search for objects with one of these values in their metadata.
-pub(super) fn search_path(path: &str, field: &str, values: &[impl ToString], limit: u32) -> String {
-    let clauses = values.iter().map(|value| {
+pub(super) fn search_path(
+    path: &str,
+    fields: &[&str],
+    values: &[impl ToString],
+    limit: u32,
+) -> String {
+    let clauses = values.iter().flat_map(|value| {
         // Stripe's query language escapes quotes and backslashes with a backslash.
         let quoted = value.to_string().replace('\\', "\\\\").replace('"', "\\\"");
-        format!("metadata[\"{field}\"]:\"{quoted}\"")
+        fields
+            .iter()
+            .map(move |field| format!("metadata[\"{field}\"]:\"{quoted}\""))
     });
     let query = Vec::from_iter(clauses).join(" OR ");
     format!("{path}/search?limit={limit}&query={}", path_segment(&query))
@@ -124,7 +136,10 @@ pub(super) fn interpret_found<T: serde::de::DeserializeOwned>(
 ) -> ProviderAnswer {
     match response.status {
         // Stripe offers no search to accounts in India, and test providers may have none.
-        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => ProviderAnswer::NothingFound,
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => ProviderAnswer::Refused(Refusal {
+            message: bounded_detail(&error_text(response)),
+            ..Refusal::new("search_refused", RetryAdvice::Unexplained)
+        }),
         _ => interpret_payments(response, payment),
     }
 }
@@ -174,10 +189,8 @@ pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) 
     }
     if response.status == StatusCode::NOT_FOUND {
         return ProviderAnswer::Refused(Refusal {
-            code: decline_code("customer_unknown"),
             message: bounded_detail(&format!("the provider knows no customer {customer}")),
-            by_bank: false,
-            retry: RetryAdvice::CorrectPayer,
+            ..Refusal::new("customer_unknown", RetryAdvice::CorrectPayer)
         });
     }
     match serde_json::from_slice::<RawCustomer>(&response.body) {
@@ -196,7 +209,7 @@ pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) 
 }
 
 /// Stripe shows a related object by its id, or whole if the request expanded it.
-fn id_of(value: &serde_json::Value) -> Option<String> {
+pub(super) fn id_of(value: &serde_json::Value) -> Option<String> {
     let id = value.as_str().or_else(|| value.get("id")?.as_str())?;
     Some(id.to_owned())
 }
@@ -237,17 +250,6 @@ pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// The invoice in a payment's metadata, and whether a billingd cluster made the payment.
-pub(super) fn invoice_of(metadata: &BTreeMap<String, String>) -> (String, bool) {
-    let invoice = metadata.get("invoice_id").cloned().unwrap_or_default();
-    // Other programs use the same field names, so the key must be a ledger's key of this invoice.
-    let key = metadata.get(KEY_IN_METADATA);
-    let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
-    let by_billingd = metadata.contains_key("customer_id")
-        && key.is_some_and(|key| key.invoice.as_str() == invoice);
-    (invoice, by_billingd)
-}
-
 pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
     ObjectId::new(id).map_err(|error| format!("the provider's id is unusable: {error}"))
 }
@@ -258,17 +260,17 @@ pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, Stri
         return Err(response.describe_unreadable());
     };
     let refusal = match response.status {
-        StatusCode::PAYMENT_REQUIRED if error.concerns_account() => error.declined(),
+        StatusCode::PAYMENT_REQUIRED if error.merchant_advice().is_some() => error.declined(),
         StatusCode::PAYMENT_REQUIRED => error.declined().filter(|_| error.kind == "card_error"),
         StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => error.refused_request(),
         _ => None,
     };
-    refusal.ok_or_else(|| error.to_text(response.status.as_u16()))
+    refusal.ok_or_else(|| error_text(response))
 }
 
 pub(super) fn error_text(response: &HttpResponse) -> String {
     match serde_json::from_slice(&response.body) {
-        Ok(RawEnvelope { error }) => error.to_text(response.status.as_u16()),
+        Ok(RawEnvelope { error }) => error.to_text(response.status.as_u16(), request_id(response)),
         Err(_) => response.describe_unreadable(),
     }
 }

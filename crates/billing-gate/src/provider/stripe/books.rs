@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Currency, IdempotencyKey};
+use billing_core::Currency;
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::amount::from_stripe;
-use super::api::{KEY_IN_METADATA, RawList, error_text, invoice_of, object_id};
+use super::api::{KEY_IN_METADATA, RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
+use super::metadata::InvoiceKeys;
 use crate::books::{
-    BooksAnswer, BooksPage, BooksQuery, ChargeState, List, OpenObject, ProviderCharge,
+    BooksAnswer, BooksPage, BooksQuery, ChargeState, List, NamedCharge, OpenObject, ProviderCharge,
     ProviderReturn, ReturnKind, ReturnState,
 };
 use crate::http::{HttpRequest, HttpResponse, path_segment};
@@ -36,6 +37,8 @@ struct RawCharge {
     refunded: bool,
     #[serde(default)]
     disputed: bool,
+    #[serde(default)]
+    customer: serde_json::Value,
     metadata: BTreeMap<String, String>,
 }
 
@@ -117,20 +120,26 @@ pub(super) fn request(query: &BooksQuery) -> Option<HttpRequest> {
     }))
 }
 
-pub(super) fn interpret(query: &BooksQuery, response: &HttpResponse) -> ProviderAnswer {
+pub(super) fn interpret(
+    query: &BooksQuery,
+    response: &HttpResponse,
+    keys: &InvoiceKeys,
+) -> ProviderAnswer {
     // A proxy's 404 page does not prove that a charge is missing.
     let by_stripe = || parse::<RawEnvelope>(response).is_ok();
     let answer = match (response.status, query) {
         (StatusCode::OK, BooksQuery::Page(query)) => {
-            page(query.list, response).map(BooksAnswer::Page)
+            page(query.list, response, keys).map(BooksAnswer::Page)
         }
         (StatusCode::OK, BooksQuery::Object(_)) => parse(response).and_then(|raw| {
             Ok(BooksAnswer::Page(BooksPage {
-                objects: Vec::from_iter(open_object(&raw)?),
+                objects: Vec::from_iter(open_object(&raw, keys)?),
                 ..BooksPage::default()
             }))
         }),
-        (StatusCode::OK, BooksQuery::Charge(id)) => single(id, response).map(BooksAnswer::Page),
+        (StatusCode::OK, BooksQuery::Charge(id)) => {
+            single(id, response, keys).map(BooksAnswer::Page)
+        }
 
         (StatusCode::NOT_FOUND, BooksQuery::Charge(_) | BooksQuery::Object(_)) if by_stripe() => {
             Ok(BooksAnswer::Page(BooksPage::default()))
@@ -156,7 +165,7 @@ fn parse<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, String> {
     serde_json::from_slice(&response.body).map_err(|_| response.describe_unreadable())
 }
 
-fn page(list: List, response: &HttpResponse) -> Result<BooksPage, String> {
+fn page(list: List, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
     #[derive(Deserialize)]
     struct RawItem {
         id: String,
@@ -171,11 +180,11 @@ fn page(list: List, response: &HttpResponse) -> Result<BooksPage, String> {
     match list {
         List::Charges => {
             page.charges = read_all(response, |row: &ChargeWithIntent| {
-                charge(&row.charge, row.payment_intent.as_ref())
+                charge(&row.charge, row.payment_intent.as_ref(), keys)
             })?;
         }
         List::Returns(kind) => page.returns = read_all(response, |raw| returned(raw, kind))?,
-        List::Objects => page.objects = read_all(response, open_object)?,
+        List::Objects => page.objects = read_all(response, |raw| open_object(raw, keys))?,
     }
     Ok(page)
 }
@@ -191,19 +200,14 @@ fn read_all<Raw: DeserializeOwned, T>(
         .collect()
 }
 
-fn open_object(raw: &RawObject) -> Result<Option<OpenObject>, String> {
+fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>, String> {
     let RawIntent { id, metadata } = &raw.intent;
-    let (invoice, by_billingd) = invoice_of(metadata);
+    let names = keys.names(metadata, None);
     let has_ended = matches!(raw.status.as_str(), "succeeded" | "canceled");
-    let (Ok(invoice), false) = (invoice.parse(), has_ended) else {
+    let (Ok(invoice), false) = (names.invoice.parse(), has_ended) else {
         return Ok(None);
     };
-    let key = metadata.get(KEY_IN_METADATA).filter(|_| by_billingd);
-    Ok(Some(OpenObject {
-        id: object_id(id)?,
-        invoice,
-        key: key.and_then(|key| IdempotencyKey::parse(key).ok()),
-    }))
+    Ok(Some(OpenObject::new(object_id(id)?, invoice, names.key)))
 }
 
 /// None: it belongs to no charge.
@@ -237,14 +241,14 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
     }))
 }
 
-fn single(id: &str, response: &HttpResponse) -> Result<BooksPage, String> {
+fn single(id: &str, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
     let found = if id.starts_with(INTENT_PREFIX) {
         let raw: IntentWithCharge = parse(response)?;
         raw.latest_charge
-            .map_or(Ok(None), |latest| charge(&latest, Some(&raw.intent)))?
+            .map_or(Ok(None), |latest| charge(&latest, Some(&raw.intent), keys))?
     } else {
         let raw: ChargeWithIntent = parse(response)?;
-        charge(&raw.charge, raw.payment_intent.as_ref())?
+        charge(&raw.charge, raw.payment_intent.as_ref(), keys)?
     };
     match found {
         Some(other) if !other.has_reference(id) => Err(format!(
@@ -264,7 +268,11 @@ struct RawBalanceTransaction {
 }
 
 /// None: the charge moved no money and never will.
-fn charge(raw: &RawCharge, intent: Option<&RawIntent>) -> Result<Option<ProviderCharge>, String> {
+fn charge(
+    raw: &RawCharge,
+    intent: Option<&RawIntent>,
+    keys: &InvoiceKeys,
+) -> Result<Option<NamedCharge>, String> {
     let id = object_id(&raw.id)?;
     let state = match raw.status.as_str() {
         "failed" => return Ok(None),
@@ -294,21 +302,29 @@ fn charge(raw: &RawCharge, intent: Option<&RawIntent>) -> Result<Option<Provider
         .saturating_sub(raw.amount.saturating_sub(amount));
     // Stripe copies the PaymentIntent's metadata only when it creates the charge. localstripe
     // never copies it.
-    let metadata = |name: &str| {
-        let of_intent = intent.and_then(|intent| intent.metadata.get(name));
-        of_intent.or(raw.metadata.get(name)).map(String::as_str)
-    };
-    Ok(Some(ProviderCharge {
+    let mut metadata = raw.metadata.clone();
+    metadata.extend(intent.iter().flat_map(|intent| intent.metadata.clone()));
+    let names = keys.names(&metadata, id_of(&raw.customer).as_deref());
+    let charge = ProviderCharge {
         object: intent.map(|intent| object_id(&intent.id)).transpose()?,
         created: raw.created,
-        invoice: metadata("invoice_id").and_then(as_one_id),
-        customer: metadata("customer_id").and_then(|text| text.parse().ok()),
-        idempotency_key: metadata(KEY_IN_METADATA).map(Box::from),
+        invoice: as_one_id(&names.invoice),
+        customer: names
+            .paid_by
+            .in_metadata
+            .as_ref()
+            .and_then(|text| text.parse().ok()),
+        idempotency_key: metadata.remove(KEY_IN_METADATA).map(Box::from),
         amount_minor: minor(amount)?,
         refunded_minor: minor(refunded)?,
         currency,
         state,
         id,
+    };
+    Ok(Some(NamedCharge {
+        charge,
+        paid_by: names.paid_by,
+        second_invoice: names.second_invoice,
     }))
 }
 
@@ -318,8 +334,10 @@ mod tests {
 
     use super::*;
 
+    const KEYS: &InvoiceKeys = &InvoiceKeys(None);
+
     fn answer(query: BooksQuery, status: u16, body: impl ToString) -> Option<BooksAnswer> {
-        match interpret(&query, &HttpResponse::with(status, body.to_string())) {
+        match interpret(&query, &HttpResponse::with(status, body.to_string()), KEYS) {
             ProviderAnswer::Books(answer) => Some(answer),
             _ => None,
         }
@@ -385,7 +403,7 @@ mod tests {
             "{}",
         ] {
             assert!(
-                page(List::Charges, &HttpResponse::with(200, body)).is_err(),
+                page(List::Charges, &HttpResponse::with(200, body), KEYS).is_err(),
                 "{body}"
             );
         }
@@ -431,7 +449,7 @@ mod tests {
                 "amount_refunded": 300, "refunded": false, "metadata": {},
             });
             let raw = serde_json::from_value(raw).expect("readable");
-            let charge = charge(&raw, None).expect("valid").expect("succeeded");
+            let charge = charge(&raw, None, KEYS).expect("valid").expect("succeeded");
             assert_eq!(charge.own_returns(vec![refund.clone()]).len(), refunds);
         }
     }

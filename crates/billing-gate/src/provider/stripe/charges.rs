@@ -12,13 +12,13 @@ use serde::Deserialize;
 
 use super::amount::from_stripe;
 use super::api::{
-    self, KEY_IN_METADATA, RawList, charged, default_method, interpret_found, interpret_payments,
-    interpret_ping, interpret_refusal, invoice_of, object_id, payments_path, post, search_path,
-    stripe_amount, with_key,
+    self, KEY_IN_METADATA, RawList, charged, default_method, id_of, interpret_found,
+    interpret_payments, interpret_ping, interpret_refusal, object_id, payments_path, post,
+    search_path, stripe_amount, with_key,
 };
 use super::books;
 use super::declines::RawError;
-use super::events::Events;
+use super::metadata::InvoiceKeys;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
@@ -38,10 +38,11 @@ const FOUND_MAX: u32 = 100;
 /// The provider for `api = "charges"`.
 pub struct Charges {
     pub api_version: String,
+    pub keys: InvoiceKeys,
 }
 
 #[derive(Deserialize)]
-struct RawCharge {
+pub(super) struct RawCharge {
     id: String,
     object: String,
     amount: u64,
@@ -49,7 +50,10 @@ struct RawCharge {
     status: String,
     #[serde(default)]
     created: u64,
-
+    #[serde(default)]
+    customer: serde_json::Value,
+    #[serde(default)]
+    payment_intent: serde_json::Value,
     #[serde(default)]
     metadata: BTreeMap<String, String>,
     #[serde(default)]
@@ -62,10 +66,11 @@ struct RawCharge {
     payment_method_details: serde_json::Value,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 struct RawOutcome {
-    #[serde(default)]
     reason: Option<String>,
+    advice_code: Option<String>,
+    network_advice_code: Option<String>,
 }
 
 impl Provider for Charges {
@@ -106,10 +111,15 @@ impl Provider for Charges {
             }
             Safe(SafeCall::FindByKey) => {
                 let key = [context.key?];
-                HttpRequest::get(search_path("/v1/charges", KEY_IN_METADATA, &key, FOUND_MAX))
+                HttpRequest::get(search_path(
+                    "/v1/charges",
+                    &[KEY_IN_METADATA],
+                    &key,
+                    FOUND_MAX,
+                ))
             }
             Safe(SafeCall::FindPayments(invoices, limit)) => {
-                HttpRequest::get(search_path("/v1/charges", "invoice_id", invoices, limit))
+                HttpRequest::get(self.keys.search_path("/v1/charges", invoices, limit))
             }
             Safe(SafeCall::ListPayments(query)) => {
                 HttpRequest::get(payments_path("/v1/charges", query))
@@ -119,6 +129,7 @@ impl Provider for Charges {
                 HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
             }
             Money(MoneyCall::CreateObject | MoneyCall::ConfirmObject(_))
+            | Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..))
             | Safe(SafeCall::CancelObject(_) | SafeCall::Read(_)) => return None,
         })
     }
@@ -132,7 +143,7 @@ impl Provider for Charges {
     }
 
     fn webhooks(&self) -> Option<&dyn WebhookFormat> {
-        Some(&Events)
+        Some(&self.keys)
     }
 
     fn interpret(
@@ -144,15 +155,17 @@ impl Provider for Charges {
         let key = match (call, context.key) {
             (Safe(SafeCall::Ping), _) => return interpret_ping(response),
 
-            (Safe(SafeCall::ReadBooks(query)), _) => return books::interpret(query, response),
+            (Safe(SafeCall::ReadBooks(query)), _) => {
+                return books::interpret(query, response, &self.keys);
+            }
             (Safe(SafeCall::DefaultMethod(customer)), _) => {
                 return default_method(response, customer, Api::Charges);
             }
             (Safe(SafeCall::ListPayments(_)), _) => {
-                return interpret_payments(response, |raw: &RawCharge| raw.payment());
+                return interpret_payments(response, |raw: &RawCharge| raw.payment(&self.keys));
             }
             (Safe(SafeCall::FindPayments(..)), _) => {
-                return interpret_found(response, |raw: &RawCharge| raw.payment());
+                return interpret_found(response, |raw: &RawCharge| raw.payment(&self.keys));
             }
             (_, None) => {
                 return ProviderAnswer::Unclear("the call belongs to no charge attempt".to_owned());
@@ -183,43 +196,52 @@ impl RawCharge {
                 charged(&self.id, self.amount, &currency).map(ProviderAnswer::Charged)
             }
             "pending" => object_id(&self.id).map(ProviderAnswer::Processing),
-            "failed" => {
-                let reason = self
-                    .outcome
-                    .as_ref()
-                    .and_then(|outcome| outcome.reason.as_deref());
-                let code = reason.or(self.failure_code.as_deref()).unwrap_or("failed");
-                let error = RawError {
-                    code: self.failure_code.clone(),
-                    message: self.failure_message.clone(),
-                    payment_method: self.payment_method_details.clone(),
-                    ..RawError::default()
-                };
-                Ok(ProviderAnswer::Refused(error.declined_with(code)))
-            }
+            "failed" => Ok(ProviderAnswer::Refused(
+                self.decline().unwrap_or_else(Refusal::without_reason),
+            )),
             other => Err(format!("{} has the unknown status {other}", self.id)),
         }
     }
 
-    fn payment(&self) -> Result<Payment, String> {
-        let (invoice, by_billingd) = invoice_of(&self.metadata);
+    pub fn has_failed(&self) -> bool {
+        self.status == "failed"
+    }
+
+    /// Why a failed charge has failed. None: Stripe does not say.
+    pub fn decline(&self) -> Option<Refusal> {
+        let outcome = self.outcome.clone().unwrap_or_default();
+        let error = RawError {
+            code: self.failure_code.clone(),
+            message: self.failure_message.clone(),
+            advice_code: outcome.advice_code,
+            network_advice_code: outcome.network_advice_code,
+            payment_method: self.payment_method_details.clone(),
+            ..RawError::default()
+        };
+        Some(error.declined_with(outcome.reason.as_ref().or(error.code.as_ref())?))
+    }
+
+    /// A charge of a PaymentIntent names no invoice here, because the PaymentIntent stands for it.
+    pub fn direct_payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
+        if self.payment_intent.is_null() {
+            return self.payment(keys);
+        }
+        let unnamed = keys.names(&BTreeMap::new(), None);
+        unnamed.payment(&self.id, self.created, None, PaymentState::Ended)
+    }
+
+    fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
+        let names = keys.names(&self.metadata, id_of(&self.customer).as_deref());
         let state = match self.state() {
-            _ if invoice.is_empty() => PaymentState::Ended,
+            _ if names.invoice.is_empty() => PaymentState::Ended,
             Ok(ProviderAnswer::Charged(charged)) => PaymentState::Charged(charged),
             Ok(ProviderAnswer::Refused(_)) => PaymentState::Ended,
             Ok(ProviderAnswer::Processing(_)) => PaymentState::Processing,
             Ok(other) => return Err(format!("{} is unexpectedly {other:?}", self.id)),
             Err(why) => return Err(why),
         };
-        Ok(Payment {
-            id: object_id(&self.id)?,
-            created: self.created,
-            invoice,
-            customer: self.metadata.get("customer_id").cloned(),
-            by_billingd,
-            amount_minor: from_stripe(self.amount, &self.currency.to_uppercase()).unwrap_or(0),
-            state,
-        })
+        let amount = from_stripe(self.amount, &self.currency.to_uppercase());
+        names.payment(&self.id, self.created, amount, state)
     }
 }
 

@@ -1,10 +1,13 @@
 //! Decides from Stripe's error whether a charge may be tried again: by the advice in the error,
 //! else by its code. The profile has the schedule.
 
+use std::time::Duration;
+
+use billing_core::{RefusalKind, refusal_kind};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::provider::interface::{Refusal, RetryAdvice, bounded_detail, decline_code};
+use crate::provider::interface::{ProviderError, Refusal, RetryAdvice, bounded_detail};
 
 /// Codes after which the same card or account must not be charged again before the customer or an
 /// operator acts.
@@ -26,11 +29,13 @@ const FINAL: &[&str] = &[
     "duplicate_transaction",
     "expired_card",
     "fraudulent",
+    "highest_risk_level",
     "incorrect_address",
     "incorrect_cvc",
     "incorrect_number",
     "incorrect_pin",
     "incorrect_zip",
+    "india_recurring_payment_mandate_canceled",
     "invalid_account",
     "invalid_account_number",
     "invalid_cvc",
@@ -63,22 +68,27 @@ const FINAL: &[&str] = &[
     "transaction_not_allowed",
 ];
 
-/// Codes that only the merchant can correct, in the account at Stripe.
-const ACCOUNT: &[&str] = &[
-    "account_invalid",
-    "api_key_expired",
+/// Codes with which Stripe refuses only one payment method, or one kind of them.
+const NOT_OFFERED: &[&str] = &[
     "capability_not_active",
     "charge_exceeds_source_limit",
     "livemode_mismatch",
-    "not_allowed_on_standard_account",
     "payment_method_unactivated",
-    "platform_account_required",
-    "platform_api_key_expired",
-    "progressive_onboarding_limit_exceeded",
-    "secret_key_required",
     "sepa_unsupported_account",
-    "testmode_charges_only",
-    "tls_version_unsupported",
+];
+
+/// Stripe sends these rejections without a code. Each line has words of the message, and our code.
+const BY_MESSAGE: [(&str, &str, RetryAdvice); 2] = [
+    (
+        "may not be used again",
+        "payment_method_detached",
+        RetryAdvice::CorrectPayer,
+    ),
+    (
+        "No valid payment method types",
+        "payment_method_unavailable",
+        RetryAdvice::NotOffered,
+    ),
 ];
 
 /// Codes of a rejected request that fail the invoice: Stripe cannot charge its amount, or a bank
@@ -93,9 +103,8 @@ const FINAL_REJECTIONS: &[&str] = &[
     "payment_intent_unexpected_state",
 ];
 
-/// Mastercard's advice codes 03 (do not try again) and 21 (payment cancelled). The card schemes
-/// fine another try.
-const NETWORK_ADVICE_STOP: &[&str] = &["03", "21"];
+/// A caller gets this many characters of Stripe's message.
+const MESSAGE_CHARS_MAX: usize = 1_000;
 
 /// Stripe's error object.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -140,16 +149,22 @@ impl RawError {
         let declined = matches!(self.kind.as_str(), "card_error" | "")
             || self.decline_code.is_some()
             || self.is_debit()
-            || self.concerns_account()
+            || self.merchant_advice().is_some()
             || FINAL.contains(&code);
         declined.then(|| self.declined_with(code))
     }
 
     /// For an error that is known to be a decline.
     pub fn declined_with(&self, code: &str) -> Refusal {
+        if let Some(advice) = self.merchant_advice() {
+            return self.refusal(code, false, advice);
+        }
+        let code = match (code, self.code.as_deref()) {
+            ("generic_decline", Some(exact @ "processing_error")) => exact,
+            _ => code,
+        };
         let no_funds = [Some(code), self.code.as_deref()].contains(&Some("insufficient_funds"));
         let retry = match self.advice(code) {
-            _ if self.concerns_account() => RetryAdvice::CorrectAccount,
             RetryAdvice::TryLater if self.is_debit() && no_funds => RetryAdvice::RepeatDebit,
             _ if self.is_debit() => RetryAdvice::Stop,
             advice => advice,
@@ -157,9 +172,17 @@ impl RawError {
         self.refusal(code, true, retry)
     }
 
-    pub fn concerns_account(&self) -> bool {
+    /// None: the cause is not in the merchant's account.
+    pub fn merchant_advice(&self) -> Option<RetryAdvice> {
         let mut codes = self.code.iter().chain(&self.decline_code);
-        codes.any(|code| ACCOUNT.contains(&code.as_str()))
+        codes.find_map(|code| match code.as_str() {
+            code if refusal_kind(code, true) == RefusalKind::Account => {
+                Some(RetryAdvice::CorrectAccount)
+            }
+            code => NOT_OFFERED
+                .contains(&code)
+                .then_some(RetryAdvice::NotOffered),
+        })
     }
 
     /// Such as `sepa_debit`, `bacs_debit`, `us_bank_account` and the older `bank_account`.
@@ -179,36 +202,70 @@ impl RawError {
         if self.kind != "invalid_request_error" {
             return None;
         }
-        let code = self.code.as_deref().unwrap_or("invalid_request");
+        let message = self.message.as_deref().unwrap_or_default();
+        if let Some((_, code, retry)) = BY_MESSAGE.iter().find(|it| message.contains(it.0)) {
+            return Some(self.refusal(code, false, *retry));
+        }
+        let is_of_sum = matches!(self.param.as_deref(), Some("amount" | "currency"));
+        let code = match self.code.as_deref().unwrap_or("invalid_request") {
+            // This code tells the ledger that no bank was asked, and a corrected debt may work.
+            code if is_of_sum
+                && !FINAL_REJECTIONS.contains(&code)
+                && self.merchant_advice().is_none() =>
+            {
+                "amount_not_chargeable"
+            }
+            code => code,
+        };
         let redirects = &self.payment_intent["automatic_payment_methods"]["allow_redirects"];
         let retry = match self.param.as_deref() {
-            _ if self.concerns_account() => RetryAdvice::CorrectAccount,
             _ if self.decline_code.is_some() || !self.charge.is_null() => RetryAdvice::Stop,
             _ if code == "payment_intent_incompatible_payment_method" && redirects == "never" => {
                 RetryAdvice::ReplaceObject
             }
             Some("customer" | "mandate" | "payment_method" | "source") => RetryAdvice::CorrectPayer,
-            Some("amount" | "currency") => RetryAdvice::Stop,
+            _ if is_of_sum => RetryAdvice::Stop,
             _ if FINAL_REJECTIONS.contains(&code) || FINAL.contains(&code) => RetryAdvice::Stop,
             Some(_) | None => RetryAdvice::Unexplained,
         };
-        Some(self.refusal(code, false, retry))
+        Some(self.refusal(code, false, self.merchant_advice().unwrap_or(retry)))
     }
 
     fn refusal(&self, code: &str, by_bank: bool, retry: RetryAdvice) -> Refusal {
+        let bounded = |text: &String| text.chars().take(MESSAGE_CHARS_MAX).collect();
         Refusal {
-            code: decline_code(code),
             message: self.message.as_deref().and_then(bounded_detail),
             by_bank,
-            retry,
+            wait_min: self.network_wait().unwrap_or_default(),
+            error: Some(Box::new(ProviderError {
+                param: self.param.as_ref().map(bounded),
+                message: self.message.as_ref().map(bounded),
+                ..ProviderError::default()
+            })),
+            ..Refusal::new(code, retry)
         }
     }
 
+    /// How long the card's network fines another try. None: for ever.
+    fn network_wait(&self) -> Option<Duration> {
+        let brand = self.payment_method["card"]["brand"].as_str();
+        let advice = self
+            .network_advice_code
+            .as_ref()
+            .and_then(|it| it.parse::<u64>().ok());
+        let hours = match (brand.unwrap_or("mastercard"), advice) {
+            ("mastercard", Some(3 | 21)) | ("visa", Some(1)) => return None,
+            ("mastercard", Some(24)) => 1,
+            ("mastercard", Some(25)) => 24,
+            ("mastercard", Some(code @ 26..=30)) => (code - 25) * 48,
+            _ => 0,
+        };
+        Some(Duration::from_secs(hours * 3_600))
+    }
+
     fn advice(&self, decline_code: &str) -> RetryAdvice {
-        let network = self.network_advice_code.as_deref();
-        let stop = network.is_some_and(|advice| NETWORK_ADVICE_STOP.contains(&advice));
         match self.advice_code.as_deref() {
-            _ if stop => RetryAdvice::Stop,
+            _ if self.network_wait().is_none() => RetryAdvice::Stop,
             Some("do_not_try_again" | "confirm_card_data") => RetryAdvice::Stop,
             Some("try_again_later") => RetryAdvice::TryLater,
             // The code of a returned bank debit is the bank's reason, and its decline code is more
@@ -221,10 +278,11 @@ impl RawError {
     }
 
     /// One line for operators.
-    pub fn to_text(&self, status: u16) -> String {
+    pub fn to_text(&self, status: u16, request_id: Option<&str>) -> String {
+        let request = request_id.map_or(String::new(), |id| format!(", request {id}"));
         let code = self.code.as_deref().unwrap_or("no code");
         let message = self.message.as_deref().unwrap_or_default();
-        format!("{status} {} ({code}): {message}", self.kind)
+        format!("{status} {} ({code}{request}): {message}", self.kind)
     }
 }
 
@@ -241,65 +299,21 @@ fn advice_on(code: &str) -> RetryAdvice {
 mod tests {
     use super::*;
 
-    fn error(json: &str) -> RawError {
-        let envelope: RawEnvelope = serde_json::from_str(json).expect("an error");
-        envelope.error
-    }
-
     #[test]
-    fn each_code_has_the_right_advice() {
+    fn each_error_has_its_code_its_kind_and_its_advice() {
         assert!(FINAL.is_sorted());
-        for later in ["insufficient_funds", "processing_error", "brand_new_code"] {
-            assert_eq!(advice_on(later), RetryAdvice::TryLater, "{later}");
-        }
-        for stop in [
-            "stolen_card",
-            "authentication_not_handled",
-            "authentication_required",
-            "account_closed",
-        ] {
-            assert_eq!(advice_on(stop), RetryAdvice::Stop, "{stop}");
-        }
-    }
-
-    #[test]
-    fn the_advice_in_a_decline_overrides_its_code() {
-        for (advice, expected) in [
-            (r#""advice_code":"do_not_try_again""#, RetryAdvice::Stop),
-            (r#""advice_code":"confirm_card_data""#, RetryAdvice::Stop),
-            (r#""advice_code":"try_again_later""#, RetryAdvice::TryLater),
-            (r#""network_advice_code":"03""#, RetryAdvice::Stop),
-            (r#""network_advice_code":"02""#, RetryAdvice::TryLater),
-        ] {
-            let json = format!(
-                r#"{{"error":{{"type":"card_error","code":"card_declined","decline_code":"do_not_honor",{advice}}}}}"#
+        let lines = include_str!("declines.txt").lines();
+        for line in lines.filter(|line| !line.starts_with('#')) {
+            let (expected, json) = line.split_once(" | ").expect("two columns");
+            let error: RawError = serde_json::from_str(json).expect("an error");
+            let read = error.refused_request().or_else(|| error.declined());
+            let read = read.expect("a refusal");
+            let kind = refusal_kind(read.code.as_str(), true);
+            let (code, hours) = (read.code, read.wait_min.as_secs() / 3_600);
+            assert_eq!(
+                format!("{code} {kind:?} {:?} {hours}h", read.retry),
+                expected
             );
-            let refusal = error(&json).declined().expect("a decline");
-            assert_eq!(refusal.retry, expected, "{advice}");
         }
-    }
-
-    #[test]
-    fn a_rejected_request_keeps_its_message_and_shows_a_wrong_payer() {
-        let small = error(
-            r#"{"error":{"type":"invalid_request_error","code":"amount_too_small","param":"amount","message":"Amount must be at least $0.50 usd"}}"#,
-        );
-        let refusal = small.refused_request().expect("a refusal");
-        let message = refusal.message.map(|message| message.to_string());
-        assert_eq!(
-            (refusal.code.as_str(), message.as_deref(), refusal.retry),
-            (
-                "amount_too_small",
-                Some("Amount must be at least $0.50 usd"),
-                RetryAdvice::Stop
-            )
-        );
-        let payer = error(
-            r#"{"error":{"type":"invalid_request_error","code":"resource_missing","param":"customer","message":"No such customer: 'cus_x'"}}"#,
-        );
-        let refusal = payer.refused_request().expect("a refusal");
-        assert_eq!(refusal.retry, RetryAdvice::CorrectPayer);
-        let key = error(r#"{"error":{"type":"idempotency_error","message":"other parameters"}}"#);
-        assert_eq!(key.refused_request(), None);
     }
 }

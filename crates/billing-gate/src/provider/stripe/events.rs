@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::IdempotencyKey;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::api::{KEY_IN_METADATA, invoice_of, object_id};
+use super::api::object_id;
+use super::metadata::InvoiceKeys;
 use super::signature;
 use crate::id_list::as_one_id;
 use crate::webhooks::{
@@ -15,10 +15,8 @@ use crate::webhooks::{
     WebhookSender,
 };
 
-/// The events of both APIs, because other programs on the account may use either.
-pub(super) struct Events;
-
-impl WebhookFormat for Events {
+/// Reads the events of both APIs, because other programs on the account may use either.
+impl WebhookFormat for InvoiceKeys {
     fn sender(&self) -> WebhookSender {
         WebhookSender {
             name: "Stripe",
@@ -40,7 +38,7 @@ impl WebhookFormat for Events {
         let raw: RawEvent = serde_json::from_slice(body)
             .map_err(|error| format!("expected a snapshot event: {error}"))?;
         Ok(Event {
-            change: raw.change(),
+            change: raw.change(self),
             id: raw.id,
             kind: raw.kind,
             live: raw.livemode,
@@ -74,7 +72,7 @@ struct RawPayment {
 
 impl RawEvent {
     /// None: the event changes no invoice.
-    fn change(&self) -> Result<Option<PaymentChange>, String> {
+    fn change(&self, keys: &InvoiceKeys) -> Result<Option<PaymentChange>, String> {
         // A connected account can write any metadata, and we do not receive its money.
         if self.account.is_some() {
             return Ok(None);
@@ -102,7 +100,7 @@ impl RawEvent {
             }
             _ => return Ok(None),
         };
-        Ok(reported_payment(object)?.map(change))
+        Ok(reported_payment(object, keys)?.map(change))
     }
 }
 
@@ -113,16 +111,16 @@ fn returned(charge: &Value) -> Result<Option<PaymentChange>, String> {
 }
 
 /// None: the payment names no invoice.
-fn reported_payment(object: &Value) -> Result<Option<ReportedPayment>, String> {
+fn reported_payment(object: &Value, keys: &InvoiceKeys) -> Result<Option<ReportedPayment>, String> {
     let raw = RawPayment::deserialize(object).map_err(|error| error.to_string())?;
-    let Some(invoice) = as_one_id(&invoice_of(&raw.metadata).0) else {
+    let names = keys.names(&raw.metadata, None);
+    let Some(invoice) = as_one_id(&names.invoice) else {
         return Ok(None);
     };
-    let key = raw.metadata.get(KEY_IN_METADATA);
-    let key = key.and_then(|key| IdempotencyKey::parse(key).ok());
     Ok(Some(ReportedPayment {
         id: object_id(&raw.id)?,
-        key: key.filter(|key| key.invoice == invoice),
+        key: names.key,
+        second_invoice: names.second_invoice,
         invoice,
     }))
 }

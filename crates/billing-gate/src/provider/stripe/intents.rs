@@ -13,12 +13,12 @@ use serde::Deserialize;
 use super::amount::from_stripe;
 use super::api::{
     self, charged, default_method, form, interpret_found, interpret_payments, interpret_ping,
-    interpret_refusal, invoice_of, object_id, payments_path, post, search_path, stripe_amount,
-    with_key,
+    interpret_refusal, object_id, payments_path, post, stripe_amount, with_key,
 };
 use super::books;
+use super::charges::RawCharge;
 use super::declines::{RawEnvelope, RawError};
-use super::events::Events;
+use super::metadata::InvoiceKeys;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::payers::Payer;
 use crate::profile::Api;
@@ -31,9 +31,13 @@ use crate::provider::params::ChargeParams;
 use crate::secret::SecretKey;
 use crate::webhooks::WebhookFormat;
 
+/// The next action of a PaymentIntent that waits for a bank transfer.
+const TRANSFER: &str = "display_bank_transfer_instructions";
+
 /// The provider for `api = "payment_intents"`.
 pub struct PaymentIntents {
     pub api_version: String,
+    pub keys: InvoiceKeys,
 }
 
 #[derive(Deserialize)]
@@ -55,6 +59,8 @@ struct RawIntent {
     customer: Option<String>,
     #[serde(default)]
     next_action: serde_json::Value,
+    #[serde(default)]
+    latest_charge: serde_json::Value,
 }
 
 impl Provider for PaymentIntents {
@@ -86,16 +92,22 @@ impl Provider for PaymentIntents {
                 let path = format!("{}/cancel", intent(object));
                 form(path, "cancellation_reason=duplicate", HeaderMap::new())
             }
-            Safe(SafeCall::Retrieve(object)) => HttpRequest::get(intent(object)),
+            Safe(SafeCall::Retrieve(object)) => {
+                HttpRequest::get(intent(object) + "?expand[]=latest_charge")
+            }
             Safe(SafeCall::ListPayments(query)) => {
                 HttpRequest::get(payments_path("/v1/payment_intents", query))
             }
-            Safe(SafeCall::FindPayments(invoices, limit)) => HttpRequest::get(search_path(
-                "/v1/payment_intents",
-                "invoice_id",
-                invoices,
-                limit,
-            )),
+            Safe(SafeCall::FindPayments(invoices, limit)) => HttpRequest::get(
+                self.keys
+                    .search_path("/v1/payment_intents", invoices, limit),
+            ),
+            Safe(SafeCall::ListDirectCharges(query)) => {
+                HttpRequest::get(payments_path("/v1/charges", query))
+            }
+            Safe(SafeCall::FindDirectCharges(invoices, limit)) => {
+                HttpRequest::get(self.keys.search_path("/v1/charges", invoices, limit))
+            }
             Safe(SafeCall::ReadBooks(query)) => books::request(query)?,
             Safe(SafeCall::Read(query)) => api::read(query),
             Safe(SafeCall::DefaultMethod(customer)) => {
@@ -114,7 +126,7 @@ impl Provider for PaymentIntents {
     }
 
     fn webhooks(&self) -> Option<&dyn WebhookFormat> {
-        Some(&Events)
+        Some(&self.keys)
     }
 
     fn interpret(
@@ -127,15 +139,21 @@ impl Provider for PaymentIntents {
             Safe(SafeCall::Ping) => interpret_ping(response),
             Safe(SafeCall::Read(_)) => api::interpret_read(response),
 
-            Safe(SafeCall::ReadBooks(query)) => books::interpret(query, response),
+            Safe(SafeCall::ReadBooks(query)) => books::interpret(query, response, &self.keys),
             Safe(SafeCall::DefaultMethod(customer)) => {
                 default_method(response, customer, Api::PaymentIntents)
             }
             Safe(SafeCall::ListPayments(_)) => {
-                interpret_payments(response, |raw: &RawIntent| raw.payment())
+                interpret_payments(response, |raw: &RawIntent| raw.payment(&self.keys))
             }
             Safe(SafeCall::FindPayments(..)) => {
-                interpret_found(response, |raw: &RawIntent| raw.payment())
+                interpret_found(response, |raw: &RawIntent| raw.payment(&self.keys))
+            }
+            Safe(SafeCall::ListDirectCharges(_)) => {
+                interpret_payments(response, |raw: &RawCharge| raw.direct_payment(&self.keys))
+            }
+            Safe(SafeCall::FindDirectCharges(..)) => {
+                interpret_found(response, |raw: &RawCharge| raw.direct_payment(&self.keys))
             }
             Money(_) if key_has_other_parameters(response) => ProviderAnswer::OtherParameters,
             Money(MoneyCall::CreateObject | MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => {
@@ -189,41 +207,61 @@ fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
 }
 
 impl RawIntent {
-    /// Whether the customer's next step takes days: a voucher, a transfer or micro-deposits.
+    /// Whether the customer's next step takes days, and expires: a voucher or micro-deposits.
     fn awaits_bank(&self) -> bool {
         let action = self.next_action["type"].as_str().unwrap_or_default();
-        action.ends_with("_display_details")
-            || matches!(
-                action,
-                "display_bank_transfer_instructions" | "verify_with_microdeposits"
-            )
+        action.ends_with("_display_details") || action == "verify_with_microdeposits"
     }
 
-    fn payment(&self) -> Result<Payment, String> {
-        let (invoice, by_billingd) = invoice_of(&self.metadata);
+    fn awaits_transfer(&self) -> bool {
+        self.next_action["type"] == TRANSFER
+    }
+
+    /// Also true if Stripe does not say how much of the transfer is missing.
+    fn is_part_paid(&self) -> bool {
+        let remaining = self.next_action[TRANSFER]["amount_remaining"].as_u64();
+        remaining.is_none_or(|remaining| remaining < self.amount)
+    }
+
+    fn failed_charge(&self) -> Option<RawCharge> {
+        RawCharge::deserialize(&self.latest_charge)
+            .ok()
+            .filter(RawCharge::has_failed)
+    }
+
+    /// Any update of a PaymentIntent clears its error, but its charge keeps the reason.
+    fn decline(&self) -> Option<Refusal> {
+        match &self.last_payment_error {
+            Some(error) => error.declined(),
+            None => self
+                .failed_charge()?
+                .decline()
+                .or_else(|| Some(Refusal::without_reason())),
+        }
+    }
+
+    fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
+        let names = keys.names(&self.metadata, self.customer.as_deref());
         let state = match self.status.as_str() {
             // The gate only records payments that name an invoice, so the amount of others need not
             // be readable.
-            "succeeded" if invoice.is_empty() => PaymentState::Ended,
+            "succeeded" if names.invoice.is_empty() => PaymentState::Ended,
             "succeeded" => {
                 let currency = self.currency.to_uppercase();
                 PaymentState::Charged(charged(&self.id, self.amount_received, &currency)?)
             }
+            "requires_action" if self.awaits_transfer() => match self.is_part_paid() {
+                true => PaymentState::Processing,
+                false => PaymentState::AwaitsTransfer,
+            },
             "requires_action" if !self.awaits_bank() => PaymentState::AwaitsCustomer,
             "processing" | "requires_action" | "requires_capture" => PaymentState::Processing,
             "requires_payment_method" | "requires_confirmation" => PaymentState::Confirmable,
             "canceled" => PaymentState::Ended,
             other => return Err(format!("{} has the unknown status {other}", self.id)),
         };
-        Ok(Payment {
-            id: object_id(&self.id)?,
-            created: self.created,
-            invoice,
-            customer: self.metadata.get("customer_id").cloned(),
-            by_billingd,
-            amount_minor: from_stripe(self.amount, &self.currency.to_uppercase()).unwrap_or(0),
-            state,
-        })
+        let amount = from_stripe(self.amount, &self.currency.to_uppercase());
+        names.payment(&self.id, self.created, amount, state)
     }
 }
 
@@ -277,6 +315,11 @@ fn intent(
             let currency = raw.currency.to_uppercase();
             ProviderAnswer::Charged(charged(&raw.id, raw.amount_received, &currency)?)
         }
+        "requires_action" if raw.awaits_transfer() => ProviderAnswer::AwaitsTransfer {
+            object: id,
+            created: raw.created,
+            part_paid: raw.is_part_paid(),
+        },
         "requires_action" if !raw.awaits_bank() => ProviderAnswer::AwaitsCustomer {
             object: id,
             created: raw.created,
@@ -285,10 +328,13 @@ fn intent(
         "processing" | "requires_action" | "requires_capture" => ProviderAnswer::Processing(id),
         "requires_payment_method" | "requires_confirmation" => ProviderAnswer::Confirmable {
             object: id,
-            refused: raw.last_payment_error.as_ref().and_then(RawError::declined),
+            refused: raw.decline(),
             customer: raw.customer.clone(),
         },
-        "canceled" => ProviderAnswer::Cancelled(id),
+        "canceled" => match raw.failed_charge().and_then(|charge| charge.decline()) {
+            Some(refusal) => ProviderAnswer::CancelledAfterDecline(id, refusal),
+            None => ProviderAnswer::Cancelled(id),
+        },
         other => return Err(format!("{id} has the unknown status {other}")),
     })
 }
@@ -446,7 +492,7 @@ mod tests {
         );
         let read = |page: &str| {
             interpret_payments(&HttpResponse::with(200, page), |raw: &RawIntent| {
-                raw.payment()
+                raw.payment(&InvoiceKeys::default())
             })
         };
         let ProviderAnswer::Payments(listed) = read(&page) else {

@@ -8,9 +8,11 @@ mod charges;
 mod declines;
 mod details;
 mod events;
-
 mod intents;
 mod key;
+mod metadata;
+#[cfg(test)]
+mod recordings;
 mod signature;
 pub mod test_mode;
 
@@ -19,4 +21,5 @@ pub use api::hints;
 pub use charges::Charges;
 pub use details::{BadDetail, ChargeDetails};
 pub use intents::PaymentIntents;
+pub use metadata::{InvoiceKeys, MetadataKey};
 pub use signature::BadSecrets;

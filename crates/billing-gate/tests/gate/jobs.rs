@@ -1,0 +1,157 @@
+//! Payments of the jobs that billingd replaces: through either API, and with their own metadata.
+
+use std::time::Duration;
+
+use billing_core::{Command, InvoiceStatus::Paid, Owner, StateDebt, SubmitInvoice};
+use billing_gate::{Gate, LookSettings, Payer, Payers};
+use futures::future::join_all;
+use serde_json::json;
+
+use crate::earlier::BY_CARD;
+use crate::proxy::{Proxy, Script};
+use crate::world::{VISA, World, id, summary};
+
+/// `inv-1` is Ana's. The gate reads `order_id`, and knows Ana and Ben.
+async fn shop(search_lag_s: u64, rate: Option<f64>) -> (World, Gate) {
+    let world = World::with(|it| it.search_lag = Duration::from_secs(search_lag_s)).await;
+    world.submit("inv-1");
+    let mut payers = Vec::new();
+    for name in ["ana", "ben"] {
+        let form = format!("id=cus_{name}");
+        world.create("/_config/customers", &form).await;
+        let payer = Payer {
+            provider_customer: Some(format!("cus_{name}")),
+            payment_method: VISA.to_owned(),
+        };
+        payers.push((name.parse().expect("an id"), payer));
+    }
+    let (mut config, mut looks) = (world.config(VISA), LookSettings::default());
+    (config.payers, config.rate) = (Payers::Listed(payers.into_iter().collect()), rate);
+    looks.invoice_key = "order_id".parse().ok();
+    let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
+    (world, gate)
+}
+
+/// `fields`: the provider's customer, and the metadata as `key=value`.
+async fn pay(world: &World, api: &str, fields: &str) -> String {
+    let how = if api == "charges" {
+        "source=tok_visa"
+    } else {
+        BY_CARD
+    };
+    let mut form = format!("amount=1500&currency=eur&{how}");
+    for field in fields.split(' ') {
+        form += &match field.split_once('=') {
+            Some((key, value)) => format!("&metadata[{key}]={value}"),
+            None => format!("&customer={field}"),
+        };
+    }
+    world.create(&format!("/v1/{api}"), &form).await
+}
+
+#[tokio::test]
+async fn the_look_and_an_event_agree_on_which_payment_counts() {
+    for (fields, counts) in [
+        ("cus_ana invoice_id=inv-1", true),
+        ("cus_ana order_id=inv-1 customer_id=42", true),
+        ("cus_ben order_id=inv-1 customer_id=42", false),
+        ("order_id=inv-1", true),
+        (
+            "order_id=inv-1 customer_id=42 billingd_customer_id=ana",
+            true,
+        ),
+        ("cus_ana booking_id=inv-1", false),
+        ("cus_ana invoice_id=inv-1 order_id=inv-2", true),
+        ("cus_ana invoice_id=inv-2 order_id=inv-1", false),
+        ("cus_ana invoice_id=unknown order_id=inv-1", true),
+        ("invoice_id=unknown order_id=inv-1", true),
+    ] {
+        for api in ["payment_intents", "charges"] {
+            // Only a guest's payment needs the search.
+            let lag_s = if fields.starts_with("cus_ana") {
+                600
+            } else {
+                0
+            };
+            let (world, gate) = shop(lag_s, None).await;
+            let (payment, by_event) = (pay(&world, api, fields).await, world.restored());
+            by_event.submit("inv-2");
+            world.submit("inv-2");
+            gate.record_payment(&by_event.desk, &payment)
+                .await
+                .expect("read");
+            world.run(&gate, "inv-1").await;
+            let counted = [
+                by_event.status("inv-1") == Paid,
+                world.total("charges") == 1,
+            ];
+            assert_eq!(
+                (world.status("inv-1"), counted),
+                (Paid, [counts; 2]),
+                "{api} {fields}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn at_the_rate_limit_a_direct_charge_is_found_whether_it_is_new_or_old() {
+    for age_s in [0, 7_200] {
+        let (world, gate) = shop(600, Some(200.0)).await;
+        let invoices = Vec::from_iter((2..14).map(|number| format!("inv-{number}")));
+        for invoice in &invoices {
+            world.submit(invoice);
+            pay(&world, "charges", &format!("cus_ana order_id={invoice}")).await;
+        }
+        world.clock.advance(Duration::from_secs(age_s));
+        let outcomes = join_all(invoices.iter().map(|it| world.run(&gate, it))).await;
+        assert_eq!(
+            Vec::from_iter(outcomes.iter().map(summary)),
+            ["charged earlier: PAID"; 12]
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_former_payer_who_pays_after_the_change_spares_the_new_one() {
+    for (api, fields, search_lag_s) in [
+        ("payment_intents", "cus_ana invoice_id=inv-1", 600),
+        ("charges", "cus_ana invoice_id=inv-1", 600),
+        ("payment_intents", "invoice_id=inv-1 customer_id=ana", 0),
+    ] {
+        let (world, gate) = shop(search_lag_s, None).await;
+        let bill = world.view("inv-1").bill.expect("submitted");
+        let submit = SubmitInvoice {
+            invoice: id("inv-1"),
+            customer: "ben".parse().expect("an id"),
+            amount: bill.amount,
+            currency: bill.currency,
+            due_at: None,
+            priority: bill.priority,
+        };
+        let mut debt = StateDebt::new(submit, Owner::Operator);
+        debt.former_customer = Some(bill.customer);
+        world.desk.accept(Command::StateDebt(Box::new(debt)));
+        pay(&world, api, fields).await;
+        world.check(&gate, "inv-1", "charged earlier: PAID").await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
+    for (status, skip_search, outcome, refused) in [
+        (400, false, "charged: PAID", 2),
+        (403, false, "charged: PAID", 2),
+        (500, false, "not handled", 0),
+        (500, true, "charged: PAID", 0),
+    ] {
+        let (world, _) = shop(0, None).await;
+        let proxy = Proxy::start(&world, Script::Reject("/search", status, json!({}))).await;
+        let (mut config, mut looks) = (world.config(VISA), LookSettings::default());
+        proxy.configure(&mut config, "stripe", "cus_ana", VISA);
+        looks.skip_search = skip_search;
+        let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
+        world.check(&gate, "inv-1", outcome).await;
+        assert_eq!(gate.metrics().searches_refused.get(), refused);
+    }
+}

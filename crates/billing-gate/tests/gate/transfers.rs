@@ -1,0 +1,72 @@
+//! PaymentIntents that wait for a bank transfer. `inv-1` is for 1500.
+
+use std::time::Duration;
+
+use billing_core::{Command, InvoiceStatus, OpenCustomerAttempt};
+use billing_gate::Gate;
+
+use crate::earlier::invoiced;
+use crate::world::{World, id, summary};
+
+const TRANSFER: &str = "payment_method=pm_sandbox_bankTransfer";
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Returns the object of the form, or the outcome.
+async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {
+    let (invoice, terms) = (id("inv-1"), gate.customer_terms().into());
+    let open = OpenCustomerAttempt { invoice, terms };
+    world.desk.accept(Command::OpenCustomerAttempt(open));
+    let held = world.try_lease("inv-1").expect("free");
+    let form = gate.offer_to_customer(&world.desk, &held, &held.bill, Some(customer), "");
+    let form = form.await.inspect(|_| world.release(&held));
+    form.map_or_else(|outcome| summary(&outcome), |form| form.object.to_string())
+}
+
+async fn look_after(days: u32, world: &World, gate: &Gate) -> String {
+    world.clock.advance(days * DAY);
+    let held = world.lease("inv-1");
+    let attempt = held.known.as_ref().expect("an open attempt");
+    let ended = gate.end_customer_attempt(&world.desk, &held, &held.bill, attempt);
+    summary(&ended.await)
+}
+
+#[tokio::test]
+async fn a_transfer_has_a_week_from_its_choice_and_a_part_payment_has_no_end() {
+    for part_paid in [false, true] {
+        let (world, customer, gate) = invoiced(true).await;
+        world.clock.advance(20 * DAY);
+        let object = pay_now(&world, &gate, &customer).await;
+        let confirm = format!("/v1/payment_intents/{object}/confirm");
+        world.create(&confirm, TRANSFER).await;
+        assert_eq!(look_after(6, &world, &gate).await, "pending: WAITING");
+        let mut expected = [&object, "cancelled: PENDING"];
+        if part_paid {
+            let bank = format!("/_config/transfer/{object}");
+            world.create(&bank, "amount=500").await;
+            expected = ["pending: WAITING"; 2];
+        }
+        assert_eq!(pay_now(&world, &gate, &customer).await, expected[0]);
+        assert_eq!(look_after(2, &world, &gate).await, expected[1]);
+        if part_paid {
+            world.transfer("t-1", 100);
+            assert_eq!(look_after(1, &world, &gate).await, "pending: WAITING");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_shops_transfer_page_holds_the_charge_back_for_a_week() {
+    for (part_paid, status) in [(false, InvoiceStatus::Paid), (true, InvoiceStatus::Pending)] {
+        let (world, customer, gate) = invoiced(false).await;
+        let form = format!("confirm=true&{TRANSFER}");
+        let object = world.shop_payment(&customer, &form).await;
+        if part_paid {
+            let bank = format!("/_config/transfer/{object}");
+            world.create(&bank, "amount=500").await;
+        }
+        world.check(&gate, "inv-1", "not handled").await;
+        world.clock.advance(7 * DAY);
+        world.run(&gate, "inv-1").await;
+        assert_eq!(world.status("inv-1"), status);
+    }
+}
