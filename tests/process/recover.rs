@@ -143,6 +143,27 @@ async fn the_steps_of_earlier_manuals_are_as_safe() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_jobs_payment_is_found_by_its_own_key_and_the_providers_customer() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    // A test payment counts only in a ledger that has charged in test mode.
+    test.charge_again().await?;
+    let debt = |id| [invoice(id, "cus_ana", 500)];
+    test.cluster.submit(debt("known")).await?;
+    test.back_up().await?;
+    test.post("/_config/customers", "id=cus_ana").await?;
+    for ids in ["known&metadata[invoice_id]=in_9", "lost"] {
+        let payer = "customer=cus_ana&source=tok_visa&metadata[customer_id]=42";
+        let form = format!("amount=500&currency=eur&{payer}&metadata[order_id]={ids}");
+        test.post("/v1/charges", &form).await?;
+    }
+    test.restore().await?;
+    test.worker("--invoice-metadata-key order_id recover")?
+        .expect(0, &[])?;
+    test.cluster.submit(debt("lost")).await?;
+    test.expect_balances(&["known PAID", "lost PAID"]).await
+}
+
+#[tokio::test]
 async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["begun", "fails"]).await?;

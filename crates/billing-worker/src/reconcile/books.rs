@@ -5,7 +5,9 @@ use std::pin::pin;
 
 use billing_client::Client;
 use billing_core::{InvoiceId, ObjectId};
-use billing_gate::{Gate, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, listed_ids};
+use billing_gate::{
+    Gate, NamedCharge, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, listed_ids,
+};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -22,7 +24,7 @@ const LOOK_UPS_MAX: usize = 16;
 /// What the provider showed while the lists were read.
 pub struct Books {
     /// Each with the invoice to which it belongs. In order of that invoice, then of time.
-    charges: Vec<(Option<InvoiceId>, ProviderCharge)>,
+    charges: Vec<(Option<InvoiceId>, NamedCharge)>,
     /// In order of charge.
     returns: Vec<ProviderReturn>,
     /// In order of invoice.
@@ -59,15 +61,16 @@ impl Books {
 
         steps.begin("reading the provider's charges", None);
         let mut unnamed = BTreeSet::new();
-        gate.list_charges(from..until, |mut charge| {
+        gate.list_named_charges(from..until, |mut named| {
             steps.advance();
-            charge.invoice = recorded.invoice_of(&charge);
+            let charge = &mut named.charge;
+            charge.invoice = recorded.invoice_of(charge);
             let is_wanted = !scope.ignore_unnamed && period.contains(&charge.created);
             if charge.invoice.is_some() || is_wanted {
-                charges.push((charge.invoice.clone(), charge));
+                charges.push((charge.invoice.clone(), named));
             } else if charge.refunded_minor > 0 {
                 // Saves its look-up below.
-                unnamed.insert(charge.id);
+                unnamed.insert(named.charge.id);
             }
         })
         .await?;
@@ -148,13 +151,14 @@ impl Books {
         (client, gate): (&Client, &Gate),
         id: &ObjectId,
         recorded: &RecordedPayments,
-    ) -> anyhow::Result<Option<(ProviderCharge, Vec<ProviderReturn>)>> {
-        let Some(mut charge) = gate.find_charge(id.as_str()).await? else {
+    ) -> anyhow::Result<Option<(NamedCharge, Vec<ProviderReturn>)>> {
+        let Some(mut named) = gate.find_named_charge(id.as_str()).await? else {
             return Ok(None);
         };
-        charge.invoice = recorded.invoice_of(&charge);
+        let charge = &mut named.charge;
+        charge.invoice = recorded.invoice_of(charge);
         // An operator may have recorded it before the period. A refund leaves that invoice paid.
-        let mut returns = self.returns_of(&charge).into_iter();
+        let mut returns = self.returns_of(charge).into_iter();
         if returns.any(|returned| returned.is_final(ReturnKind::Dispute)) {
             for reference in [charge.reference().to_owned(), charge.id.to_string()] {
                 if charge.invoice.is_none() {
@@ -168,8 +172,8 @@ impl Books {
         if charge.invoice.is_none() {
             return Ok(None);
         }
-        let returns = gate.returns_of(&charge).await?;
-        Ok(Some((charge, returns)))
+        let returns = gate.returns_of(charge).await?;
+        Ok(Some((named, returns)))
     }
 
     /// With repeats.
@@ -179,7 +183,7 @@ impl Books {
     }
 
     /// The oldest first. None: the charges without an invoice.
-    pub fn charges_of(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = &ProviderCharge> {
+    pub fn charges_of(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = &NamedCharge> {
         let charges = equal_range(&self.charges, |(invoice, _)| invoice.as_ref().cmp(&id));
         charges.iter().map(|(_, charge)| charge)
     }
@@ -197,9 +201,10 @@ impl Books {
 /// The invoice to which a charge belongs. If it lists several, the gate chooses one of them.
 pub async fn invoice_of(
     (client, gate): (&Client, &Gate),
-    charge: &ProviderCharge,
+    charge: &mut NamedCharge,
     recorded: &RecordedPayments,
 ) -> anyhow::Result<Option<InvoiceId>> {
+    charge.choose_invoice(client).await?;
     let named = charge.invoice.as_ref().map_or("", InvoiceId::as_str);
     if listed_ids(named).is_empty() {
         return Ok(recorded.invoice_of(charge));

@@ -4,7 +4,7 @@
 use billing_client::v1::{self, EntryKind, InvoiceStatus};
 use billing_core::{Currency, IdempotencyKey, InvoiceId, Money};
 use billing_gate::{
-    ChargeState, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    ChargeState, OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
 use billing_source::Row;
 use jiff::Timestamp;
@@ -45,6 +45,8 @@ pub struct LedgerSide {
     pub has_source: bool,
     /// Entries or a hold wait for the first statement of the debt.
     pub awaits_debt: bool,
+    /// See `Gate::payer_ids`.
+    pub payer_ids: Vec<String>,
     pub stop_reason: v1::StopReason,
     pub next_step: Option<v1::NextStep>,
     /// `next_step` in words, with the details that only the whole invoice has.
@@ -70,6 +72,7 @@ impl From<v1::InvoiceBalance> for LedgerSide {
             None => read.provider_object,
         };
         LedgerSide {
+            payer_ids: Vec::new(),
             invoice,
             balance: read.balance,
             object,
@@ -203,6 +206,7 @@ impl LedgerSide {
 #[derive(Clone)]
 pub struct Charge {
     pub charge: ProviderCharge,
+    pub paid_by: PaidBy,
     pub returns: Vec<ProviderReturn>,
 }
 
@@ -233,12 +237,6 @@ impl Charge {
 
     pub fn money(&self, amount_minor: u64) -> Money {
         Money::new(amount_minor, self.charge.currency)
-    }
-
-    /// Whether its metadata names this customer, or none.
-    pub fn may_be_of(&self, customer: &str) -> bool {
-        let mut named = self.charge.customer.iter();
-        named.all(|named| named.as_str() == customer)
     }
 
     /// Whether its metadata has a key of this ledger for this invoice.

@@ -10,7 +10,7 @@ use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{Client, Failure, Rejection};
 use billing_core::{InvoiceId, rule};
 use billing_env::MonoTime;
-use billing_gate::{Gate, OpenObject, ProviderCharge, ReturnKind};
+use billing_gate::{Gate, NamedCharge, OpenObject, ReturnKind};
 use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -181,9 +181,10 @@ struct Comparison<'a> {
 
 impl Comparison<'_> {
     fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = Charge> {
-        self.books.charges_of(id).map(|charge| Charge {
-            charge: charge.clone(),
-            returns: self.books.returns_of(charge),
+        self.books.charges_of(id).map(|named| Charge {
+            charge: named.charge.clone(),
+            paid_by: named.paid_by.clone(),
+            returns: self.books.returns_of(named),
         })
     }
 
@@ -317,7 +318,7 @@ impl Comparison<'_> {
                 if !charges
                     .iter()
                     .any(|known| known.charge.has_reference(payment.as_str()))
-                    && let Some(charge) = self.gate.find_charge(payment.as_str()).await?
+                    && let Some(charge) = self.gate.find_named_charge(payment.as_str()).await?
                 {
                     charges.push(self.with_returns(charge).await?);
                 }
@@ -336,9 +337,15 @@ impl Comparison<'_> {
         bail!("invoice {id} keeps changing: try again")
     }
 
-    async fn with_returns(&self, charge: ProviderCharge) -> anyhow::Result<Charge> {
+    async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<Charge> {
+        named.choose_invoice(self.client).await?;
+        let (charge, paid_by) = (named.charge, named.paid_by);
         let returns = self.gate.returns_of(&charge).await?;
-        Ok(Charge { charge, returns })
+        Ok(Charge {
+            charge,
+            paid_by,
+            returns,
+        })
     }
 
     async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<LedgerSide> {
@@ -347,9 +354,13 @@ impl Comparison<'_> {
         }
         match self.client.get_balance(id.as_str(), false).await {
             Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(LedgerSide::default()),
-            read => Ok(read
-                .with_context(|| format!("cannot read invoice {id}"))?
-                .into()),
+            read => {
+                let read = read.with_context(|| format!("cannot read invoice {id}"))?;
+                let payer_ids = self.gate.payer_ids(&read);
+                let mut ledger = LedgerSide::from(read);
+                ledger.payer_ids = payer_ids;
+                Ok(ledger)
+            }
         }
     }
 
@@ -357,7 +368,7 @@ impl Comparison<'_> {
     async fn join(
         &self,
         id: &InvoiceId,
-        ledger: LedgerSide,
+        mut ledger: LedgerSide,
         mut charges: Vec<Charge>,
         objects: Vec<OpenObject>,
     ) -> anyhow::Result<Case> {
@@ -365,6 +376,19 @@ impl Comparison<'_> {
         let mut row = None;
         if let Some(source) = self.source.filter(|_| is_unknown && !charges.is_empty()) {
             row = source.rows(&[id.as_str()]).await?.pop();
+        }
+        // Only the row may have the provider's id of the customer.
+        let has_other_payer = charges
+            .iter()
+            .any(|it| !it.paid_by.is_among(&ledger.payer_ids));
+        if let Some(source) = self.source.filter(|_| ledger.has_source && has_other_payer)
+            && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
+            && row
+                .debt
+                .iter()
+                .all(|debt| ledger.payer_ids.contains(&debt.customer.to_string()))
+        {
+            ledger.payer_ids.extend(row.provider_customer);
         }
         // No worker submits an open row that the lost log has called paid.
         let is_lost = self.judge.lost_since.is_some()
@@ -402,10 +426,10 @@ impl Comparison<'_> {
                 Unmatched::Share
             } else if let Some(how) = self.paid_elsewhere(id, &ledger, reference) {
                 Unmatched::Elsewhere(how)
-            } else if let Some(charge) = self.gate.find_charge(reference).await? {
+            } else if let Some(mut charge) = self.gate.find_named_charge(reference).await? {
                 // The audit log names a split payment under each invoice that has a share.
                 let is_split_here = charge.invoice.is_none() && ledger.moved_from(reference) > 0;
-                match invoice_of((self.client, self.gate), &charge, self.recorded).await? {
+                match invoice_of((self.client, self.gate), &mut charge, self.recorded).await? {
                     Some(other) if other != *id && !is_split_here => Unmatched::OfInvoice(other),
                     Some(_) | None => {
                         charges.push(self.with_returns(charge).await?);

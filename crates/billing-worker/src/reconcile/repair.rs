@@ -7,7 +7,7 @@ use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
 use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId};
-use billing_gate::{Closed, EventError, Gate, ProviderCharge};
+use billing_gate::{Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
 use super::case::{Case, Charge};
@@ -76,7 +76,7 @@ impl Repairer<'_> {
             // Only a debt that is stated after our payment gets a gap in place of a rest to charge.
             let mut charges = self.case.charges.iter();
             let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
-            if was_charged || !self.submit_row(charge).await? {
+            if was_charged || !self.submit_row(known).await? {
                 self.record_before_debt(known).await?;
             }
         }
@@ -96,7 +96,7 @@ impl Repairer<'_> {
 
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of
     /// this customer is open.
-    async fn submit_row(&self, charge: &ProviderCharge) -> anyhow::Result<bool> {
+    async fn submit_row(&self, known: &Charge) -> anyhow::Result<bool> {
         let Some(source) = self.source else {
             return Ok(false);
         };
@@ -105,7 +105,13 @@ impl Repairer<'_> {
         let mut charges = self.case.charges.iter();
         let has_ours = charges.any(|it| it.charge.idempotency_key.is_some());
         rows.retain(|row| {
-            let is_payer = |debt: &Debt| charge.customer.iter().all(|it| *it == debt.customer);
+            let is_payer = |debt: &Debt| {
+                let listed = self.gate.id_at_provider(debt.customer.as_str());
+                let at_provider = row.provider_customer.clone().or(listed).unwrap_or_default();
+                known
+                    .paid_by
+                    .is_among(&[debt.customer.as_str(), &at_provider])
+            };
             row.debt.as_ref().is_ok_and(is_payer) && !(has_ours && row.state == RowState::Paid)
         });
         Ok(!rows::submit(self.client, source, rows).await?.is_empty())
@@ -116,7 +122,7 @@ impl Repairer<'_> {
         let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
         let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
         let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
-        let mut awaited = awaited(charge);
+        let mut awaited = awaited(known);
         if self.judge.is_ours(known) {
             entry.idempotency_key = charge.idempotency_key.as_deref().unwrap_or("").to_owned();
             // We charged 80, and an open row of 80 has no trace of that. A restored database may
@@ -170,7 +176,7 @@ impl Repairer<'_> {
             }
         } else {
             if self.case.ledger.bill().is_none() {
-                self.submit_row(&known.charge).await?;
+                self.submit_row(known).await?;
             }
             let mut hold = v1::HoldInvoiceRequest::default();
             let postpone = hold.postpone.get_or_insert_default();
@@ -180,7 +186,7 @@ impl Repairer<'_> {
                 "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix` records its outcome"
             );
             hold.set_stop_reason(v1::StopReason::PaymentRunning);
-            hold.awaited = Some(awaited(&known.charge));
+            hold.awaited = Some(awaited(known));
             client.hold_invoice(hold).await?;
         }
         lease.release().await?;
@@ -213,9 +219,15 @@ impl Repairer<'_> {
 }
 
 /// A debt of the customer whom the charge names, from any owner.
-fn awaited(charge: &ProviderCharge) -> v1::Awaited {
-    let customer = charge.customer.as_ref().map_or("", CustomerId::as_str);
-    v1::Awaited::new(v1::Owner::Unspecified, customer)
+fn awaited(known: &Charge) -> v1::Awaited {
+    let customer = known
+        .charge
+        .customer
+        .as_ref()
+        .map_or("", CustomerId::as_str);
+    let mut awaited = v1::Awaited::new(v1::Owner::Unspecified, customer);
+    awaited.provider_customer_id = known.paid_by.at_provider().unwrap_or_default().to_owned();
+    awaited
 }
 
 /// Whether the error may concern only this invoice, so that the others are still repaired.

@@ -77,11 +77,11 @@ impl Judge {
     /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
     fn pays(&self, case: &Case, known: &Charge) -> bool {
         let (charge, ledger) = (&known.charge, &case.ledger);
-        if known.is_pending() || ledger.has_struck(charge) || !charge.has_certain_unit() {
+        if known.is_pending() || ledger.has_struck(charge) {
             return false;
         }
         let fits_invoice = match ledger.bill() {
-            Some(bill) => known.may_be_of(&bill.customer_id),
+            Some(_) => known.paid_by.is_among(&ledger.payer_ids),
             None => self.pays_unstated_debt(case, known) && rule!(RestoreAdoptsUnknownInvoices),
         };
         let fits = fits_invoice && self.fits_mode(case, known);
@@ -112,7 +112,8 @@ impl Judge {
         // Our charge of 50 proves the invoice, so the customer's deposit of 30 belongs to it too.
         if let Some(ours) = case.charges.iter().find(|it| self.is_ours(it)) {
             let payer = ours.charge.customer.as_ref().map(CustomerId::as_str);
-            return self.is_ours(known) || payer.is_none_or(|payer| known.may_be_of(payer));
+            let ids = Vec::from_iter(payer.into_iter().chain(ours.paid_by.at_provider()));
+            return self.is_ours(known) || payer.is_none() || known.paid_by.is_among(&ids);
         }
         let may_be_stated = match &case.row {
             Some(row) => row.owed || row.state == RowState::Missing,

@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result};
 use billing_core::Currency;
-use billing_gate::{OpenObject, ProviderCharge, ProviderReturn, ReturnState};
+use billing_gate::{OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnState};
 
 use super::*;
 
@@ -38,6 +38,7 @@ fn fix_changes_only_what_the_provider_proves() -> Result<()> {
         PENDING owed=80             | a=30                => NotPaid: Fix, record a
         PENDING owed=80             | a=80 refund=80      => NotPaid: Fix, record a
         PENDING owed=80             | a=80 of_ben         => NotPaid: IdentifyPayment
+        PENDING owed=80             | a=80 by_job         => NotPaid: Fix, record a
         PENDING owed=80             | a=80 dollars        => OtherAmount 80: Fix, record a
         PENDING owed=80 test_key    | a=80                => NotPaid: IdentifyPayment
         PENDING owed=80 release=2   | a=80                => NotPaid: Fix, record a
@@ -116,6 +117,7 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
     (judge.ledger.ledger_id, judge.ledger.release) = ("shop".to_owned(), DEBTS);
     case.id = Some("inv".parse()?);
     let side = &mut case.ledger;
+    side.payer_ids.push("ana".to_owned());
     let (invoice, sums) = (&mut side.invoice, side.balance.get_or_insert_default());
     for (word, number) in words(text) {
         let last = invoice
@@ -178,17 +180,24 @@ fn read_provider(text: &str, case: &mut Case) -> Result<()> {
                 case.objects.push(OpenObject::new(id, "inv".parse()?, key));
             }
             ("ours", Some(last)) => last.charge.idempotency_key = Some("shop.1.inv".into()),
-            ("of_ben", Some(last)) => last.charge.customer = Some("ben".parse()?),
+            ("of_ben", Some(last)) => last.paid_by = PaidBy::new(Some("ben"), None),
+            ("by_job", Some(last)) => last.paid_by = PaidBy::new(Some("42"), Some("ana")),
             ("dollars", Some(last)) => last.charge.currency = Currency::new("USD")?,
             ("running", Some(last)) => last.charge.state = ChargeState::Pending,
             ("contested", Some(last)) => last.charge.state = ChargeState::DisputeOpen,
-            ("refund", Some(Charge { charge, returns })) => {
+            (
+                "refund",
+                Some(Charge {
+                    charge, returns, ..
+                }),
+            ) => {
                 let (id, of, sum) = ("re_1".parse()?, charge.id.clone(), number.into());
                 let (kind, state) = (ReturnKind::Refund, ReturnState::Final);
                 returns.push(ProviderReturn::new(id, of, kind, 0, sum, state));
                 charge.refunded_minor = sum;
             }
             _ => case.charges.push(Charge {
+                paid_by: PaidBy::default(),
                 charge: ProviderCharge {
                     id: word.parse()?,
                     object: None,
