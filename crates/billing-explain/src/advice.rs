@@ -140,7 +140,16 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
             decimal(minor, state.currency())
         )
     };
-    format!("refund {} of {payment} {how}", state.money(minor))
+    // After a deposit of 50, a job's first call asks for the other 30. The 20 are not too much.
+    let may_be_rest = state.owner == i32::from(v1::Owner::Api)
+        && state.revision == 1
+        && state.sum(|it| it.owed_minor) == state.amount_minor()
+        && state.receipts().all(|it| !it.own);
+    let check = match may_be_rest {
+        true => "if the application has stated only a rest, let it PUT the whole debt; otherwise ",
+        false => "",
+    };
+    format!("{check}refund {} of {payment} {how}", state.money(minor))
 }
 
 fn split(from: &str, payment: &str, to: &str) -> String {
