@@ -6,10 +6,16 @@ use std::time::Duration;
 
 use billing_client::{Client, LeaseGuard, v1};
 use billing_core::{Bill, InvoiceId};
-use billing_gate::{Attempt, Gate, Outcome, PayerChoice, bill_of, is_customer_attempt, urgently};
+use billing_gate::{
+    Attempt, Gate, Outcome, PayerChoice, RefusalKind, bill_of, is_customer_attempt, refusal_kind,
+    urgently,
+};
 
 use crate::check::ChargeCheck;
 use crate::without_payer::InvoicesWithoutPayer;
+
+/// Stripe knows no such customer or payment method, or the customer has removed the method.
+const WRONG_PAYER_CODES: [&str; 2] = ["resource_missing", "payment_method_detached"];
 
 /// What every charge of a worker needs. Cheap to clone.
 #[derive(Clone)]
@@ -105,8 +111,7 @@ impl Charger {
     fn note_payer(&self, bill: Bill, outcome: &Outcome) {
         match outcome {
             Outcome::Postponed { .. } => self.without_payer.add(bill.invoice, bill.customer),
-            // Stripe knows no such customer or payment method.
-            Outcome::Declined { code, .. } if code.as_str() == "resource_missing" => {
+            Outcome::Declined { code, .. } if WRONG_PAYER_CODES.contains(&code.as_str()) => {
                 self.without_payer.add(bill.invoice, bill.customer);
             }
             _ => self.without_payer.remove(&bill.invoice),
@@ -140,7 +145,10 @@ fn log_outcome(invoice: &InvoiceId, outcome: &Outcome, took: Duration) {
             status,
         } => {
             let reason = reason.as_ref().map_or("", |reason| reason.as_str());
-            tracing::info!(%invoice, %code, reason, %status, "declined");
+            match refusal_kind(code.as_str(), true) {
+                RefusalKind::Bank => tracing::info!(%invoice, %code, reason, %status, "declined"),
+                _ => tracing::info!(%invoice, %code, reason, %status, "rejected by the provider"),
+            }
         }
         Outcome::Postponed { why } => tracing::warn!(%invoice, %why, "cannot be charged yet"),
         Outcome::NotHandled { why, .. } => {

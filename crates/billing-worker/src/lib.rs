@@ -9,6 +9,7 @@
 //!
 //! Only `program` builds a runtime, handles signals, installs a logger, uses the terminal or exits.
 
+mod account;
 mod admission;
 #[cfg(feature = "full")]
 pub mod api;

@@ -3,6 +3,7 @@
 //! charge.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,7 +33,7 @@ const IDLE_MAX: Duration = Duration::from_secs(1);
 const IDLE_MIN: Duration = Duration::from_millis(50);
 /// The pause after a failed request to the cluster or the provider.
 const FAILED_PAUSE: Duration = Duration::from_millis(500);
-/// The pause while the cluster refuses all charges.
+/// The pause while the cluster or the provider refuses all charges.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// How long the worker keeps the lease on an invoice that it may not charge. If it released the
 /// lease at once, its next claim would return the same invoice before all that are due later.
@@ -190,9 +191,11 @@ impl Run {
         if let Some(ending) = refused {
             return Ok(ending);
         }
+        self.tally.account.clear();
+        let clock = &*self.client.env().clock;
         let mut work = Work {
             attempted: self.attempted.load(Ordering::Relaxed),
-            attempted_at: self.client.env().clock.monotonic(),
+            attempted_at: clock.monotonic(),
             wait_logged_after: None,
             seemed_unfinished: false,
             charges: JoinSet::new(),
@@ -224,6 +227,7 @@ impl Run {
                 biased;
                 end = self.work_under(&session, &mut work, &mut stop) => end,
                 never = self.closer.run() => match never {},
+                never = self.tally.account.watch(&self.gate, clock) => match never {},
             };
             // Dropping a guard releases its lease. Charges that have begun continue.
             work.claimed.clear();
@@ -253,6 +257,11 @@ impl Run {
             let why = match self.gate.check_provider().await {
                 Ok(()) => return None,
                 Err(ProviderProblem::NotReached(why)) => why,
+                Err(ProviderProblem::KeyRefused(why)) if !self.options.until_empty => {
+                    self.tally.account.note_error(&why);
+                    clock.sleep(REFUSED_PAUSE).await;
+                    continue;
+                }
                 Err(problem) => return Some(Ending::Refused(problem.to_string())),
             };
             if self.options.until_empty && clock.monotonic().since(since) >= self.options.patience {
@@ -395,7 +404,10 @@ impl Run {
 
     /// How many charges may run at the moment.
     fn concurrency(&self) -> usize {
-        self.options.concurrency.min(self.gate.concurrency_wanted())
+        match self.tally.account.is_refused() {
+            true => 1,
+            false => self.options.concurrency.min(self.gate.concurrency_wanted()),
+        }
     }
 
     /// How many more charges may begin under the limit.
@@ -559,7 +571,7 @@ impl Run {
             Outcome::NotHandled {
                 why,
                 key_refused: true,
-            } => NextStep::End(Ending::Refused(why)),
+            } => self.after_refusal(&why),
             Outcome::Refused(
                 rejection @ (Rejection::ChargesNotAllowed | Rejection::ProviderPaused { .. }),
             ) => self.after_refusal(&rejection),
@@ -576,11 +588,11 @@ impl Run {
         }
     }
 
-    /// The cluster refuses all charges until an operator acts.
-    fn after_refusal(&self, rejection: &Rejection) -> NextStep {
-        tracing::warn!(%rejection, "the cluster refuses all charges");
+    /// The cluster or the provider refuses all charges until an operator acts.
+    fn after_refusal(&self, why: &impl Display) -> NextStep {
+        tracing::warn!(%why, "all charges are refused");
         match self.options.until_empty {
-            true => NextStep::End(Ending::Refused(rejection.to_string())),
+            true => NextStep::End(Ending::Refused(why.to_string())),
             false => NextStep::Pause(REFUSED_PAUSE),
         }
     }

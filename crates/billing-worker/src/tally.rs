@@ -5,11 +5,14 @@ use std::fmt;
 use billing_gate::Outcome;
 use parking_lot::Mutex;
 
+use crate::account::AccountHealth;
+
 /// The counters of a run that is in progress.
 #[derive(Debug, Default)]
 pub struct Tally {
     totals: Mutex<Totals>,
     phase: Mutex<RunPhase>,
+    pub(crate) account: AccountHealth,
 }
 
 /// What a run is doing.
@@ -50,6 +53,13 @@ pub struct Totals {
 
 impl Tally {
     pub fn count(&self, outcome: &Outcome) {
+        match outcome {
+            Outcome::NotHandled { why, key_refused } if *key_refused => {
+                self.account.note_error(why)
+            }
+            Outcome::Charged { earlier: false, .. } => self.account.clear(),
+            _ => {}
+        }
         let mut totals = self.totals.lock();
         let counter = match outcome {
             Outcome::Charged { earlier, .. } => {
