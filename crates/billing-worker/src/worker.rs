@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
 use billing_env::{Env, Listener};
-use billing_gate::{EventRecorder, Gate, GateConfig, Payers, WebhookSecrets};
+use billing_gate::{EventRecorder, Gate, GateConfig, LookSettings, Payers, WebhookSecrets};
 use tokio::task::JoinSet;
 
 use crate::api::{Api, CallQueue};
@@ -25,6 +25,8 @@ pub struct Config {
     /// How to reach the cluster. The worker sets the builder's [`Env`].
     pub cluster: ClientBuilder,
     pub gate: GateConfig,
+    /// How the gate finds payments that were made outside this ledger.
+    pub looks: LookSettings,
     pub run: RunOptions,
     /// The file from which `gate.payers` was read. The worker reads it again when it changes.
     pub payers_file: Option<PayersFile>,
@@ -40,6 +42,7 @@ impl Config {
         Config {
             cluster,
             gate,
+            looks: LookSettings::default(),
             run,
             payers_file: None,
             source: None,
@@ -109,7 +112,7 @@ pub struct Worker {
 impl Worker {
     pub fn new(config: Config, env: Env) -> Result<Worker> {
         let has_payers = !matches!(config.gate.payers, Payers::Everyone(_));
-        let gate = Arc::new(Gate::new(env.clone(), config.gate)?);
+        let gate = Arc::new(Gate::with_looks(env.clone(), config.gate, config.looks)?);
         let client = config.cluster.env(env).build()?;
         ensure!(
             config.run.concurrency > 0,

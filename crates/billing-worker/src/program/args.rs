@@ -4,13 +4,16 @@
 //! A flag with a variable is also a key of the `--config` file. A flag that confirms a risk or ends
 //! one run must have no variable, so that only the command line can give it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use billing_client::{Client, ClientBuilder};
 use billing_env::loopback_or_insecure;
-use billing_gate::{Api, Endpoint, GateConfig, Payer, Payers, Profile, SHIPPED, SecretKey};
+use billing_gate::{
+    Api, Endpoint, GateConfig, LookSettings, MetadataKey, Payer, Payers, Profile, SHIPPED,
+    SecretKey,
+};
 use billing_sheets::{Encoding, Mapping, Options};
 use billing_tls::{ClientFlags, ClientVariables};
 
@@ -126,6 +129,23 @@ pub struct Args {
     /// through another ledger on the same account.
     #[arg(long, help_heading = "Provider")]
     skip_earlier_payments: bool,
+    /// Do not use Stripe's search before a charge. The worker then misses a payment of the invoice
+    /// by a guest or by another customer.
+    #[arg(long, help_heading = "Provider")]
+    skip_search: bool,
+    /// Do not look for payments through Stripe's older Charges API before a charge. Safe if no
+    /// program of yours has called POST /v1/charges in the last year.
+    #[arg(long, help_heading = "Provider")]
+    skip_charges_api: bool,
+    /// One more key of Stripe's metadata that names the invoice, such as order_id. invoice_id is
+    /// read first. Give all workers, reconcile and recover the same key.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_INVOICE_METADATA_KEY",
+        value_name = "KEY",
+        help_heading = "Provider"
+    )]
+    invoice_metadata_key: Option<MetadataKey>,
     /// File with the provider's secret key [default: the variable BILLING_PROVIDER_KEY].
     #[arg(
         long,
@@ -253,15 +273,9 @@ impl Args {
     pub fn config(&self) -> anyhow::Result<Config> {
         let source = self.source.options()?;
         let of_source = source.as_ref().and_then(|source| source.config.payers());
-        let (payers, payers_file) = match self.payers.as_deref().or(of_source) {
-            Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => (Payers::AtProvider, None),
-            Some(path) => {
-                let file = PayersFile::new(path, self.payers_sheet.options());
-                (file.read()?, Some(file))
-            }
-            None => (self.same_payer_for_all(), None),
-        };
+        let (payers, payers_file) = self.payers(of_source)?;
         Ok(Config {
+            looks: self.looks(),
             gate: self.gate(payers)?,
             cluster: self.cluster()?,
             run: self.run_options(),
@@ -270,6 +284,36 @@ impl Args {
             webhooks: self.webhooks.options(self.insecure)?,
             api: self.api.is_on(),
         })
+    }
+
+    fn payers(&self, of_source: Option<&Path>) -> anyhow::Result<(Payers, Option<PayersFile>)> {
+        Ok(match self.payers.as_deref().or(of_source) {
+            Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => (Payers::AtProvider, None),
+            Some(path) => {
+                let file = PayersFile::new(path, self.payers_sheet.options());
+                (file.read()?, Some(file))
+            }
+            None => (self.same_payer_for_all(), None),
+        })
+    }
+
+    pub fn looks(&self) -> LookSettings {
+        let mut looks = LookSettings::default();
+        looks.invoice_key.clone_from(&self.invoice_metadata_key);
+        looks.skip_search = self.skip_search;
+        looks.skip_charges_api = self.skip_charges_api;
+        looks
+    }
+
+    /// For a command that matches payments with invoices. The payers have Stripe's customer ids.
+    pub fn comparing_gate(&self, payers_of_source: Option<&Path>) -> anyhow::Result<GateConfig> {
+        match self.payers(payers_of_source) {
+            Ok((payers, _)) => self.gate(payers),
+            Err(error) => {
+                tracing::warn!("going on without the payers: {error:#}");
+                self.reading_gate()
+            }
+        }
     }
 
     /// For a command that charges no customer, and so needs no payers.

@@ -46,6 +46,7 @@ const SHARED_FLAGS: &[&str] = &[
     "provider_key_file",
     "account",
     "profiles",
+    "invoice_metadata_key",
 ];
 
 #[derive(Debug, clap::Parser)]

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use billing_client::Client;
 use billing_env::Env;
 use billing_gate::Gate;
+use billing_source::Config;
 use serde::Serialize;
 
 use super::args::Args;
@@ -25,9 +26,10 @@ pub struct Comparison {
 
 impl Comparison {
     /// Connects to nothing yet.
-    pub fn new(worker: &Args) -> Result<Comparison> {
+    pub fn new(worker: &Args, source: Option<&Config>) -> Result<Comparison> {
         let env = Env::real();
-        let gate = Gate::new(env.clone(), worker.reading_gate()?)?;
+        let gate = worker.comparing_gate(source.and_then(Config::payers))?;
+        let gate = Gate::with_looks(env.clone(), gate, worker.looks())?;
         gate.check_lists_charges()?;
         Ok(Comparison {
             client: worker.cluster()?.env(env).build()?,

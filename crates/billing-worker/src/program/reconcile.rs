@@ -73,14 +73,15 @@ impl ReconcileArgs {
         let now =
             now(&Env::real())?.to_zoned(self.time_zone.clone().unwrap_or_else(TimeZone::system));
         let period = Period::parse(&self.since, self.until.as_deref(), &now)?;
-        let comparison = Comparison::new(worker)?;
+        let source = self.source.as_deref().map(Config::read).transpose()?;
+        let comparison = Comparison::new(worker, source.as_ref())?;
         eprintln!(
             "reading dates in time zone {}",
             billing_sheets::zone_name(&now)
         );
         let options = Options {
             period,
-            source: self.source.as_deref().map(Config::read).transpose()?,
+            source,
             statement: self.statement()?,
             compare: self.compare,
         };

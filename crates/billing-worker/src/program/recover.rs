@@ -44,11 +44,11 @@ pub struct RecoverArgs {
 impl RecoverArgs {
     /// Returns the exit code. `worker` names the cluster and the provider.
     pub fn run(self, worker: &Args) -> Result<u8> {
-        let comparison = Comparison::new(worker)?;
         let source = match &self.source {
             Some(file) => Some(Config::read(file)?),
             None => worker.source.options()?.map(|source| source.config),
         };
+        let comparison = Comparison::new(worker, source.as_ref())?;
         let options = Options {
             source,
             allow_charges: self.allow_charges,
