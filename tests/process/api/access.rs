@@ -1,5 +1,6 @@
 //! Who may call, and the limits.
 
+use billing_testkit::harness::{Signal, invoices};
 use tokio::task::JoinSet;
 
 use super::*;
@@ -14,6 +15,7 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
         ("Sec-Fetch-Site", "cross-site"),
         ("Host", "shop.example:7300"),
         ("Authorization", "Bearer sk_live_1"),
+        ("Authorization", "Basic c2tfbGl2ZV8xOg=="),
     ] {
         let request = charge_request("inv-1", json!({})).header(name, value);
         test.send(request).await?.is(403, json!({}));
@@ -98,29 +100,59 @@ async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result
 }
 
 #[tokio::test]
-async fn a_call_beyond_the_limit_is_refused_at_once() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
-    let address = &test.addresses[0];
-    let options = billing_client::AcquireOptions::default().ttl(TIMEOUT);
-    let _lease = test
-        .cluster
-        .client
-        .acquire("inv-1", "a slow worker", options)
-        .await?;
-    let mut waiting = JoinSet::new();
-    wait_until("a call is refused", TIMEOUT, async || {
-        for _ in 0..32 {
-            let (request, address) = (charge_request("inv-1", json!({})), address.clone());
-            waiting.spawn(async move { request.send(&address).await });
-        }
-        let read = Request::new("GET /v1/invoices/inv-2").send(address).await?;
-        Ok(read.body.contains("too many calls"))
-    })
-    .await?;
-    assert!(waiting.len() >= 256);
-    Request::new("GET /livez")
-        .send(address)
+async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let metrics = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    test.add_worker(&["--http-listen", &metrics]).await?;
+    let declined = test.charge("inv-1", json!({"payment_method": POOR}));
+    declined.await?.is(402, json!({}));
+    test.provider.process().signal(Signal::STOP)?;
+    let (address, mut waiting) = (&test.addresses[0], JoinSet::new());
+    for nth in 0..=256 {
+        let (request, address) = (
+            charge_request(&format!("m{nth}"), json!({})),
+            address.clone(),
+        );
+        waiting.spawn(async move { request.send(&address).await });
+    }
+    let refused = waiting.join_next().await.context("no call")???;
+    assert!(refused.body.contains("too many calls"), "{refused}");
+    let scrape = Request::new("GET /metrics").send(&metrics).await?.body;
+    for line in [
+        r#"billingd_api_calls_waiting{kind="provider"} 256"#,
+        r#"billingd_api_calls_total{route="charge",result="unavailable"} 1"#,
+        r#"billingd_api_call_duration_seconds_count{route="charge"} 2"#,
+    ] {
+        assert!(scrape.contains(line), "{scrape}");
+    }
+    for (line, status) in [
+        ("GET /v1/invoices/inv-1", 200),
+        ("GET /v1/events", 200),
+        ("POST /v1/invoices/inv-1/cancel", 202),
+    ] {
+        Request::new(line)
+            .send(address)
+            .await?
+            .is(status, json!({}));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_worker_whose_key_is_refused_is_not_ready_until_a_charge_succeeds() -> Result<()> {
+    let mut test = TestBed::start(&[]).await?;
+    let (address, ready) = (&test.addresses[0], Request::new("GET /readyz"));
+    let refuse = |form| test.provider.call("POST /_config/faults", form);
+    refuse("refuse_all=401").await?;
+    test.cluster.submit(invoices(1)).await?;
+    let is_paused = async || Ok(ready.send(address).await?.body.contains("refuses the key"));
+    wait_until("the worker pauses", TIMEOUT, is_paused).await?;
+    let call = charge_request("own", json!({"payment_method": "pm_card_visa"}));
+    call.send(address)
         .await?
-        .ok()
-        .map(drop)
+        .is(503, json!({"code": "unavailable"}));
+    refuse("refuse_all=0").await?;
+    test.send(call).await?.ok()?;
+    ready.send(address).await?.ok()?;
+    test.workers[0].check_running()
 }

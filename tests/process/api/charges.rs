@@ -46,6 +46,7 @@ async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
         400,
         json!({"code": "payment_rejected", "decline_code": "email_invalid"}),
     );
+    assert!(rejected.body.contains("receipt_email") && rejected.body.contains("req_"));
     let mut first = details.clone();
     first["payment_method"] = POOR.into();
     test.charge("inv-1", first).await?.is(402, json!({}));

@@ -104,5 +104,22 @@ async fn a_customer_whom_stripe_does_not_know_leaves_nothing_behind() -> Result<
     stated.is(400, refused);
     let read = test.call("GET /v1/invoices/inv-1", "").await?;
     read.is(404, json!({}));
+    let customer = test.provider.call("POST /v1/customers", "").await?;
+    let right = json!({"customer": customer["id"], "payment_method": "pm_card_visa"});
+    let paid = test.charge("inv-1", right).await?;
+    paid.is(200, json!({"replayed": false}));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_operator_retries_with_the_default_method() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let poor = json!({"payment_method": POOR});
+    test.charge("inv-1", poor).await?.is(402, json!({}));
+    let endpoints = test.cluster.endpoint(1);
+    let retry = format!("billingctl --endpoints {endpoints} invoice retry inv-1 --default-method");
+    run_in(&test.folder, &retry)?.expect(0, &["the customer's present default"])?;
+    test.wait_for_status("inv-1", "paid").await?;
+    assert_eq!(test.books("inv-1").await?, (vec![4900], 1));
     Ok(())
 }

@@ -5,19 +5,95 @@ use super::*;
 const CREATE: &str = "POST /v1/payment_intents";
 const CHARGE: &str = "amount=4900&currency=eur&customer=cus_42&confirm=true&off_session=true&metadata[invoice_id]=inv-1";
 
+#[track_caller]
+fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
+    let message = refusal.is(status, json!({}))["error"]["message"].to_string();
+    assert!(words.iter().all(|it| message.contains(it)), "{message}");
+}
+
+#[tokio::test]
+async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let jobs: serde_json::Map<String, Value> = toml::from_str(include_str!("jobs.toml"))?;
+    for (id, job) in jobs {
+        let flags = job["key"].as_str().map(|it| ["--invoice-metadata-key", it]);
+        test.add_worker(flags.as_slice().as_flattened()).await?;
+        let own = job["form"].as_str().context("no form")?.replace("ID", &id);
+        let form = format!(
+            "amount=4900&currency=eur&customer=cus_42&payment_method=pm_card_visa&confirm=true&{own}"
+        );
+        let request = Request::new(job["line"].as_str().unwrap_or(CREATE)).form(&form);
+        let first = test.send(request.clone()).await?;
+        if let Some(words) = job["refused"].as_array() {
+            let words = Vec::from_iter(words.iter().filter_map(Value::as_str));
+            assert_names(&first, 400, &words);
+        } else {
+            let paid = first.is(200, job.get("shows").cloned().unwrap_or(json!({})));
+            test.send(request).await?.is(200, paid);
+            assert_eq!(test.books(&id).await?, (vec![4900], 0), "{id}");
+        }
+    }
+    assert_eq!(test.provider.charged().await?, 7);
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    // The job for inv-1 calls before the whole debt of 59 is stated.
+    for (id, revision) in [("inv-1", 1), ("inv-2", 0)] {
+        let ask = async |amount| {
+            let form = CHARGE.replace("inv-1", id).replace("4900", amount);
+            test.send(Request::new(CREATE).form(&form)).await
+        };
+        let deposit = test.pay_in_shop(id, "pm_card_visa").await?;
+        let deposit = deposit["id"].as_str().context("no id")?;
+        if revision == 1 {
+            assert_names(&ask("4900").await?, 400, &["3900 are due", deposit]);
+        }
+        let debt = json!({"amount_minor": 5900, "currency": "EUR", "customer": "cus_42", "replaces_revision": revision});
+        let put = Request::new(&format!("PUT /v1/invoices/{id}")).json(&debt);
+        test.send(put).await?.ok()?;
+        let paid = ask("4900").await?.is(200, json!({"amount": 4900}));
+        ask("4900").await?.is(200, paid);
+        assert_names(&ask("5900").await?, 400, &["paid another way", deposit]);
+        assert_eq!(test.books(id).await?, (vec![1000, 4900], 0));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let mut debit = json!({"payment_method": "pm_sandbox_acssDebit", "currency": "CAD"});
+    test.charge("inv-2", debit.clone())
+        .await?
+        .is(400, json!({}));
+    debit["mandate"] = "mandate_1".into();
+    test.charge("inv-2", debit).await?.is(202, json!({}));
+    let form =
+        CHARGE.replace("eur", "cad") + "&payment_method=pm_sandbox_acssDebit&mandate=mandate_1";
+    test.send(Request::new(CREATE).form(&form)).await?.ok()?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let create = async |form: String| test.send(Request::new(CREATE).form(&form)).await;
-    let declined = create(format!(
-        "{CHARGE}&payment_method={POOR}&metadata[plan]=gold"
-    ))
-    .await?;
+    let poor = format!("{CHARGE}&payment_method={POOR}&metadata[plan]=gold");
+    let declined = create(poor.clone()).await?;
+    assert_eq!(declined.header("idempotent-replayed"), None);
     assert_eq!(declined.header("stripe-should-retry"), Some("false"));
     let intent = json!({"status": "requires_payment_method", "client_secret": null});
     let error = json!({"type": "card_error", "decline_code": "insufficient_funds", "payment_intent": intent});
     declined.is(402, json!({"error": error}));
     test.wait_for_status("inv-1", "failed").await?;
+    let repeated = create(poor).await?;
+    assert_eq!(repeated.header("idempotent-replayed"), Some("true"));
+    assert_names(&repeated, 402, &["the bank is asked again from 2"]);
+    let secure = create(format!("{CHARGE}&payment_method={SECURE}")).await?;
+    assert_names(&secure, 402, &["/pay-now"]);
 
     let form = format!("{CHARGE}&payment_method=pm_card_visa&expand[0]=latest_charge");
     let paid = json!({"status": "succeeded", "metadata": {"plan": "gold"}, "latest_charge": {"paid": true}});
@@ -27,7 +103,7 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     again.is(200, json!({"id": id}));
     let other = create(CHARGE.replace("4900", "4901")).await?;
     other.is(400, json!({"error": {"type": "idempotency_error"}}));
-    assert_eq!(test.books("inv-1").await?, (vec![4900], 1));
+    assert_eq!(test.books("inv-1").await?, (vec![4900], 2));
 
     // Stripe counts the Icelandic krona in hundredths, and ISO 4217 does not.
     let krona = CHARGE
@@ -44,23 +120,9 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
 #[tokio::test]
 async fn what_billingd_cannot_promise_is_refused_by_name() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    for (form, param) in [
-        (format!("{CHARGE}&capture_method=manual"), "capture_method"),
-        (format!("{CHARGE}&amount=1"), "amount"),
-        (
-            format!("{CHARGE}&metadata[customer_id]=7"),
-            "metadata[customer_id]",
-        ),
-        (CHARGE.replace("confirm=true", "confirm=false"), "confirm"),
-        (
-            CHARGE.replace("invoice_id", "order"),
-            "metadata[invoice_id]",
-        ),
-    ] {
-        test.send(Request::new(CREATE).form(&form))
-            .await?
-            .is(400, json!({"error": {"param": param}}));
-    }
+    let unconfirmed = Request::new(CREATE).form(&CHARGE.replace("confirm=true", "confirm=false"));
+    let refused = test.send(unconfirmed).await?;
+    refused.is(400, json!({"error": {"param": "confirm"}}));
     let cancel = Request::new("POST /v1/invoices/in_1/cancel");
     for (request, named) in [
         (
@@ -77,9 +139,7 @@ async fn what_billingd_cannot_promise_is_refused_by_name() -> Result<()> {
             "/v1/invoices/in_1",
         ),
     ] {
-        let refused = test.send(request.form(CHARGE)).await?;
-        let message = refused.is(400, json!({}))["error"]["message"].to_string();
-        assert!(message.contains(named), "{message}");
+        assert_names(&test.send(request.form(CHARGE)).await?, 400, &[named]);
     }
     assert_eq!(test.provider.charged().await?, 0);
     test.call("GET /v1/customers/cus_42", "")

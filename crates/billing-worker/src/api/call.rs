@@ -9,12 +9,14 @@ use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
 use billing_core::{CustomerId, InvoiceId, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
-use billing_gate::{NoDefaultMethod, Outcome};
+use billing_gate::{NoDefaultMethod, Outcome, ProviderError};
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::error::{ApiError, Reason};
 use super::next_step::{check_mode, status, submitted};
+use super::turns::ChargeTurns;
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::StopSignal;
@@ -23,6 +25,33 @@ use crate::tally::Tally;
 /// The pauses between two reads of an invoice that another worker has.
 const POLL_FIRST: Duration = Duration::from_millis(10);
 const POLL_MAX: Duration = Duration::from_millis(200);
+/// After this time the caller gets [`Reason::Unresolved`]. Many proxies give up after 30 s.
+const ANSWER_WITHIN: Duration = Duration::from_secs(25);
+/// A call in a queue that moves keeps this much time, up to `QUEUED_ANSWER_WITHIN` in all.
+const TIME_FOR_CHARGE: Duration = Duration::from_secs(15);
+const QUEUED_ANSWER_WITHIN: Duration = Duration::from_secs(45);
+
+/// The caller has its answer by then, so nothing new begins later.
+pub struct Deadline {
+    arrived: MonoTime,
+    at: Mutex<MonoTime>,
+}
+
+impl Deadline {
+    pub fn new(arrived: MonoTime) -> Deadline {
+        let at = Mutex::new(arrived + ANSWER_WITHIN);
+        Deadline { arrived, at }
+    }
+
+    pub fn left(&self, clock: &dyn Clock) -> Duration {
+        self.at.lock().since(clock.monotonic())
+    }
+
+    fn extend_to(&self, wanted: MonoTime) {
+        let mut at = self.at.lock();
+        *at = wanted.clamp(*at, self.arrived + QUEUED_ANSWER_WITHIN);
+    }
+}
 
 /// The worker's side of the API.
 pub struct ApiWorker {
@@ -30,6 +59,7 @@ pub struct ApiWorker {
     pub tally: Arc<Tally>,
     pub options: RunOptions,
     pub stop: StopSignal,
+    pub turns: ChargeTurns,
     /// The invoices for which a call of this worker acts.
     pub invoice_locks: Mutex<BTreeMap<InvoiceId, Weak<tokio::sync::Mutex<()>>>>,
 }
@@ -37,8 +67,7 @@ pub struct ApiWorker {
 /// One call.
 pub struct Call {
     pub worker: Arc<ApiWorker>,
-    /// The caller has its answer by then, so nothing new begins later.
-    pub deadline: MonoTime,
+    pub deadline: Arc<Deadline>,
     pub pauses: u32,
 }
 
@@ -48,7 +77,7 @@ impl Call {
     }
 
     pub fn time_left(&self) -> Duration {
-        self.deadline.since(self.clock().monotonic())
+        self.deadline.left(self.clock())
     }
 
     /// Fails if the call's time is over, or the worker stops.
@@ -88,6 +117,31 @@ impl Call {
         }
         let lock = within(self.clock(), self.time_left(), lock.lock_owned()).await;
         Ok((lock.ok_or_else(ApiError::unresolved)?, true))
+    }
+
+    /// Waits until the gate has room for this call's charge, which counts until the result is dropped.
+    /// Also returns whether it has waited.
+    pub async fn wait_for_turn(&self) -> Result<(Arc<()>, bool), ApiError> {
+        let ApiWorker { turns, charger, .. } = &*self.worker;
+        let mut waiting = pin!(turns.wait(&charger.gate, self.clock()));
+        if let Some(turn) = waiting.as_mut().now_or_never() {
+            return Ok((turn, false));
+        }
+        loop {
+            if let Some(turn) = within(self.clock(), POLL_MAX, &mut waiting).await {
+                return Ok((turn, true));
+            }
+            self.check_time()?;
+            if let Some(moved_at) = turns.moved_at() {
+                self.deadline.extend_to(moved_at + TIME_FOR_CHARGE);
+            }
+        }
+    }
+
+    /// The provider's error in this attempt, if this worker has received it.
+    pub fn provider_error(&self, id: &InvoiceId, attempt: u32) -> Option<Box<ProviderError>> {
+        let last = self.worker.charger.gate.last_error(id);
+        last.filter(|it| it.attempt == attempt).map(Box::new)
     }
 
     /// Empty for an id that the ledger does not know.
@@ -176,6 +230,10 @@ impl Call {
             Err(NoDefaultMethod::Missing(_)) => return Ok(None),
             Err(NoDefaultMethod::UnknownCustomer(why)) => (Reason::NoPaymentMethod, why),
             Err(NoDefaultMethod::NoAnswer(why)) => (Reason::Unavailable, why),
+            Err(NoDefaultMethod::KeyRefused(why)) => {
+                self.worker.tally.account.note_error(&why);
+                (Reason::Unavailable, why)
+            }
             Err(other) => (Reason::Unavailable, format!("{other:?}")),
         };
         Err(ApiError::new(reason, why))

@@ -2,13 +2,16 @@
 //! makes. Its answer always comes from the ledger.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditRecord, InvoiceId, MethodId, What};
+use billing_core::{AuditRecord, InvoiceId, MethodId, What, release};
 use billing_env::within;
 use billing_gate::Outcome;
 
 use super::call::{Call, due_invoice};
 use super::error::{ApiError, Reason};
-use super::next_step::{ChargeCall, Charged, Progress, Step, ended_attempts, next_step};
+use super::exact;
+use super::next_step::{
+    ChargeCall, Charged, Debt, Progress, Step, ended_attempts, next_step, submitted,
+};
 use crate::charger::{Handled, end_lease};
 
 /// The attempts that one call may get. It asks for another only after one without a decline, as when
@@ -17,16 +20,39 @@ const REQUESTS_MAX: u32 = 3;
 
 impl Call {
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
-        let mut state = self.state(&call.invoice).await?;
-        match self.charge_until_answered(&call, &mut state).await {
-            Ok(granted_after) => Ok(Charged {
-                replayed: match granted_after {
-                    Some(attempt) => !self.is_only_request(&call.invoice, &state, attempt).await,
+        let id = &call.invoice;
+        let mut state = self.state(id).await?;
+        if call.exact_amount && Box::pin(self.look_for_deposit(&state, &call.debt())).await? {
+            state = self.state(id).await?;
+        }
+        let method = call.method.clone().map(|it| call.with_mandate(it));
+        let mut progress = Progress {
+            method: method.transpose()?,
+            ended_before: ended_attempts(&state),
+            ..Progress::default()
+        };
+        match self
+            .charge_until_answered(&call, &mut state, &mut progress)
+            .await
+        {
+            Ok(()) => Ok(Charged {
+                replayed: match progress.granted_after {
+                    Some(attempt) => !self.is_only_request(id, &state, attempt).await,
                     None => true,
                 },
+                payment: exact::payment_of(&state, call.amount).map(str::to_owned),
                 invoice: state,
             }),
-            Err(error) => Err(error.about(&state)),
+            Err(mut error) => {
+                error.replayed =
+                    error.reason == Reason::Declined && progress.granted_after.is_none();
+                if let Some(decline) = progress.decline(state.order.as_ref())
+                    && error.decline_code.is_some()
+                {
+                    error.provider = self.provider_error(id, decline.attempt);
+                }
+                Err(error.about(&state))
+            }
         }
     }
 
@@ -50,31 +76,33 @@ impl Call {
             .iter()
             .filter_map(|sent| AuditRecord::from_canonical(&sent.canonical, [0; 32]).ok())
             .skip_while(|record| record.key.as_ref().map_or(0, |key| key.number.get()) < after)
-            .filter(|record| record.what == What::ChargeRequested);
-        requests.count() == 1
+            .fold(0, |requests, record| match record.what {
+                What::ChargeRequested => requests + 1,
+                What::DebtTakenBack => 0,
+                _ => requests,
+            });
+        requests == 1
     }
 
-    /// Keeps `state` up to date. If the ledger has granted a request of this call, returns the number
-    /// of the attempt before the last such request.
+    /// Keeps `state` and `progress` up to date.
     async fn charge_until_answered(
         &mut self,
         call: &ChargeCall,
         state: &mut v1::InvoiceBalance,
-    ) -> Result<Option<u32>, ApiError> {
+        progress: &mut Progress,
+    ) -> Result<(), ApiError> {
         let (id, account) = (&call.invoice, self.worker.charger.gate.provider_account());
-        let mut progress = Progress {
-            method: call.method.clone(),
-            ended_before: ended_attempts(state),
-            got_no_attempt: false,
-        };
-        let debt = call.debt();
-        let (mut lock, mut requests, mut granted_after) = (None, 0, None);
+        let (mut lock, mut turn, mut requests) = (None, None, 0);
         let (mut has_payer, mut has_acted) = (false, false);
         loop {
-            let step = next_step(state, &debt, &account, &progress)?;
+            let debt = match call.exact_amount {
+                true => exact::debt_for(state, call.debt())?,
+                false => call.debt(),
+            };
+            let step = next_step(state, &debt, &account, progress)?;
             progress.got_no_attempt = false;
             match step {
-                Step::Answer => return Ok(granted_after),
+                Step::Answer => return Ok(()),
                 Step::StateDebt => drop(Box::pin(self.state_debt(&debt, 0)).await?),
                 Step::Request | Step::Charge | Step::Wait if lock.is_none() => {
                     let (taken, has_waited) = self.lock_invoice(id).await?;
@@ -83,9 +111,15 @@ impl Call {
                         continue;
                     }
                 }
-                // The ledger must store no customer whom the provider does not know.
+                Step::Request if turn.is_none() => {
+                    let (taken, has_waited) = self.wait_for_turn().await?;
+                    turn = Some(taken);
+                    if !has_waited {
+                        continue;
+                    }
+                }
                 Step::Request
-                    if !has_payer && (call.method.is_none() || state.owner() != v1::Owner::Api) =>
+                    if !has_payer && self.must_read_customer(call, state, requests).await? =>
                 {
                     progress.method = Some(self.method_at_provider(call).await?);
                     has_payer = true;
@@ -97,10 +131,10 @@ impl Call {
                 }
                 Step::Request if !has_acted => {
                     self.check_time()?;
-                    match self.request(call, progress.method.as_ref()).await {
+                    match self.request(call, &debt, progress.method.as_ref()).await {
                         Ok(true) => {
                             requests += 1;
-                            granted_after = Some(ended_attempts(state));
+                            progress.granted_after = Some(ended_attempts(state));
                             self.attempt(id).await?;
                         }
                         Ok(false) => progress.got_no_attempt = true,
@@ -120,6 +154,7 @@ impl Call {
                 }
                 // A step that has changed nothing must not be repeated without a pause.
                 Step::Request | Step::Charge | Step::Wait => {
+                    turn = turn.filter(|_| !matches!(step, Step::Wait));
                     self.pause().await?;
                     has_acted = false;
                 }
@@ -128,24 +163,51 @@ impl Call {
         }
     }
 
+    /// The ledger must keep no customer whom the provider does not know. A first attempt needs no
+    /// read for that: if its creation is refused for the customer, the ledger takes the debt back.
+    async fn must_read_customer(
+        &self,
+        call: &ChargeCall,
+        state: &v1::InvoiceBalance,
+        requests: u32,
+    ) -> Result<bool, ApiError> {
+        let is_new = submitted(state).is_none() && requests == 0;
+        Ok(match call.method {
+            None => true,
+            Some(_) if is_new => {
+                self.worker.charger.client.ledger(false).await?.release < release::DEBTS
+            }
+            Some(_) => state.owner() != v1::Owner::Api,
+        })
+    }
+
     /// The call's payment method, or else the default. Fails if the provider does not know the customer.
     async fn method_at_provider(&self, call: &ChargeCall) -> Result<MethodId, ApiError> {
         let customer = &call.customer;
         let default = self.default_method(customer).await?;
-        call.method.clone().or(default).ok_or_else(|| {
+        let method = call.method.clone().or(default).ok_or_else(|| {
             let why = format!("customer {customer} has no default payment method at the provider");
             ApiError::new(Reason::NoPaymentMethod, why)
-        })
+        })?;
+        Ok(call.with_mandate(method)?)
     }
 
     /// False: the invoice is closed or being charged, or an earlier decline of this method stands.
-    async fn request(&self, call: &ChargeCall, method: Option<&MethodId>) -> Result<bool, Failure> {
+    async fn request(
+        &self,
+        call: &ChargeCall,
+        debt: &Debt,
+        method: Option<&MethodId>,
+    ) -> Result<bool, Failure> {
         let charger = &self.worker.charger;
         let mut request = v1::RequestChargeRequest::default();
-        request.invoice = Some(call.debt().to_invoice());
+        request.invoice = Some(debt.to_invoice());
         request.account = Some(charger.gate.provider_account());
         request.payment_method = method.map(MethodId::to_string).unwrap_or_default();
-        request.is_default = call.method.is_none();
+        request.is_default = call.follows_default();
+        if call.exact_amount {
+            request.only_amount_minor = call.amount.get().cast_signed();
+        }
         request.caller_retries = call.caller_retries;
         request.details = call.details.encode();
         request.after_attempt = call.after_attempt.map_or(0, |number| number.get());

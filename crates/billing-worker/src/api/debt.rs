@@ -1,6 +1,8 @@
 //! The calls that change what is owed and charge nothing: state or correct a debt, record a transfer
 //! or credit note, cancel. The ledger decides each of them.
 
+use std::time::Duration;
+
 use billing_client::v1::{self, InvoiceStatus, Owner};
 use billing_client::{Failure, Rejection};
 use billing_core::{InvoiceId, release};
@@ -8,12 +10,16 @@ use billing_gate::{ModeConflict, PayerChoice, PayerPayments, bill_of};
 
 use super::call::Call;
 use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
-use super::next_step::{Debt, check_mode, check_open, differs, is_held, status, submitted};
+use super::next_step::{
+    Debt, check_mode, check_open, differs, due_minor, is_held, status, submitted,
+};
 use crate::admission::Barred;
 use crate::charger::Charger;
 
 /// For the audit log.
 const CANCELLED_BY_API: &str = "an application has cancelled it";
+/// How long a cancel call waits for the provider. The ledger has the cancellation before that.
+const CANCEL_WAIT: Duration = Duration::from_secs(5);
 
 impl Call {
     /// A worker with a test key needs no token, so it must not change real invoices. Returns the
@@ -76,6 +82,27 @@ impl Call {
         }
     }
 
+    /// Records the customer's payments if they may explain why a call asks for less than is due: the
+    /// debt is 80, a job asks for 50, and only Stripe has the deposit of 30. False: they cannot.
+    pub async fn look_for_deposit(
+        &self,
+        state: &v1::InvoiceBalance,
+        asked: &Debt,
+    ) -> Result<bool, ApiError> {
+        let may_have_one = asked.amount.get().cast_signed() < due_minor(state)
+            && matches!(
+                status(state),
+                InvoiceStatus::Pending | InvoiceStatus::Failed
+            )
+            && state.owner() == Owner::Api;
+        let Some(invoice) = submitted(state).filter(|_| may_have_one) else {
+            return Ok(false);
+        };
+        self.check_may_correct().await?;
+        self.look_at_payments(invoice, Owner::Api).await?;
+        Ok(true)
+    }
+
     /// Records what the former payer has paid, because no later charge lists their payments. Ana has
     /// paid the 80 in the shop: with that entry the ledger refuses to charge Ben another 80.
     async fn look_at_payments(&self, former: &v1::Invoice, owner: Owner) -> Result<(), ApiError> {
@@ -104,7 +131,7 @@ impl Call {
         }
     }
 
-    /// Answers when the invoice is CANCELLED, or WAITING for a debit that cannot be stopped.
+    /// Answers when the invoice is CANCELLED, or its payment cannot be stopped now.
     pub async fn cancel(
         mut self,
         id: InvoiceId,
@@ -119,6 +146,7 @@ impl Call {
         cancel.even_if_unknown = even_if_unknown;
         let cancelled = self.worker.charger.client.cancel_debt(cancel).await;
         let refusal = cancelled.err().map(ApiError::from);
+        let until = self.clock().monotonic() + CANCEL_WAIT;
         loop {
             let state = self.state(&id).await?;
             check_mode(&state, &self.worker.charger.gate.provider_account())?;
@@ -130,6 +158,7 @@ impl Call {
                     Err(refusal.advise(NextStep::ConfirmUnknownId))
                 }
                 (_, Some(refusal)) => Err(refusal),
+                (_, None) if self.clock().monotonic() >= until => return Ok(state),
                 (_, None) => self.pause().await,
             };
             waited.map_err(|error| error.about(&state))?;

@@ -4,6 +4,7 @@ use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_core::OutOfBounds;
+use billing_gate::ProviderError;
 
 /// The kind of an [`ApiError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,10 +14,13 @@ pub enum Reason {
     NoPaymentMethod,
     /// The provider has rejected the request, and asked no bank.
     PaymentRejected,
+    /// The customer's bank has declined.
     Declined,
     NotFound,
     /// The invoice has another amount, currency or customer.
     InvoiceDiffers,
+    /// Other payments leave another amount than the exact one of the call.
+    AmountNotDue,
     AlreadyPaid,
     Cancelled,
     InReview,
@@ -50,6 +54,8 @@ pub enum NextStep {
     CallOtherWorker,
     FixRequest,
     UseOtherMethod,
+    PayNow,
+    CheckAmount,
     CorrectDebt,
     StateDebt,
     ConfirmUnknownId,
@@ -69,6 +75,15 @@ impl fmt::Display for NextStep {
             Self::CallOtherWorker => "Call a worker with the invoice's account, mode and source",
             Self::FixRequest => "Correct the request, and send it again",
             Self::UseOtherMethod => "Charge the same id with another payment method, or use pay-now",
+            Self::PayNow => {
+                "The customer must authenticate: ask them to your payment form, and get its \
+                 client_secret from POST /v1/invoices/{id}/pay-now"
+            }
+            Self::CheckAmount => {
+                "Keep the id, and compare this debt with the whole invoice in your books. If they \
+                 agree, ask for the amount that is due. Otherwise send the whole invoice to PUT \
+                 /v1/invoices/{id} with this revision as replaces_revision, and repeat this call"
+            }
             Self::CorrectDebt => {
                 "Keep the id, and compare this debt with your books. If it is right, call with these \
                  values. If it has changed, send today's debt to PUT /v1/invoices/{id} with this \
@@ -97,6 +112,7 @@ impl Reason {
             Self::Declined => NextStep::UseOtherMethod,
             Self::NotFound => NextStep::StateDebt,
             Self::InvoiceDiffers => NextStep::CorrectDebt,
+            Self::AmountNotDue => NextStep::CheckAmount,
             Self::AlreadyPaid | Self::Cancelled => NextStep::StopCollecting,
             Self::InReview | Self::PaymentReturned | Self::TooManyAttempts | Self::EntryRefused => {
                 NextStep::AskOperator
@@ -121,6 +137,12 @@ pub struct ApiError {
     pub next_step: NextStep,
     /// With [`Reason::Declined`] and [`Reason::PaymentRejected`]: the provider's code.
     pub decline_code: Option<String>,
+    /// With [`Reason::Declined`]: the wait until a call asks the bank again. `None`: no call does.
+    pub retry_in_ms: Option<u64>,
+    /// With [`Reason::Declined`]: the decline is that of an earlier or concurrent call.
+    pub replayed: bool,
+    /// The provider's own account of its refusal, if this worker has received it.
+    pub provider: Option<Box<ProviderError>>,
     /// The invoice as the call has last read it.
     pub invoice: Option<Box<v1::InvoiceBalance>>,
 }
@@ -132,6 +154,9 @@ impl ApiError {
             detail: detail.into(),
             next_step: reason.usual_step(),
             decline_code: None,
+            retry_in_ms: None,
+            replayed: false,
+            provider: None,
             invoice: None,
         }
     }
@@ -203,7 +228,7 @@ pub(super) fn already_paid() -> ApiError {
 }
 
 pub(super) fn processing() -> ApiError {
-    let why = "a bank debit for the invoice is running";
+    let why = "a bank debit or transfer for the invoice is running";
     ApiError::new(Reason::PaymentProcessing, why)
 }
 

@@ -5,6 +5,7 @@ use std::pin::pin;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_core::{AuditRecord, EntryKind, FencingToken, Finality, WallTime, What};
+use billing_gate::{RefusalKind, refusal_kind};
 use futures::TryStreamExt;
 
 use super::call::Call;
@@ -109,6 +110,7 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
         let why = "the cluster has records of a newer release: upgrade this worker";
         ApiError::new(Reason::Unavailable, why)
     })?;
+    let is_by_bank = |code| refusal_kind(code, true) == RefusalKind::Bank;
     let (kind, reference) = match &record.what {
         What::Submitted { .. } => (EventKind::Created, None),
         // Without proof, the attempt may still charge.
@@ -120,14 +122,16 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
             counted: true,
             proven: true,
             ..
-        } => (EventKind::Declined, Some(code.as_str())),
+        } if is_by_bank(code.as_str()) => (EventKind::Declined, Some(code.as_str())),
         // A withdrawn attempt is never sent again, but stays open until its object is cancelled.
         What::NotCharged {
             code,
             counted: true,
             finality,
             ..
-        } if record.token == FencingToken::NONE || *finality == Finality::Object => {
+        } if (record.token == FencingToken::NONE || *finality == Finality::Object)
+            && is_by_bank(code.as_str()) =>
+        {
             (EventKind::Declined, Some(code.as_str()))
         }
         What::Charged { reference } => (EventKind::Payment, Some(reference.as_str())),

@@ -6,12 +6,14 @@ mod charge;
 mod debt;
 mod error;
 mod events;
+mod exact;
 mod next_step;
 mod pay_now;
 mod queue;
+mod turns;
 
 pub use error::{ApiError, NextStep, Reason};
 pub use events::{Event, EventKind, EventPage};
-pub use next_step::{ChargeCall, Charged, Debt};
+pub use next_step::{ChargeCall, Charged, Debt, Mandate};
 pub(crate) use queue::CallQueue;
 pub use queue::{Api, CALLS_MAX};

@@ -1,8 +1,10 @@
 //! Decides from an invoice's state what a charge call answers, or does next. Pure.
 
 use billing_client::v1::{self, InvoiceStatus, Owner};
-use billing_core::{AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, rule};
-use billing_gate::{BadDetail, ChargeDetails, is_obstacle};
+use billing_core::{
+    AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds, rule,
+};
+use billing_gate::{BadDetail, ChargeDetails, RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 
 use super::error::{ApiError, NextStep, Reason, from_table, processing};
 
@@ -46,6 +48,19 @@ impl Debt {
     }
 }
 
+/// Stripe's id of a mandate. Cards from India and Canadian bank debits need one.
+#[derive(Clone, Debug)]
+pub struct Mandate(String);
+
+impl Mandate {
+    pub fn new(id: &str) -> Result<Mandate, OutOfBounds> {
+        match id.starts_with("mandate_") && MethodId::new(id).is_ok() {
+            true => Ok(Mandate(id.to_owned())),
+            false => Err(OutOfBounds::new("mandate", "an id such as mandate_1")),
+        }
+    }
+}
+
 /// A request to charge an invoice once.
 #[derive(Clone)]
 #[non_exhaustive]
@@ -58,6 +73,10 @@ pub struct ChargeCall {
     /// `None`: the customer's default.
     pub method: Option<MethodId>,
     pub details: ChargeDetails,
+    pub mandate: Option<Mandate>,
+    /// `amount` is not the whole invoice, but the only amount that may be charged. Needs
+    /// `caller_retries`.
+    pub exact_amount: bool,
     /// No worker retries by itself.
     pub caller_retries: bool,
     /// Skips the wait after a decline, if this is the newest attempt.
@@ -79,6 +98,8 @@ impl ChargeCall {
             currency,
             method: None,
             details: ChargeDetails::default(),
+            mandate: None,
+            exact_amount: false,
             caller_retries: false,
             after_attempt: None,
         }
@@ -87,6 +108,19 @@ impl ChargeCall {
     pub(super) fn debt(&self) -> Debt {
         let (invoice, customer) = (self.invoice.clone(), self.customer.clone());
         Debt::new(invoice, customer, self.amount, self.currency)
+    }
+
+    /// An order stores the mandate within its method, so that no other method is charged under it.
+    pub(super) fn with_mandate(&self, method: MethodId) -> Result<MethodId, OutOfBounds> {
+        match &self.mandate {
+            Some(Mandate(mandate)) => MethodId::new(&format!("{method}+{mandate}")),
+            None => Ok(method),
+        }
+    }
+
+    /// Whether scheduled retries take the default payment method of their day.
+    pub(super) fn follows_default(&self) -> bool {
+        self.method.is_none() && self.mandate.is_none()
     }
 
     /// Adds metadata for the provider. The ids that the gate adds itself may be repeated.
@@ -110,6 +144,8 @@ pub struct Charged {
     pub invoice: v1::InvoiceBalance,
     /// The result is that of an earlier or concurrent call. False in at most one answer.
     pub replayed: bool,
+    /// The newest PaymentIntent that has paid the call's amount.
+    pub payment: Option<String>,
 }
 
 /// What a call has learned so far.
@@ -121,6 +157,19 @@ pub struct Progress {
     pub ended_before: u32,
     /// The ledger has just answered that the request needs no attempt.
     pub got_no_attempt: bool,
+    /// The attempt before the last request of this call that the ledger has granted.
+    pub granted_after: Option<u32>,
+}
+
+impl Progress {
+    /// Why the last attempt with the call's payment method did not charge.
+    pub fn decline<'a>(&self, order: Option<&'a v1::Order>) -> Option<&'a v1::MethodDecline> {
+        let method = self.method.as_ref()?.as_str();
+        order?
+            .declines
+            .iter()
+            .find(|it| it.payment_method == method)
+    }
 }
 
 #[derive(Debug)]
@@ -138,6 +187,10 @@ pub enum Step {
 pub fn status(state: &v1::InvoiceBalance) -> InvoiceStatus {
     let read = state.invoice.as_ref();
     read.map_or(InvoiceStatus::Unspecified, |read| read.status())
+}
+
+pub fn due_minor(state: &v1::InvoiceBalance) -> i64 {
+    state.balance.as_ref().map_or(0, |it| it.due_minor)
 }
 
 /// The invoice as it was submitted. `None`: it never was.
@@ -281,26 +334,33 @@ pub fn check_mode(
 
 /// No attempt is unresolved or requested.
 fn after_attempts(order: Option<&v1::Order>, progress: &Progress) -> Result<Step, ApiError> {
-    let method = progress.method.as_ref().map(MethodId::as_str);
-    let mut declines = order.iter().flat_map(|order| &order.declines);
-    let Some(decline) = declines.find(|it| Some(&*it.payment_method) == method) else {
+    let Some(decline) = progress.decline(order) else {
         return Ok(Step::Request);
     };
     let stands = decline.counted && (decline.is_final || decline.retry_in_ms > 0);
     if decline.attempt <= progress.ended_before && !(stands && progress.got_no_attempt) {
         return Ok(Step::Request);
     }
-    let reason = match decline.retry_in_ms {
-        _ if decline.counted => Reason::Declined,
-        _ if !is_obstacle(&decline.code) => Reason::PaymentRejected,
-        0 => return Ok(Step::Request),
-        1..=WAIT_FOR_ATTEMPT_MS_MAX => return Ok(Step::Wait),
-        _ => return Err(ApiError::new(Reason::Unavailable, &decline.reason)),
-    };
     let detail = Some(&decline.reason).filter(|reason| !reason.is_empty());
-    Err(ApiError {
+    let detail = detail.unwrap_or(&decline.code);
+    let kind = refusal_kind(&decline.code, decline.counted);
+    let reason = match (kind, decline.retry_in_ms) {
+        _ if decline.code == UNKNOWN_CUSTOMER => Reason::NoPaymentMethod,
+        (RefusalKind::Bank, _) => Reason::Declined,
+        (RefusalKind::Request, _) => Reason::PaymentRejected,
+        (RefusalKind::Obstacle, 0) => return Ok(Step::Request),
+        (RefusalKind::Obstacle, ..=WAIT_FOR_ATTEMPT_MS_MAX) => return Ok(Step::Wait),
+        _ => return Err(ApiError::new(Reason::Unavailable, detail)),
+    };
+    let error = ApiError {
         decline_code: Some(decline.code.clone()),
-        ..ApiError::new(reason, detail.unwrap_or(&decline.code))
+        retry_in_ms: (reason == Reason::Declined && !decline.is_final)
+            .then_some(decline.retry_in_ms),
+        ..ApiError::new(reason, detail)
+    };
+    Err(match decline.code.as_str() {
+        "authentication_required" | "authentication_not_handled" => error.advise(NextStep::PayNow),
+        _ => error,
     })
 }
 
@@ -334,6 +394,8 @@ mod tests {
                 "other account" => order.account = None,
                 "declined" => decline.counted = true,
                 "rate limit" => decline.code = "rate_limited".into(),
+                "too small" => decline.code = "amount_too_small".into(),
+                "inactive" => decline.code = "testmode_charges_only".into(),
                 "just now" => decline.attempt = 2,
                 "1 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (1_000, 1_000),
                 "60 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (60_000, 60_000),
@@ -375,6 +437,12 @@ mod tests {
                 "Declined: UseOtherMethod",
             ),
             (Failed, "declined, just now", "Declined: UseOtherMethod"),
+            (
+                Failed,
+                "declined, too small, just now",
+                "PaymentRejected: FixRequest",
+            ),
+            (Pending, "inactive, just now", "Unavailable: RepeatCall"),
             (Failed, "just now", "PaymentRejected: FixRequest"),
             (Pending, "rate limit, just now, 1 s", "Wait"),
             (

@@ -80,6 +80,7 @@ impl Call {
         let Some(lease) = self.lease(id).await? else {
             return Ok(None);
         };
+        let attempt = lease.open_attempt().map_or(0, |it| it.number);
         let prepared = self
             .holding(&lease, Box::pin(self.prepare(id, &lease)))
             .await?;
@@ -97,6 +98,7 @@ impl Call {
                 let detail = reason.map_or(code.to_string(), |reason| reason.to_string());
                 Err(ApiError {
                     decline_code: Some(code.to_string()),
+                    provider: self.provider_error(id, attempt),
                     ..ApiError::new(Reason::PaymentRejected, detail).advise(NextStep::AskOperator)
                 })
             }

@@ -3,7 +3,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use billing_client::v1;
 use billing_core::InvoiceId;
@@ -13,7 +12,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::call::{ApiWorker, Call};
+use super::call::{ApiWorker, Call, Deadline};
 use super::error::{ApiError, Reason};
 use super::events::EventPage;
 use super::next_step::{ChargeCall, Charged, Debt};
@@ -22,10 +21,18 @@ use crate::run::RunOptions;
 use crate::stop::Stopper;
 use crate::tally::Tally;
 
-/// Calls that run or wait in one worker. One more gets [`Reason::Unavailable`] at once.
+/// Calls of one kind that run or wait in a worker. One more gets [`Reason::Unavailable`] at once.
 pub const CALLS_MAX: usize = 256;
-/// After this time the caller gets [`Reason::Unresolved`]. Many proxies give up after 30 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(25);
+
+/// Each kind has its own limit, so that calls which wait for the provider keep no others out.
+#[derive(Clone, Copy)]
+enum CallKind {
+    Provider,
+    Cancel,
+    Ledger,
+}
+
+const KIND_NAMES: [&str; 3] = ["provider", "cancel", "ledger"];
 
 type Job = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>;
 
@@ -35,7 +42,8 @@ type Job = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>;
 pub struct Api {
     clock: Arc<dyn Clock>,
     jobs: mpsc::Sender<Job>,
-    call_permits: Arc<Semaphore>,
+    /// By [`CallKind`].
+    call_permits: [Arc<Semaphore>; 3],
 }
 
 /// The calls that wait for the worker.
@@ -43,8 +51,8 @@ pub struct CallQueue(mpsc::Receiver<Job>);
 
 impl Api {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> (Api, CallQueue) {
-        let (jobs, queue) = mpsc::channel(CALLS_MAX);
-        let call_permits = Arc::new(Semaphore::new(CALLS_MAX));
+        let (jobs, queue) = mpsc::channel(KIND_NAMES.len() * CALLS_MAX);
+        let call_permits = KIND_NAMES.map(|_| Arc::new(Semaphore::new(CALLS_MAX)));
         (
             Api {
                 clock,
@@ -60,9 +68,18 @@ impl Api {
         self.clock.wall_ms()
     }
 
+    /// How many calls of each kind run or wait.
+    pub fn calls_waiting(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        let permits = self.call_permits.iter();
+        KIND_NAMES
+            .into_iter()
+            .zip(permits.map(|it| CALLS_MAX - it.available_permits()))
+    }
+
     /// Charges the invoice once, however often and wherever it is called.
     pub async fn charge(&self, charge: ChargeCall) -> Result<Charged, ApiError> {
-        self.run(|call| call.charge(charge)).await
+        self.run(CallKind::Provider, |call| call.charge(charge))
+            .await
     }
 
     /// States or corrects a debt, and charges nothing. A correction names the revision that it
@@ -72,8 +89,10 @@ impl Api {
         debt: Debt,
         replaces_revision: u32,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(move |mut call| async move { call.state_debt(&debt, replaces_revision).await })
-            .await
+        self.run(CallKind::Provider, move |mut call| async move {
+            call.state_debt(&debt, replaces_revision).await
+        })
+        .await
     }
 
     /// Lets the customer pay the invoice's own PaymentIntent. Retries wait meanwhile.
@@ -81,12 +100,13 @@ impl Api {
         &self,
         id: InvoiceId,
     ) -> Result<(PaymentForm, v1::InvoiceBalance), ApiError> {
-        self.run(|call| call.pay_now(id)).await
+        self.run(CallKind::Provider, |call| call.pay_now(id)).await
     }
 
-    /// Returns the invoice: CANCELLED, or WAITING for a debit that could not be stopped.
+    /// Returns the invoice. It is CANCELLED, unless its payment could not be stopped yet.
     pub async fn cancel(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(|call| call.cancel(id, false)).await
+        self.run(CallKind::Cancel, |call| call.cancel(id, false))
+            .await
     }
 
     /// As [`Api::cancel`]. An unknown id becomes CANCELLED too, so that a late call charges nothing.
@@ -94,7 +114,8 @@ impl Api {
         &self,
         id: InvoiceId,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(|call| call.cancel(id, true)).await
+        self.run(CallKind::Cancel, |call| call.cancel(id, true))
+            .await
     }
 
     /// Records a transfer or a credit note, also before its debt is stated, and returns the invoice.
@@ -102,17 +123,19 @@ impl Api {
         &self,
         entry: v1::RecordEntryRequest,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(|call| call.record(entry)).await
+        self.run(CallKind::Ledger, |call| call.record(entry)).await
     }
 
     /// Reads the invoice with its balance.
     pub async fn invoice(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(async move |call| call.invoice(&id).await).await
+        self.run(CallKind::Ledger, async move |call| call.invoice(&id).await)
+            .await
     }
 
     /// At most `limit` events behind the cursor `after`. Empty: from the oldest one on.
     pub async fn events(&self, after: String, limit: usize) -> Result<EventPage, ApiError> {
-        self.run(move |call| call.events(after, limit)).await
+        self.run(CallKind::Ledger, move |call| call.events(after, limit))
+            .await
     }
 
     /// Reads at the provider, within the worker's rate limit.
@@ -121,18 +144,21 @@ impl Api {
             let read = call.worker.charger.gate.read(&query).await;
             read.map_err(|why| ApiError::new(Reason::Unavailable, why))
         };
-        self.run(read).await
+        self.run(CallKind::Provider, read).await
     }
 
     async fn run<T: Send + 'static, F: Future<Output = Result<T, ApiError>> + Send + 'static>(
         &self,
+        kind: CallKind,
         work: impl FnOnce(Call) -> F + Send + 'static,
     ) -> Result<T, ApiError> {
         let unavailable = |why| ApiError::new(Reason::Unavailable, why);
-        let permit = self.call_permits.clone().try_acquire_owned();
+        let permit = self.call_permits[kind as usize].clone().try_acquire_owned();
         let permit = permit.map_err(|_| unavailable("this worker has too many calls"))?;
-        let deadline = self.clock.monotonic() + ANSWER_WITHIN;
-        let (answer, answered) = oneshot::channel();
+        let clock = &*self.clock;
+        let deadline = Arc::new(Deadline::new(clock.monotonic()));
+        let answer_by = deadline.clone();
+        let (answer, mut answered) = oneshot::channel();
         let job: Job = Box::new(move |worker| {
             Box::pin(async move {
                 let call = Call {
@@ -147,10 +173,13 @@ impl Api {
         });
         let queued = self.jobs.try_send(job);
         queued.map_err(|_| unavailable("this worker is shutting down"))?;
-        match within(&*self.clock, ANSWER_WITHIN, answered).await {
-            Some(Ok(result)) => result,
-            Some(Err(_)) | None => Err(ApiError::unresolved()),
+        // The call may extend its deadline.
+        while !answer_by.left(clock).is_zero() {
+            if let Some(result) = within(clock, answer_by.left(clock), &mut answered).await {
+                return result.unwrap_or_else(|_| Err(ApiError::unresolved()));
+            }
         }
+        Err(ApiError::unresolved())
     }
 }
 
@@ -170,6 +199,7 @@ impl CallQueue {
             tally,
             options,
             stop,
+            turns: Default::default(),
             invoice_locks: Default::default(),
         });
         let mut calls = JoinSet::new();

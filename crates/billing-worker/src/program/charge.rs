@@ -7,6 +7,7 @@ use anyhow::Result;
 use billing_env::Env;
 use tokio::task::JoinSet;
 
+use super::api::ApiMetrics;
 use super::args::Args;
 use super::progress::{self, Progress};
 use super::signals::Signals;
@@ -19,10 +20,10 @@ use crate::worker::Worker;
 /// Returns the exit code.
 pub async fn run(args: &Args) -> Result<u8> {
     let worker = Worker::new(args.config()?, Env::real())?;
-    let handle = worker.handle();
+    let (handle, calls) = (worker.handle(), ApiMetrics::new());
     // The probes must answer while a new source is read, which may take long.
-    let http = args.http.start(handle.clone()).await?;
-    let api = args.api.start(handle.clone(), args.insecure).await?;
+    let http = args.http.start(handle.clone(), calls.clone()).await?;
+    let api = args.api.start(handle.clone(), calls, args.insecure).await?;
     // Signals are not handled yet, so Ctrl-C ends the question about a new source.
     let worker = worker.open().await?;
     let (stopper, shutdown) = Stopper::new();

@@ -8,6 +8,7 @@ use axum::routing::get;
 use billing_gate::{Gate, Slowed};
 use billing_observe::{HttpServer, Scrape, plain_connections, probes};
 
+use super::api::ApiMetrics;
 use crate::source::Health;
 use crate::tally::{RunPhase, Tally};
 use crate::worker::Handle;
@@ -29,7 +30,11 @@ pub struct HttpArgs {
 
 impl HttpArgs {
     /// Returns None without `--http-listen`.
-    pub async fn start(&self, worker: Handle) -> anyhow::Result<Option<HttpServer>> {
+    pub async fn start(
+        &self,
+        worker: Handle,
+        calls: ApiMetrics,
+    ) -> anyhow::Result<Option<HttpServer>> {
         let address = &self.http_listen;
         if address == "off" {
             return Ok(None);
@@ -39,7 +44,7 @@ impl HttpArgs {
             gate,
             tally,
             source,
-            ..
+            api,
         } = worker;
         let (started_unix_ms, tls) = (client.env().clock.wall_ms(), client.tls().cloned());
         let (probed, probed_source) = (tally.clone(), source.clone());
@@ -47,6 +52,9 @@ impl HttpArgs {
             let mut scrape = Scrape::of_process(started_unix_ms);
             add_run(&mut scrape, &tally, source.as_deref());
             add_gate(&mut scrape, &gate);
+            if let Some(api) = &api {
+                calls.add_to(&mut scrape, api);
+            }
             if let Some(source) = &source {
                 add_source(&mut scrape, source);
             }
@@ -69,6 +77,7 @@ impl HttpArgs {
 pub fn readiness(tally: &Tally, source: Option<&Health>) -> Result<(), &'static str> {
     source.map_or(Ok(()), Health::check)?;
     match tally.phase() {
+        _ if tally.account.is_refused() => Err("the provider refuses the key or the account"),
         RunPhase::Starting => Err("the worker is starting"),
         RunPhase::CheckingProvider => Err("the worker has not reached the provider yet"),
         RunPhase::WaitingForCluster => Err("the worker has no session: it waits for the cluster"),
@@ -87,7 +96,7 @@ fn add_run(scrape: &mut Scrape, tally: &Tally, source: Option<&Health>) {
     );
     scrape.gauge(
         "billingd_worker_ready",
-        "1 while the worker has a session, and its source works",
+        "1 while the worker has a session, and its source and provider account work",
         readiness(tally, source).is_ok(),
     );
     let totals = tally.totals();
@@ -112,6 +121,11 @@ fn add_run(scrape: &mut Scrape, tally: &Tally, source: Option<&Health>) {
         "billingd_worker_sessions_lost_total",
         "Sessions that the worker has lost",
         totals.sessions_lost,
+    );
+    scrape.counter(
+        "billingd_worker_account_errors_total",
+        "Times that the provider has refused the key or the account",
+        tally.account.errors(),
     );
 }
 
@@ -145,6 +159,11 @@ fn add_gate(scrape: &mut Scrape, gate: &Gate) {
         "billingd_gate_wait_seconds_total",
         "Time that requests have waited for the rate limit or a pause",
         metrics.wait_seconds.clone(),
+    );
+    scrape.add(
+        "billingd_gate_searches_refused_total",
+        "Searches for other payments that the provider has refused",
+        metrics.searches_refused.clone(),
     );
     if let Some(rate) = gate.rate_limit() {
         scrape.gauge(

@@ -6,16 +6,19 @@ use std::collections::BTreeMap;
 use billing_core::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
 
-use super::api::KEY_IN_METADATA;
+use super::metadata::{OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
 
-/// The gate sets these, and finds its payments by them.
-const OWN_METADATA: [&str; 3] = ["invoice_id", "customer_id", KEY_IN_METADATA];
+/// An application may take this key over. The gate's customer then moves to `OWN_CUSTOMER`.
+const CUSTOMER_ID: &str = "metadata[customer_id]";
+/// Stripe allows 50 keys, and the gate sets three.
+const METADATA_KEYS_MAX: usize = 47;
 /// Stripe's limits, in characters.
-const METADATA_KEYS_MAX: usize = 50 - OWN_METADATA.len();
 const METADATA_KEY_MAX: usize = 40;
 const METADATA_VALUE_MAX: usize = 500;
 const METHOD_TYPES: &str = "payment_method_types";
+/// Newer versions of Stripe's API have this instead of `METHOD_TYPES`.
+const ALLOWED_METHOD_TYPES: &str = "allowed_payment_method_types";
 
 /// A description, a receipt address and metadata, by Stripe's names for them. They are personal data,
 /// so there is no `Debug`.
@@ -33,8 +36,9 @@ pub struct BadDetail {
 }
 
 impl ChargeDetails {
-    /// Adds `description`, `receipt_email`, `statement_descriptor_suffix`, `metadata[KEY]` or
-    /// `payment_method_types[N]`. An empty value adds nothing, as at Stripe.
+    /// Adds `description`, `receipt_email`, `statement_descriptor`, `statement_descriptor_suffix`,
+    /// `transfer_group`, `shipping[FIELD]`, `metadata[KEY]` or a list of payment method types. An
+    /// empty value adds nothing, as at Stripe.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), BadDetail> {
         let bad = |why: &str| BadDetail {
             name: name.to_owned(),
@@ -47,12 +51,14 @@ impl ChargeDetails {
         };
         let count = |list| self.0.keys().filter(|it| it.starts_with(list)).count();
         let mut stored = name.to_owned();
-        let max = match (name, in_brackets("metadata"), in_brackets(METHOD_TYPES)) {
-            ("description", ..) => 1_000,
+        let type_index = in_brackets(METHOD_TYPES).or(in_brackets(ALLOWED_METHOD_TYPES));
+        let max = match (name, in_brackets("metadata"), type_index) {
+            ("description" | "transfer_group", ..) => 1_000,
+            _ if in_brackets("shipping").is_some_and(is_shipping_field) => 1_000,
             ("receipt_email", ..) if value.is_empty() || value.contains('@') => 254,
             ("receipt_email", ..) => return Err(bad("must be an email address")),
-            ("statement_descriptor_suffix", ..) => 22,
-            (_, Some(key), _) if OWN_METADATA.contains(&key) => {
+            ("statement_descriptor" | "statement_descriptor_suffix", ..) => 22,
+            (_, Some(key), _) if OWN_KEYS.contains(&key) && name != CUSTOMER_ID => {
                 return Err(bad("is set by billingd: choose another key"));
             }
             (_, Some(key), _) => {
@@ -102,15 +108,27 @@ impl ChargeDetails {
     /// Adds them to the request that creates the object, and so to the fingerprint.
     pub(crate) fn add_to(&self, params: &mut ChargeParams) {
         let has_types = self.0.keys().any(|name| name.starts_with(METHOD_TYPES));
-        let own = form_urlencoded::parse(params.create.as_bytes()).filter(|(name, _)| {
+        let mut create = Serializer::new(String::new());
+        for (name, value) in form_urlencoded::parse(params.create.as_bytes()) {
             // Stripe refuses a list of types beside the automatic choice.
             let is_excluded = has_types && name.starts_with("automatic_payment_methods");
-            !is_excluded && !self.0.contains_key(&**name)
-        });
-        let mut create = Serializer::new(String::new());
-        params.create = create.extend_pairs(own).extend_pairs(&self.0).finish();
+            if !is_excluded && !self.0.contains_key(&*name) {
+                create.append_pair(&name, &value);
+            } else if name == CUSTOMER_ID {
+                create.append_pair(&format!("metadata[{OWN_CUSTOMER}]"), &value);
+            }
+        }
+        params.create = create.extend_pairs(&self.0).finish();
         params.released_create.clone_from(&params.create);
         params.by_application = true;
+    }
+}
+
+/// `field`: the text between the outer brackets of `shipping[address][city]`.
+fn is_shipping_field(field: &str) -> bool {
+    match field.strip_prefix("address][") {
+        Some(part) => ["city", "country", "line1", "line2", "postal_code", "state"].contains(&part),
+        None => ["carrier", "name", "phone", "tracking_number"].contains(&field),
     }
 }
 
@@ -126,6 +144,8 @@ mod tests {
             "customer=cus_2",
             "transfer_data[destination]=acct_1",
             "metadata[invoice_id]=inv-2",
+            "metadata[billingd_customer_id]=cus_2",
+            "capture_method=manual",
             "metadata[a][b]=1",
             "metadata[]=1",
             "payment_method_types[x]=card",

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use billing_client::v1::{self, InvoiceStatus};
+use billing_gate::{RefusalKind, refusal_kind};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -64,6 +65,9 @@ pub struct ChargeRequest {
     /// Stripe's id of a payment method of this customer. Without it: the customer's default.
     #[schema(pattern = "^[!-~]{1,128}$")]
     pub payment_method: Option<String>,
+    /// Stripe's id of the payment method's mandate. Scheduled retries keep both.
+    #[schema(pattern = "^mandate_[!-~]*$")]
+    pub mandate: Option<String>,
     /// Stripe shows it on the receipt.
     #[schema(max_length = 1000)]
     pub description: Option<String>,
@@ -143,7 +147,7 @@ pub struct Invoice {
     /// The number of the newest attempt. 0: there was none.
     attempt: u32,
     /// Stripe's id of the newest payment, or the id of the newest transfer.
-    pub payment: Option<String>,
+    payment: Option<String>,
     /// The PaymentIntent that can still be paid.
     pub payment_intent: Option<String>,
     /// Stripe's code, if the last attempt of the API was declined.
@@ -153,7 +157,7 @@ pub struct Invoice {
     /// When a worker tries again, or ends the customer's attempt.
     #[schema(format = DateTime)]
     next_attempt_at: Option<String>,
-    pub balance: Balance,
+    balance: Balance,
 }
 
 /// The sums of an invoice, in minor units.
@@ -171,15 +175,15 @@ pub struct Balance {
     /// The transfers and credit notes that a restore has lost. It is never charged.
     gap_minor: i64,
     /// What counts, the oldest first.
-    pub entries: Vec<Entry>,
+    entries: Vec<Entry>,
 }
 
 /// A line of a balance.
 #[derive(Serialize, ToSchema)]
 pub struct Entry {
-    pub id: String,
+    id: String,
     /// `payment`, `transfer`, `credit_note`, `refund` or `dispute`.
-    pub kind: String,
+    kind: String,
     amount_minor: i64,
     currency: String,
     /// Stripe was in test mode, so no money moved.
@@ -223,7 +227,9 @@ impl Invoice {
             attempt: read.attempts,
             payment: read.charge_references.last().cloned(),
             payment_intent: text(state.provider_object),
-            decline_code: decline.filter(|it| it.counted).map(|it| it.code),
+            decline_code: decline
+                .filter(|it| refusal_kind(&it.code, it.counted) == RefusalKind::Bank)
+                .map(|it| it.code),
             reason: text(if status == Status::Review {
                 read.note
             } else {

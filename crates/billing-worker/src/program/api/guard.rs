@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, StatusCode};
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use billing_access::{Access, Role};
 use billing_env::loopback_or_insecure;
 use futures::StreamExt;
@@ -78,12 +79,20 @@ fn admit_local(headers: &HeaderMap) -> Result<(), Problem> {
         ));
     }
     // Such a caller would take a test payment for real money.
-    match text(AUTHORIZATION.as_str()).is_some_and(|key| key.contains("k_live_")) {
+    match text(AUTHORIZATION.as_str()).is_some_and(has_live_key) {
         true => Err(forbidden(
             "this worker is in test mode, and the request has a live key",
         )),
         false => Ok(()),
     }
+}
+
+/// Stripe takes its key as a bearer token, or as the user of basic authentication.
+fn has_live_key(authorization: &str) -> bool {
+    let credential = authorization.split_whitespace().last().unwrap_or_default();
+    let basic = BASE64_STANDARD_NO_PAD.decode(credential.trim_end_matches('='));
+    let is_live = |key: &str| key.contains("k_live_");
+    is_live(authorization) || basic.is_ok_and(|it| is_live(&String::from_utf8_lossy(&it)))
 }
 
 fn forbidden(why: &str) -> Problem {

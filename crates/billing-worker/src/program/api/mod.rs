@@ -1,8 +1,12 @@
 //! The HTTP side of the API: its flags and its port. `guard.rs` admits a request, `routes.rs` has the
 //! JSON API and `stripe.rs` the route for Stripe's libraries. See docs/clients/http.md.
 
+#![allow(clippy::result_large_err, reason = "a `Problem` is a whole response")]
+
 mod bodies;
 mod guard;
+mod job_form;
+mod metrics;
 mod problem;
 mod routes;
 mod stripe;
@@ -22,12 +26,14 @@ use billing_rpc::Acceptor;
 use billing_tls::{Port, Tls};
 
 use self::guard::Guard;
+pub use self::metrics::ApiMetrics;
 use super::http::readiness;
 use crate::api::CALLS_MAX;
 use crate::worker::Handle;
 
-/// One more connection is closed at once. Above `CALLS_MAX`, so that a refusal has a connection.
-const CONNECTIONS_MAX: usize = 2 * CALLS_MAX;
+/// One more connection is closed at once. Charges and cancellations that wait for the provider
+/// leave 128 for other calls.
+const CONNECTIONS_MAX: usize = 2 * CALLS_MAX + 128;
 
 #[derive(Debug, clap::Args)]
 pub struct ApiArgs {
@@ -64,7 +70,12 @@ impl ApiArgs {
     }
 
     /// Returns None without `--api-listen`.
-    pub async fn start(&self, worker: Handle, insecure: bool) -> Result<Option<HttpServer>> {
+    pub async fn start(
+        &self,
+        worker: Handle,
+        metrics: ApiMetrics,
+        insecure: bool,
+    ) -> Result<Option<HttpServer>> {
         let (Some(address), Some(api)) = (&self.api_listen, worker.api.clone()) else {
             return Ok(None);
         };
@@ -86,14 +97,18 @@ impl ApiArgs {
         let scheme = if tls.is_some() { "https" } else { "http" };
 
         let routes = routes::router(api.clone())?;
+        let gate = worker.gate.clone();
         let admit = move |request: Request, next: Next| {
-            let (admitted, api) = (guard.admit(&request), api.clone());
+            let (counted, admitted) = (metrics.begin(&request), guard.admit(&request));
+            let (api, key) = (api.clone(), gate.looks().invoice_key.clone());
             async move {
-                match (guard::is_for_stripe(&request), admitted) {
-                    (true, admitted) => stripe::answer(&api, admitted, request).await,
+                let response = match (guard::is_for_stripe(&request), admitted) {
+                    (true, admitted) => stripe::answer(&api, key.as_ref(), admitted, request).await,
                     (false, Ok(())) => next.run(request).await,
                     (false, Err(problem)) => problem.into_response(),
-                }
+                };
+                counted.answered(response.status().as_u16());
+                response
             }
         };
         let is_ready = move || ready(readiness(&worker.tally, None));

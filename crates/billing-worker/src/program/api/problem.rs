@@ -8,7 +8,7 @@ use billing_gate::BadDetail;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::bodies::{Invoice, json};
+use super::bodies::{Invoice, json, time};
 use crate::api::{ApiError, NextStep, Reason};
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
@@ -27,6 +27,22 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub decline_code: Option<String>,
+    /// With `declined`: true for the decline of an earlier or concurrent call, and else absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub replayed: Option<bool>,
+    /// With `declined`: from then on, a call with this method asks the bank again. Absent: never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    pub retry_at: Option<String>,
+    /// The parameter that was refused, by Stripe's name for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub param: Option<String>,
+    /// Stripe's id of the request that it has refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub request_id: Option<String>,
     /// The invoice, as the call has last seen it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -52,12 +68,20 @@ impl Problem {
             detail: format!("{}. {next_step}", why.trim_end_matches('.')),
             next_step,
             decline_code: None,
+            replayed: None,
+            retry_at: None,
+            param: None,
+            request_id: None,
             invoice: None,
         }
     }
 
     pub fn invalid(detail: impl Into<String>) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, "invalid_request", detail)
+    }
+
+    pub fn with_param(self, param: Option<String>) -> Problem {
+        Problem { param, ..self }
     }
 
     /// `now_ms`: the Unix time, for the dates of the invoice.
@@ -70,6 +94,7 @@ impl Problem {
             Reason::Declined => (StatusCode::PAYMENT_REQUIRED, "declined"),
             Reason::NotFound => (StatusCode::NOT_FOUND, "not_found"),
             Reason::InvoiceDiffers => conflict("invoice_differs"),
+            Reason::AmountNotDue => conflict("amount_not_due"),
             Reason::AlreadyPaid => conflict("invoice_already_paid"),
             Reason::Cancelled => conflict("invoice_cancelled"),
             Reason::InReview => conflict("invoice_in_review"),
@@ -84,12 +109,36 @@ impl Problem {
             Reason::Unresolved => (StatusCode::SERVICE_UNAVAILABLE, "unresolved"),
             Reason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         };
+        let (param, message, request_id) = match error.provider {
+            Some(it) => (it.param, it.message, it.request_id),
+            None => (None, None, None),
+        };
+        let mut why = message
+            .unwrap_or(error.detail)
+            .trim_end_matches('.')
+            .to_owned();
+        if let Some(param) = &param {
+            why += &format!(" (parameter {param})");
+        }
+        // Rounds up to a whole second.
+        let retry_at = error.retry_in_ms.map(|wait| time(now_ms + wait + 999));
+        if error.replayed {
+            why += ". This repeats an earlier decline. For this payment method, the bank is ";
+            why += &match &retry_at {
+                Some(at) => format!("asked again from {at} on"),
+                None => "not asked again".to_owned(),
+            };
+        }
         Problem {
+            replayed: error.replayed.then_some(true),
+            retry_at,
+            param,
+            request_id,
             decline_code: error.decline_code,
             invoice: error
                 .invoice
                 .map(|state| Box::new(Invoice::new(*state, now_ms))),
-            ..Problem::with_step(status, code, &error.detail, error.next_step)
+            ..Problem::with_step(status, code, &why, error.next_step)
         }
     }
 }
@@ -103,7 +152,7 @@ impl From<OutOfBounds> for Problem {
 
 impl From<BadDetail> for Problem {
     fn from(bad: BadDetail) -> Problem {
-        Problem::invalid(bad.to_string())
+        Problem::invalid(bad.to_string()).with_param(Some(bad.name))
     }
 }
 

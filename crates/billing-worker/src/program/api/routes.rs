@@ -21,7 +21,7 @@ use utoipa_axum::routes;
 use super::bodies::*;
 use super::guard::body_of;
 use super::problem::Problem;
-use crate::api::{Api, ApiError, ChargeCall, Debt};
+use crate::api::{Api, ApiError, ChargeCall, Debt, Mandate};
 
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
@@ -119,11 +119,11 @@ async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> 
     serde_json::from_slice(&body).map_err(|error| Problem::invalid(error.to_string()))
 }
 
-/// 202 while a bank debit runs.
+/// 202 while a payment may still succeed or fail.
 fn status_of(invoice: &Invoice) -> StatusCode {
     match invoice.status {
-        Status::Processing | Status::AwaitingCustomer => StatusCode::ACCEPTED,
-        _ => StatusCode::OK,
+        Status::Paid | Status::Cancelled => StatusCode::OK,
+        _ => StatusCode::ACCEPTED,
     }
 }
 
@@ -137,7 +137,7 @@ fn problem(api: &Api) -> impl Fn(ApiError) -> Problem {
 #[utoipa::path(post, path = "/v1/invoices/{id}/charge", params(InvoicePath), request_body = ChargeRequest, responses(
     (status = 200, description = "The invoice is paid, now or before.", body = ChargeResponse),
     (status = 202, description = "A bank debit is running.", body = ChargeResponse),
-    (status = 402, description = "The payment method was declined.", body = Problem, content_type = "application/problem+json"),
+    (status = 402, description = "The customer's bank has declined.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The invoice differs, or cannot be charged.", body = Problem, content_type = "application/problem+json"),
     (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
     (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),
@@ -164,6 +164,7 @@ fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
         .as_deref()
         .map(MethodId::new)
         .transpose()?;
+    call.mandate = asked.mandate.as_deref().map(Mandate::new).transpose()?;
     call.caller_retries = asked.retries == Retries::Caller;
     let after_attempt = asked
         .after_attempt
@@ -250,7 +251,7 @@ async fn pay_now(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
     ("even_if_unknown" = Option<bool>, Query, description = "Also cancels an id that no invoice has, so that no later call charges it."),
 ), responses(
     (status = 200, description = "The invoice is cancelled.", body = Invoice),
-    (status = 202, description = "A bank debit cannot be stopped. If it succeeds, the invoice goes to review.", body = Invoice),
+    (status = 202, description = "The cancellation is recorded, but a bank debit is running or Stripe has not answered. If the payment succeeds, the invoice goes to review.", body = Invoice),
     (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The invoice is paid, or in review.", body = Problem, content_type = "application/problem+json"),
 ))]

@@ -5,61 +5,42 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode};
-use axum::response::Response;
-use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId, MethodId};
-use billing_gate::{ReadQuery, amount_from_stripe};
+use axum::response::{IntoResponse, Response};
+use billing_gate::{MetadataKey, ReadQuery, amount_from_stripe};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::bodies::{Invoice, Status, json};
 use super::guard::body_of;
+use super::job_form::{LEAVES_GUARANTEE, charge_call};
 use super::problem::Problem;
-use crate::api::{Api, ApiError, ChargeCall, Reason};
+use crate::api::{Api, ApiError, NextStep, Reason};
 
 const FORWARDED: [&str; 4] = ["customers", "payment_methods", "payment_intents", "charges"];
 /// These would make Stripe act for another account.
 const REFUSED_HEADERS: [&str; 2] = ["stripe-account", "stripe-context"];
-/// For each read after the charge. Two of them and the charge fit into the server's minute.
+/// For the reads after the charge. They and the charge fit into the server's minute.
 const READ_WITHIN: Duration = Duration::from_secs(10);
-const INVOICE_ID: &str = "metadata[invoice_id]";
-
-/// An error, and what Stripe's form of it has beyond a [`Problem`].
-struct Refusal {
-    problem: Problem,
-    /// Such as `param` and `payment_intent`.
-    more: Box<Value>,
-}
-
-impl<T: Into<Problem>> From<T> for Refusal {
-    fn from(problem: T) -> Refusal {
-        Refusal {
-            problem: problem.into(),
-            more: Box::new(json!({})),
-        }
-    }
-}
-
-fn bad_param(name: &str, why: impl Into<String>) -> Refusal {
-    Refusal {
-        problem: Problem::invalid(why),
-        more: Box::new(json!({ "param": name })),
-    }
-}
+const REPLAYED: &str = "idempotent-replayed";
 
 /// `admitted`: what the guard has decided.
-pub async fn answer(api: &Api, admitted: Result<(), Problem>, request: Request) -> Response {
+pub async fn answer(
+    api: &Api,
+    invoice_key: Option<&MetadataKey>,
+    admitted: Result<(), Problem>,
+    request: Request,
+) -> Response {
     let answered = async {
         admitted?;
         let mut refused = REFUSED_HEADERS.iter();
         if let Some(name) = refused.find(|name| request.headers().contains_key(**name)) {
-            return Err(
-                Problem::invalid(format!("billingd does not support the header {name}")).into(),
-            );
+            let why = format!("billingd does not support the header {name}. {LEAVES_GUARANTEE}");
+            return Err(Problem::invalid(why));
         }
         let version = request.headers().get("stripe-version").cloned();
         match (request.method(), request.uri().path()) {
             (&Method::POST, "/v1/payment_intents") if request.uri().query().is_none() => {
-                charge(api, request, version).await
+                charge(api, invoice_key, request, version).await
             }
             (&Method::GET, path) if is_forwarded(path) => {
                 let path = request
@@ -72,14 +53,28 @@ pub async fn answer(api: &Api, admitted: Result<(), Problem>, request: Request) 
                 let read = read.map_err(|error| Problem::of(error, api.now_ms()))?;
                 Ok(json(read.status, &read.body))
             }
-            (method, path) => Err(Refusal::from(Problem::invalid(format!(
-                "billingd does not support {method} {path}: send it to Stripe with a second client. billingd charges with POST /v1/payment_intents, and reads {}",
-                FORWARDED.join(", ")
-            )))),
+            (method, path) => Err(unsupported(method, path)),
         }
     };
+    answered
+        .await
+        .unwrap_or_else(|problem| error_response(problem, None))
+}
 
-    answered.await.unwrap_or_else(error_response)
+fn unsupported(method: &Method, path: &str) -> Problem {
+    let resource = path.split('/').nth(2).unwrap_or_default();
+    let takes_no_money = ["customers", "payment_methods", "setup_intents"].contains(&resource);
+    let advice = match resource {
+        _ if method == Method::GET || takes_no_money => "Send it to Stripe with a second client",
+        "charges" | "payment_intents" | "invoices" => LEAVES_GUARANTEE,
+        _ => {
+            "Send it to Stripe with a second client. Money that it moves is outside billingd's guarantee"
+        }
+    };
+    Problem::invalid(format!(
+        "billingd does not support {method} {path}: it charges with POST /v1/payment_intents and confirm=true, and reads {}. {advice}",
+        FORWARDED.join(", ")
+    ))
 }
 
 /// No segment may lead to another resource, as `..` would.
@@ -102,178 +97,82 @@ fn is_forwarded(path: &str) -> bool {
 
 async fn charge(
     api: &Api,
+    invoice_key: Option<&MetadataKey>,
     request: Request,
     version: Option<HeaderValue>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Problem> {
     let form = body_of(request, "application/x-www-form-urlencoded").await?;
-    let (call, expand) = charge_call(&form)?;
-    let read = async |id: &str, expand: &str| {
-        let mut query = ReadQuery::payment_intent(id);
-        query.path += expand;
-        query.version.clone_from(&version);
-        let read = timeout(READ_WITHIN, api.read_at_provider(query)).await;
-        read.ok()?.ok()
-    };
+    let (call, expand) = charge_call(&form, invoice_key)?;
+    let (asked, currency) = (call.amount.get(), call.currency);
     let charged = match api.charge(call).await {
         Ok(charged) => charged,
         Err(error) => {
             let problem = Problem::of(error, api.now_ms());
-            let object = problem
-                .invoice
-                .as_ref()
-                .and_then(|it| it.payment_intent.as_ref());
-            let intent = match object.filter(|_| problem.code == "declined") {
-                Some(object) => {
-                    let read = read(object, "").await;
-                    read.filter(|it| it.status == StatusCode::OK)
-                        .map(|it| it.body)
-                }
-                None => None,
-            };
-            return Err(with_decline(problem, intent));
+            let declined = problem.invoice.as_ref().filter(|_| problem.status == 402);
+            let object = declined.and_then(|it| it.payment_intent.clone());
+            let intent = read_intent(api, object, "", version).await;
+            return Ok(error_response(problem, intent));
         }
     };
     let invoice = Invoice::new(charged.invoice, api.now_ms());
     let (object, statuses) = match invoice.status {
-        Status::Paid => (
-            invoice
-                .payment
-                .filter(|id| is_intent(&invoice.balance.entries, id)),
-            &["succeeded"][..],
-        ),
+        Status::Paid => (charged.payment, &["succeeded"][..]),
         _ => (
             invoice.payment_intent,
             &["processing", "requires_action", "succeeded"][..],
         ),
     };
-    let unresolved = || {
-        let why = "Stripe does not show the payment as succeeded or processing now";
-        Problem::of(ApiError::new(Reason::Unresolved, why), api.now_ms())
-    };
-    let Some(object) = object else {
-        if invoice.status != Status::Paid {
-            return Err(unresolved().into());
-        }
-        let why = "the invoice was paid another way, so there is no PaymentIntent to show";
-        return Err(Problem::of(ApiError::new(Reason::AlreadyPaid, why), api.now_ms()).into());
-    };
-    // The money has moved, so a wrong `expand` must not look like a failed charge.
-    let mut intent = read(&object, &expand).await;
-    if intent
-        .as_ref()
-        .is_some_and(|it| it.status == StatusCode::BAD_REQUEST)
-    {
-        intent = read(&object, "").await;
+    let refuse = |reason, why: &str| Err(Problem::of(ApiError::new(reason, why), api.now_ms()));
+    if invoice.status == Status::Paid && object.is_none() {
+        return refuse(Reason::AlreadyPaid, "the invoice was paid another way");
     }
     // A job may take every 200 for a success, and a debit may have failed since the last look.
-    let intent = intent.filter(|it| statuses.iter().any(|status| it.body["status"] == *status));
-    let intent = intent.ok_or_else(unresolved)?;
-    let mut response = json(StatusCode::OK, &intent.body);
-    if charged.replayed {
-        response
-            .headers_mut()
-            .insert("idempotent-replayed", HeaderValue::from_static("true"));
-    }
-    Ok(response)
-}
-
-fn is_intent(entries: &[super::bodies::Entry], id: &str) -> bool {
-    id.starts_with("pi_") && entries.iter().any(|it| it.id == id && it.kind == "payment")
-}
-
-/// Also returns the query for the `expand` parameters.
-fn charge_call(form: &[u8]) -> Result<(ChargeCall, String), Refusal> {
-    let mut pairs: Vec<_> = form_urlencoded::parse(form).into_owned().collect();
-    let mut take = |name: &str| {
-        let at = pairs.iter().position(|(other, _)| other == name)?;
-        Some(pairs.remove(at).1).filter(|value| !value.is_empty())
+    let intent = read_intent(api, object, &expand, version).await;
+    let Some(intent) = intent.filter(|it| statuses.iter().any(|status| it["status"] == *status))
+    else {
+        let why = "Stripe does not show the payment as succeeded or processing now";
+        return refuse(Reason::Unresolved, why);
     };
-    let mut need = |name: &str| {
-        let why = format!(
-            "billingd needs {name}: it charges a saved payment method once for each {INVOICE_ID}, with confirm=true and off_session=true"
-        );
-        take(name).ok_or_else(|| bad_param(name, why))
+    // A debit of the remaining 50 is running, and this call asks for all 80.
+    let (id, amount) = (&intent["id"], intent["amount"].as_u64().unwrap_or(0));
+    if amount_from_stripe(amount, currency.as_str()) != Some(asked) {
+        let why = format!("the invoice's payment {id} has the amount {amount}");
+        return refuse(Reason::PaymentProcessing, &why);
+    }
+    let replayed = charged.replayed.then_some([(REPLAYED, "true")]);
+    Ok((replayed, json(StatusCode::OK, &intent)).into_response())
+}
+
+/// Reads the PaymentIntent in the caller's version of Stripe's API.
+async fn read_intent(
+    api: &Api,
+    id: Option<String>,
+    expand: &str,
+    version: Option<HeaderValue>,
+) -> Option<Value> {
+    let id = id?;
+    let read = |expand: &str| {
+        let mut query = ReadQuery::payment_intent(&id);
+        query.path += expand;
+        query.version.clone_from(&version);
+        api.read_at_provider(query)
     };
-    // Python's library used to send `True`.
-    for (name, allowed) in [
-        ("confirm", &["true"][..]),
-        ("off_session", &["true", "recurring", "one_off"]),
-    ] {
-        if !allowed.contains(&&*need(name)?.to_ascii_lowercase()) {
-            return Err(bad_param(name, format!("billingd needs {name}=true")));
+    let reads = async {
+        match read(expand).await {
+            // The money has moved, so a wrong `expand` must not look like a failed charge.
+            Ok(refused) if refused.status == StatusCode::BAD_REQUEST => read("").await,
+            other => other,
         }
-    }
-    let currency = Currency::new(&need("currency")?.to_ascii_uppercase())?;
-    let amount = need("amount")?.parse().ok();
-    let amount = amount.and_then(|amount| amount_from_stripe(amount, currency.as_str()));
-    let amount = amount.and_then(|minor| AmountMinor::new(minor).ok());
-    let amount =
-        amount.ok_or_else(|| bad_param("amount", format!("amount is no amount in {currency}")))?;
-    let (invoice, customer) = (need(INVOICE_ID)?, need("customer")?);
-    let mut call = ChargeCall::new(
-        InvoiceId::new(&invoice)?,
-        CustomerId::new(&customer)?,
-        amount,
-        currency,
-    );
-    call.method = take("payment_method")
-        .as_deref()
-        .map(MethodId::new)
-        .transpose()?;
-    call.caller_retries = true;
-    let mut expand = form_urlencoded::Serializer::new(String::new());
-    for (name, value) in &pairs {
-        let key = name
-            .strip_prefix("metadata[")
-            .and_then(|key| key.strip_suffix(']'));
-        let set = match (name.as_str(), key) {
-            (_, Some(key)) => call.set_metadata(key, value),
-            // The gate sets these itself, and a payment without the customer has no redirect.
-            (
-                "automatic_payment_methods[enabled]" | "automatic_payment_methods[allow_redirects]",
-                _,
-            ) => Ok(()),
-            _ if name.starts_with("expand[") => {
-                expand.append_pair("expand[]", value);
-                Ok(())
-            }
-            _ => call.details.set(name, value),
-        };
-        set.map_err(|bad| bad_param(name, bad.to_string()))?;
-    }
-    let expand = Some(expand.finish()).filter(|query| !query.is_empty());
-    Ok((
-        call,
-        expand.map(|query| format!("?{query}")).unwrap_or_default(),
-    ))
+    };
+    let found = timeout(READ_WITHIN, reads).await.ok()?.ok()?;
+    (found.status == StatusCode::OK).then_some(found.body)
 }
 
-/// Adds Stripe's own account of a decline, if the PaymentIntent still shows this one.
-fn with_decline(problem: Problem, intent: Option<Value>) -> Refusal {
-    let mut more = json!({});
-    if let Some(intent) = intent {
-        let last = &intent["last_payment_error"];
-        let is_same = |field| {
-            last[field]
-                .as_str()
-                .is_some_and(|it| Some(it) == problem.decline_code.as_deref())
-        };
-        if is_same("decline_code") || is_same("code") {
-            more = last.clone();
-        }
-        more["payment_intent"] = intent;
-    }
-    let more = Box::new(more);
-    Refusal { problem, more }
-}
-
-fn error_response(Refusal { problem, more }: Refusal) -> Response {
+/// `intent`: the PaymentIntent of a decline.
+fn error_response(problem: Problem, intent: Option<Value>) -> Response {
     let decline = problem.decline_code.as_deref();
-    // An amount that Stripe cannot charge counts as a decline in the ledger, but is no card error.
-    let is_by_bank =
-        more.get("type").is_some() || !decline.is_some_and(|code| code.contains("amount"));
     let (status, kind, code) = match (problem.status, problem.code) {
-        (402, _) if is_by_bank => (StatusCode::PAYMENT_REQUIRED, "card_error", "card_declined"),
+        (402, _) => (StatusCode::PAYMENT_REQUIRED, "card_error", "card_declined"),
         (503, code) => (StatusCode::SERVICE_UNAVAILABLE, "api_error", code),
         (401, code) => (StatusCode::UNAUTHORIZED, "invalid_request_error", code),
         (403, code) => (StatusCode::FORBIDDEN, "invalid_request_error", code),
@@ -287,20 +186,30 @@ fn error_response(Refusal { problem, more }: Refusal) -> Response {
     };
     let mut error = json!({ "type": kind, "code": code, "message": problem.detail });
     error["next_step"] = json!(problem.next_step);
+    error["param"] = json!(problem.param);
     if status == StatusCode::PAYMENT_REQUIRED {
         error["decline_code"] = json!(decline);
+        error["retry_at"] = json!(problem.retry_at);
     }
-    for (name, value) in more.as_object().into_iter().flatten() {
-        error[name] = value.clone();
+    if let Some(intent) = intent {
+        // Stripe's own account of the decline, if the PaymentIntent still shows this one.
+        let last = &intent["last_payment_error"];
+        if [&last["decline_code"], &last["code"]].contains(&&json!(decline)) {
+            for (name, value) in last.as_object().into_iter().flatten() {
+                error[name] = value.clone();
+            }
+        }
+        error["payment_intent"] = intent;
     }
-    let mut response = json(status, &json!({ "error": error }));
-    let retry = if status == StatusCode::SERVICE_UNAVAILABLE {
-        "true"
-    } else {
-        "false"
-    };
-    response
-        .headers_mut()
-        .insert("stripe-should-retry", HeaderValue::from_static(retry));
-    response
+    let replayed = problem.replayed == Some(true);
+    if replayed || problem.next_step == NextStep::PayNow {
+        error["message"] = json!(problem.detail);
+    }
+    let should_retry = status == StatusCode::SERVICE_UNAVAILABLE;
+    let headers = (
+        [("stripe-should-retry", should_retry.to_string())],
+        replayed.then_some([(REPLAYED, "true")]),
+        problem.request_id.map(|id| [("request-id", id)]),
+    );
+    (headers, json(status, &json!({ "error": error }))).into_response()
 }
