@@ -314,6 +314,38 @@ tests:
           - { labels: '{alertname="BillingdProviderLimitsRate", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdWebhooksRefused", ledger="ill"}', value: 1 }
 
+  - name: a worker is down or refused, or its API fails
+    interval: 1m
+    input_series:
+      - series: up{job="billing-worker", ledger="ill", instance="w"}
+        values: 0+0x20
+      - series: up{job="billing-worker", ledger="ok", instance="w"}
+        values: 1+0x20
+      - series: billingd_worker_account_errors_total{ledger="ill", instance="w"}
+        values: 0+1x20
+      - series: billingd_worker_account_errors_total{ledger="ok", instance="w"}
+        values: 3+0x20
+      - series: billingd_gate_searches_refused_total{ledger="ill", instance="w"}
+        values: 0+1x20
+      - series: billingd_gate_searches_refused_total{ledger="ok", instance="w"}
+        values: 3+0x20
+      - series: billingd_api_calls_total{ledger="ill", route="charge", result="unavailable"}
+        values: 0+2x20
+      - series: billingd_api_calls_total{ledger="ill", route="events", result="ok"}
+        values: 0+90x20
+      - series: billingd_api_calls_total{ledger="ok", route="charge", result="unavailable"}
+        values: 0+2x20
+      - series: billingd_api_calls_total{ledger="ok", route="charge", result="declined"}
+        values: 0+90x20
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="BillingdWorkerDown", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdAccountRefused", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdApiFailing", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdSearchRefused", ledger="ill"}', value: 1 }
+
   - name: a task of the package fails, and is overdue once no machine has succeeded for two days
     interval: 1m
     input_series:

@@ -238,6 +238,44 @@ groups:
 
   - name: billingd-workers
     rules:
+      - alert: BillingdWorkerDown
+        expr: up{job="billing-worker"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus cannot scrape the worker {{ $labels.instance }}.
+          description: Its charges, webhooks and HTTP API may have ended. Read its last log line.
+
+      - alert: BillingdAccountRefused
+        expr: increase(billingd_worker_account_errors_total[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The provider refuses the key or the account of {{ $labels.instance }}.
+          description: >-
+            The worker's log has the error. It goes on by itself once the account works. A new key
+            needs a restart.
+
+      - alert: BillingdApiFailing
+        expr: |
+          sum by (ledger, route) (rate(billingd_api_calls_total{result=~"unavailable|abandoned"}[5m]))
+          / sum by (ledger, route) (rate(billingd_api_calls_total[5m])) > 0.1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.route }} calls get 503 or no answer."
+          description: >-
+            billingd_api_calls_waiting shows whether they wait for the provider or the ledger.
+            `billingctl doctor` shows a pause.
+
+      - alert: BillingdSearchRefused
+        expr: increase(billingd_gate_searches_refused_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} may charge an invoice that a guest has paid."
+          description: >-
+            Stripe refuses its search, and its log says why. If the account has no search, pass
+            --skip-search.
+
       - alert: BillingdWorkerNotReady
         expr: billingd_worker_ready == 0
         for: 5m

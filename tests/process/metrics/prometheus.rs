@@ -222,8 +222,9 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let (cluster, folder) = (&test.cluster, &test.folder);
     let secure = NodeSetup::new()?;
     let _secure_node = secure_node(&secure).await?;
-    let ports = free_ports(3)?;
-    let [worker, webhooks, source] = [0, 1, 2].map(|nth| format!("127.0.0.1:{}", ports[nth]));
+    let ports = free_ports(4)?;
+    let [worker, webhooks, source, api] =
+        [0, 1, 2, 3].map(|nth| format!("127.0.0.1:{}", ports[nth]));
     let mut config = shipped("prometheus.yml")?.replace("127.0.0.1:8401", &worker);
     for id in 1..=3 {
         config = config.replace(&format!("127.0.0.1:810{id}"), &cluster.http_address(id));
@@ -245,6 +246,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let secret = test.write("secret", "whsec_test")?;
     let flags = [
         ["--http-listen", &worker],
+        ["--api-listen", &api],
         ["--payers", &payers],
         ["--rate", "200"],
         ["--webhook-listen", &webhooks],
@@ -259,6 +261,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         .submit(invoices(20).chain([invoice("declined", "ben", 100)]))
         .await?;
     ask(&webhooks, "POST /unsigned").await?;
+    get(&api, "/v1/events").await?;
     for query in [
         "count(billingd_invoices{status='PAID'} == 21) == 3",
         "count(billingd_invoices{status='FAILED'} == 1) == 3",
