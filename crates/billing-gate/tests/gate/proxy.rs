@@ -18,6 +18,8 @@ use crate::world::{World, everyone};
 
 pub enum Script {
     Forward,
+    /// Answers nothing before this many requests have arrived.
+    HoldUntil(usize),
     /// Changes each answer of the sandbox.
     Edit(fn(&mut Value)),
     /// Answers each POST, search or read of disputes whose path ends with this text with the status
@@ -101,6 +103,9 @@ impl Proxy {
             "version": head.headers.get("stripe-version").and_then(|it| it.to_str().ok()),
             "race": race,
         }));
+        while matches!(self.script, Script::HoldUntil(count) if self.requests().len() < count) {
+            tokio::task::yield_now().await;
+        }
         if let (Script::RefuseRivals(code), Some(race)) = (&self.script, race) {
             let requests = self.requests();
             if requests.iter().filter(|it| it["race"] == race).count() > 1 {

@@ -84,15 +84,15 @@ async fn a_running_debit_for_two_invoices_holds_back_the_second() {
 }
 
 #[tokio::test]
-async fn payments_of_other_invoices_cost_no_request_and_stop_no_charge() {
+async fn a_charge_takes_three_round_trips_despite_payments_of_other_invoices() {
     let (world, customer, _) = invoiced(false).await;
     world.submit("17");
     pay(&world, &customer, "inv-1", 1500, BY_CARD).await;
     let unknown = pay(&world, &customer, "RE 17", 9000, BY_CARD).await;
-    let proxy = Proxy::start(&world, Script::Forward).await;
+    let proxy = Proxy::start(&world, Script::HoldUntil(4)).await;
     let gate = proxy.gate(&world, "stripe", &customer, VISA);
     world.check_paid_once(&gate, "17").await;
-    assert_eq!(proxy.requests().len(), 6, "create, four looks, confirm");
+    assert_eq!(proxy.requests().len(), 6, "four at once, list, confirm");
     let receipt = gate.record_payment(&world.desk, &unknown).await;
     assert!(matches!(receipt, Ok(Receipt::Ignored(_))), "{receipt:?}");
 }
