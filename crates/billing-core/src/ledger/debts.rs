@@ -167,6 +167,10 @@ impl Ledger {
             ledger.close_object(invoice);
         });
         let changed = invoice.change();
+        // A deposit of 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
+        if changed.entries().iter().all(|it| !it.own) {
+            changed.reopen_order();
+        }
         if before.customer != submit.customer {
             // The payment method and its declines were the former payer's.
             changed.extension.order = None;

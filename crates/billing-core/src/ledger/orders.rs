@@ -440,6 +440,17 @@ impl Invoice {
         })
     }
 
+    /// After a review in which no money went back, the application may ask again.
+    pub(super) fn reopen_order(&mut self) {
+        if matches!(self.phase, Phase::Ready | Phase::Failed)
+            && !self.has_lost_money()
+            && let Some(order) = &mut self.extension.order
+            && order.stage == OrderStage::Closed
+        {
+            order.stage = OrderStage::Answered;
+        }
+    }
+
     /// Once the money is settled, the ledger forgets the order's personal data.
     pub(super) fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;

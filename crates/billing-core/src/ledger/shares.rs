@@ -3,12 +3,10 @@
 
 use super::entries::invalid;
 use super::rebalance::Cause;
-use super::state::Phase;
 use super::*;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
 use crate::debt::{SharedPayment, Sharing};
 use crate::entry::{Entry, EntryKind};
-use crate::order::OrderStage;
 
 /// A payment, and the invoice on which it is recorded.
 type Recorded = (InvoiceId, Reference);
@@ -216,13 +214,7 @@ impl Ledger {
                 .change()
                 .change_sharing(|sharing| sharing.questions.retain(|it| it != payment));
         });
-        if matches!(invoice.phase, Phase::Ready | Phase::Failed)
-            && !invoice.has_lost_money()
-            && let Some(order) = &mut invoice.change().extension.order
-            && order.stage == OrderStage::Closed
-        {
-            order.stage = OrderStage::Answered;
-        }
+        invoice.change().reopen_order();
     }
 
     /// The 50 too much were refunded, kept or given away, so no other invoice can get them.

@@ -153,3 +153,17 @@ fn a_refused_debit_that_a_clerk_cancels_is_not_presented_again() {
     "
     ));
 }
+
+#[test]
+fn a_call_gets_the_rest_after_a_correction_has_ended_the_review() {
+    check(
+        "
+        from release 4
+         0s  app requests inv of 30 by pm_1 alone                 => submitted
+         1s  hook records payment pi_a of 50 on inv               => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         2s  app states inv of 80 replacing 1                     => corrected
+         3s  app requests inv of 80 by pm_1 alone only 30         => submitted
+    ",
+    );
+}
