@@ -88,7 +88,7 @@ async fn a_source_for_reading_refuses_a_query_that_writes(shop: Shop) -> Result<
 async fn an_older_table_of_results_learns_the_source_of_each_row(shop: Shop) -> Result<()> {
     open_shop(&shop, 2).await?;
     shop.table().await?.create_tables().await?;
-    let downgrade = "ALTER TABLE billingd_results DROP COLUMN source";
+    let downgrade = "ALTER TABLE billingd_results DROP COLUMN billingd_source";
     shop.admin(downgrade).await?;
     let source = shop.table().await?;
     for (id, written_by) in [("1", None), ("2", Some("invoices"))] {

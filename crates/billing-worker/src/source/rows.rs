@@ -119,11 +119,16 @@ impl<'a> Rows<'a> {
         if rows.iter().any(|row| needs(row) == DEBTS) {
             release = self.client.ledger(false).await?.release;
         }
-        let (rows, unusable): (Vec<_>, Vec<_>) =
+        let (mut rows, unusable): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|it| needs(it) <= release);
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let mut plans = Vec::new();
-        for (ledger, row) in self.read_ledger(&ids).await?.into_iter().zip(rows) {
+        let (ledgers, mut plans) = (self.read_ledger(&ids).await?, Vec::new());
+        let mut new = Vec::new();
+        for (ledger, row) in ledgers.iter().zip(&mut rows) {
+            new.extend((row.owed && ledger.stated().is_none()).then_some(row));
+        }
+        self.database.prefetch_payments(new).await?;
+        for (ledger, row) in ledgers.into_iter().zip(rows) {
             plans.push(self.plan_one(ledger, row).await?);
         }
         for mut row in unusable {
