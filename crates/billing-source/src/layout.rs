@@ -3,11 +3,13 @@
 use async_trait::async_trait;
 use billing_core::FencingToken;
 
-use crate::database::{Cells, Database, Sql};
+use crate::database::{Cells, Database, Origin, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::Error;
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row};
+
+const SOURCE_NAME_CHARS_MAX: usize = 128;
 
 /// What became of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,14 +37,17 @@ pub(crate) trait Layout: Send + Sync {
 
     fn doubt_columns(&self) -> Option<&DoubtColumns>;
 
+    /// The column that has the ids. `None`: the query computes them.
+    fn origin(&self) -> Option<Origin>;
+
     fn name(&self) -> String;
 
     fn mapping(&self) -> String;
 
     fn marks_failures(&self) -> bool;
 
-    /// Returns the due rows for `read_due`, in the order of their ids.
-    fn due_query(&self) -> Sql;
+    /// Returns the owed rows for `read_due`, in the order of their ids.
+    fn owed_query(&self, only_due: bool) -> Sql;
 
     async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error>;
 
@@ -52,6 +57,10 @@ pub(crate) trait Layout: Send + Sync {
     async fn rows(&self, ids: &[&str]) -> Result<Vec<Row>, Error>;
 
     async fn notes(&self) -> Result<Vec<String>, Error>;
+
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
 
     async fn create_tables(&self) -> Result<(), Error>;
 
@@ -67,6 +76,10 @@ pub(crate) trait Layout: Send + Sync {
 
     async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error>;
 
+    async fn prefetch_payments(&self, _rows: &mut [&mut Row]) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error>;
 
     async fn announce_charge(&self, row: &Row) -> Result<(), Error>;
@@ -76,6 +89,15 @@ pub(crate) trait Layout: Send + Sync {
         token: FencingToken,
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error>;
+}
+
+/// `name` of the file, or else the table of the ids in the form that the ledger accepts.
+pub(crate) fn source_name(name: Option<&str>, table: &str) -> String {
+    let mut table = table
+        .to_lowercase()
+        .replace(|c: char| !c.is_ascii_graphic(), "_");
+    table.truncate(SOURCE_NAME_CHARS_MAX);
+    name.map_or(table, str::to_owned)
 }
 
 pub(crate) fn json(value: &impl serde::Serialize) -> String {

@@ -7,7 +7,7 @@ use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, Invoic
 use billing_sheets::customer_id;
 use serde::{Deserialize, Serialize};
 
-use crate::database::Dialect;
+use crate::database::{Dialect, IdType};
 
 /// Characters of a bad value that a message shows.
 const SHOWN_CHARS_MAX: usize = 40;
@@ -40,6 +40,8 @@ pub struct Row {
     pub payment_method: Option<String>,
     /// The token of the last write. `None`: no worker has written a result for this row.
     pub fence: Option<FencingToken>,
+    /// The source that has written the fence. `None`: the table does not say.
+    pub written_by: Option<String>,
     /// An earlier write has found this row to be the ledger's invoice.
     pub is_recognised: bool,
     /// The row is open. If a worker has closed it, the application has opened it again.
@@ -68,6 +70,8 @@ pub(crate) struct RawCells {
     pub amount: String,
     /// All cells on which a write to result columns is based.
     pub version: String,
+    /// The result of the query `payments`, if it was prefetched.
+    pub payments: Option<Vec<String>>,
 }
 
 /// The meaning of a row's status.
@@ -96,6 +100,8 @@ pub struct Debt {
 pub(crate) struct InvoiceColumns {
     pub id: String,
     pub customer: String,
+    /// Which of `id` and `customer` are [`IdType::Bytes`].
+    pub binary: Vec<&'static str>,
     /// With its type.
     pub amount: (String, String),
     pub currency: String,
@@ -110,11 +116,15 @@ impl InvoiceColumns {
         let text = |value: Option<&str>| dialect.text(value.unwrap_or("NULL"));
         let due = self.due.as_deref();
         let is_due = due.map_or("true".to_owned(), |due| dialect.is_due(due));
+        let key = |name, value: &str| match self.binary.contains(&name) {
+            true => IdType::Bytes.text(dialect, value),
+            false => dialect.text(value),
+        };
         let cells = [
-            dialect.text(&self.id),
+            key("id", &self.id),
             format!("CASE {is_due} WHEN true THEN 'due' WHEN false THEN 'later' END"),
             due.map_or(text(None), |due| dialect.due_seconds(due)),
-            dialect.text(&self.customer),
+            key("customer", &self.customer),
             dialect.amount_text(&self.amount.0, &self.amount.1),
             dialect.text(&self.currency),
             text(self.provider_customer.as_deref()),
@@ -178,7 +188,7 @@ impl Row {
             raw: RawCells {
                 customer,
                 amount,
-                version: String::new(),
+                ..RawCells::default()
             },
             ..Row::not_owed(id)
         }
@@ -197,6 +207,7 @@ impl Row {
             provider_customer: None,
             payment_method: None,
             fence: None,
+            written_by: None,
             is_recognised: false,
             reopened: false,
             reference: None,

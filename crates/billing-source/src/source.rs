@@ -6,15 +6,14 @@ use billing_core::FencingToken;
 
 use crate::columns::ResultColumns;
 use crate::config::{Config, Location};
+use crate::database::Sql;
 use crate::doubts::Reviewer;
 use crate::error::Error;
-use crate::layout::{Layout, Written, json};
+use crate::layout::{Layout, Written, json, source_name};
 use crate::queries::Queries;
 use crate::result::InvoiceResult;
 use crate::row::Row;
 use crate::spool::Spool;
-
-const SOURCE_NAME_CHARS_MAX: usize = 128;
 
 /// A database that fits its configuration.
 pub struct Source {
@@ -37,12 +36,7 @@ impl Source {
             Config::Columns(config) => Box::new(ResultColumns::open(config).await?),
             Config::Queries(config) => Box::new(Queries::open(config).await?),
         };
-        let table = layout.name().to_lowercase();
-        let table = table
-            .chars()
-            .map(|c| if c.is_ascii_graphic() { c } else { '_' });
-        let table: String = table.take(SOURCE_NAME_CHARS_MAX).collect();
-        let source_name = config.name().map_or(table, str::to_owned);
+        let source_name = source_name(config.name(), &layout.name());
         Ok(Source {
             config,
             source_name,
@@ -93,7 +87,7 @@ impl Source {
 
     /// A text that changes with the database, and with all that decides what is charged or written.
     pub fn mapping(&self) -> String {
-        self.layout.mapping()
+        self.layout.mapping() + self.config.time_zone().unwrap_or_default()
     }
 
     /// Whether rows can say how their customers pay.
@@ -105,6 +99,12 @@ impl Source {
         self.layout.invoice_columns().due.is_some()
     }
 
+    /// The zone of a due date that names none. `None`: the rows have no due date.
+    pub async fn time_zone(&self) -> Result<Option<String>, Error> {
+        let zone = self.layout.database().time_zone().await?;
+        Ok(self.has_due_dates().then_some(zone))
+    }
+
     /// Whether a row stops being open after its last attempt.
     pub fn marks_failures(&self) -> bool {
         self.layout.marks_failures()
@@ -112,7 +112,12 @@ impl Source {
 
     /// What the user should know before the first charge.
     pub async fn notes(&self) -> Result<Vec<String>, Error> {
-        self.layout.notes().await
+        Ok([self.layout.notes().await?, self.warnings().await?].concat())
+    }
+
+    /// The notes that a worker repeats at each start.
+    pub async fn warnings(&self) -> Result<Vec<String>, Error> {
+        self.layout.warnings().await
     }
 
     /// Creates billingd's own tables if they are needed and missing.
@@ -149,6 +154,14 @@ impl Source {
         self.layout.counted_payments(id).await
     }
 
+    /// Saves the next [`Source::add_counted`] of each of these rows a round trip.
+    pub async fn prefetch_payments(&self, mut rows: Vec<&mut Row>) -> Result<(), Error> {
+        match rows.is_empty() {
+            true => Ok(()),
+            false => self.layout.prefetch_payments(&mut rows).await,
+        }
+    }
+
     /// Fills [`Row::counted`] and the fields that go with it, which cost further queries.
     pub async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         self.layout.add_counted(row).await
@@ -162,21 +175,26 @@ impl Source {
 
     /// All rows that are owed and due. A large result waits in a temporary file in `folder`.
     pub async fn due_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
-        let layout = &*self.layout;
-        Ok(Batches {
-            layout,
-            spool: Spool::fill(layout.database(), &layout.due_query(), folder).await?,
-            only_ids: false,
-        })
+        self.batches(&self.layout.owed_query(true), folder).await
+    }
+
+    /// Also the rows that are due later.
+    pub async fn owed_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
+        self.batches(&self.layout.owed_query(false), folder).await
     }
 
     /// All rows that a worker has marked as paid.
     pub async fn paid_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
-        let layout = &*self.layout;
+        let mut batches = self.batches(&self.layout.paid_query(), folder).await?;
+        batches.only_ids = true;
+        Ok(batches)
+    }
+
+    async fn batches(&self, sql: &Sql, folder: &Path) -> Result<Batches<'_>, Error> {
         Ok(Batches {
-            layout,
-            spool: Spool::fill(layout.database(), &layout.paid_query(), folder).await?,
-            only_ids: true,
+            layout: &*self.layout,
+            spool: Spool::fill(self.layout.database(), sql, folder).await?,
+            only_ids: false,
         })
     }
 
@@ -192,6 +210,10 @@ impl Source {
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
         self.layout.write(token, results).await
+    }
+
+    pub(crate) fn layout(&self) -> &dyn Layout {
+        &*self.layout
     }
 
     pub(crate) fn reviewer(&self) -> Option<Reviewer<'_>> {

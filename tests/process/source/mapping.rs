@@ -2,12 +2,16 @@
 
 use anyhow::Result;
 use billing_client::FencingToken;
-use billing_source::{InvoiceResult, MadeBy, Payment, Row, Source, Stage, Written};
+use billing_source::{Database, InvoiceResult, MadeBy, Payment, Row, Source, Stage, Written};
 
 use super::shop::{Shop, on_all_databases, on_both_databases};
 
 on_both_databases!(a_late_write_changes_no_column);
-on_all_databases!(a_late_write_runs_no_statement);
+on_all_databases!(
+    a_late_write_runs_no_statement,
+    each_of_many_rows_gets_its_own_payments,
+    only_rows_that_are_due_in_the_files_zone_are_read
+);
 
 /// A double could not tell this token from the next one.
 const TOKEN: u64 = 1 << 61;
@@ -85,6 +89,146 @@ async fn a_late_write_runs_no_statement(shop: Shop) -> Result<()> {
     let table = shop.table().await?;
     table.create_tables().await?;
     check_late_writes(&shop, &table).await
+}
+
+async fn due_rows(shop: &Shop, table: &Source) -> Result<Vec<Row>> {
+    let mut batches = table.due_rows(shop.folder.path()).await?;
+    Ok(batches.next().await?.unwrap_or_default())
+}
+
+async fn each_of_many_rows_gets_its_own_payments(shop: Shop) -> Result<()> {
+    shop.sql(
+        "CREATE TABLE payments (invoice integer, reference text);
+        INSERT INTO payments VALUES (2, 'a'), (2, 'b'), (3, NULL), (52, 'c')",
+    )
+    .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = """WITH RECURSIVE n(id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM n WHERE id < 60)
+            SELECT id, 7 AS customer, 500 AS amount, 'EUR' AS currency FROM n"""
+        payments = "WITH own AS (SELECT * FROM payments WHERE invoice = :id) SELECT reference FROM own""#,
+    )?;
+    let table = shop.table().await?;
+    let (mut rows, mut listed) = (due_rows(&shop, &table).await?, Vec::new());
+    table.prefetch_payments(rows.iter_mut().collect()).await?;
+    shop.sql("DROP TABLE payments").await?;
+    for row in &mut rows {
+        table.add_counted(row).await?;
+        listed.extend(row.counted.iter().map(|it| format!("{}:{it}", row.id)));
+    }
+    assert_eq!(listed, ["2:a", "2:b", "52:c"]);
+    Ok(())
+}
+
+/// In the server's own zone, row 2 would be due, too.
+async fn only_rows_that_are_due_in_the_files_zone_are_read(mut shop: Shop) -> Result<()> {
+    let (own_zone, setup, in_two_hours) = match (&shop.postgres, &shop.mariadb) {
+        (Some(_), _) => (
+            "Asia/Tokyo",
+            "ALTER ROLE billing_worker SUPERUSER;\nALTER ROLE billing_worker SET timezone = 'Asia/Tokyo'",
+            "now() AT TIME ZONE 'America/Lima' + interval '2 hours'",
+        ),
+        (_, Some(_)) => (
+            "+09:00",
+            "SET GLOBAL time_zone = '+09:00'",
+            "utc_timestamp() + INTERVAL 2 HOUR",
+        ),
+        (None, None) => ("UTC", "", "datetime('now', '-5 hours', '+2 hours')"),
+    };
+    shop.sql(setup).await?;
+    shop.url = shop.url.replace("admin@", "billing_worker@");
+    assert_eq!(Database::open(&shop.url)?.time_zone().await?, own_zone);
+    let (zone, time, paid_at) = match shop.mariadb {
+        Some(_) => ("UTC", "datetime", "2027-01-15 12:00:00"),
+        None => ("America/Lima", "timestamp", "2027-01-15 07:00:00"),
+    };
+    shop.sql(&format!(
+        "CREATE TABLE invoices (id integer, due {time}, paid_at {time});
+        INSERT INTO invoices (id, due) VALUES (1, '2020-01-31'), (2, {in_two_hours}), (3, '9999-12-31'),
+            (4, NULL), (4, '2999-01-01')"
+    ))
+    .await?;
+    shop.write_queries(&format!(
+        r#"amounts = "minor"
+        time_zone = "{zone}"
+        owed = "SELECT id, 7 AS customer, 500 AS amount, 'EUR' AS currency, due FROM invoices"
+        on_paid = "UPDATE invoices SET paid_at = :paid_at WHERE id = :id""#
+    ))?;
+    let table = shop.table().await?;
+    table.create_tables().await?;
+    let rows = due_rows(&shop, &table).await?;
+    let read = Vec::from_iter(rows.iter().map(|row| (&*row.id, row.debt.is_ok())));
+    assert_eq!(read, [("1", true), ("4", false)]);
+    assert!(pay(&table, &rows[0], 1).await?);
+    assert_eq!(shop.count(&format!("paid_at = '{paid_at}'")).await?, 1);
+    shop.edit_mapping(zone, "+09:00")?;
+    shop.source(&["check"])?.expect(2, &["time_zone must be"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn mariadb_reads_and_binds_ids_of_16_bytes() -> Result<()> {
+    let Some(shop) = Shop::mariadb().await? else {
+        return Ok(());
+    };
+    let ids = ["11EEA0F1C2D3E4F58899AABBCCDDEE00", "INV-2026-0000017"];
+    let [hex, text] = ids;
+    shop.sql(&format!(
+        "CREATE TABLE invoices (id binary(16) PRIMARY KEY, customer binary(16), payer binary(16));
+        INSERT INTO invoices VALUES (x'{hex}', x'{hex}', NULL), ('{text}', x'{hex}', NULL)"
+    ))
+    .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = "SELECT id, customer, 500 AS amount, 'EUR' AS currency FROM invoices WHERE payer IS NULL"
+        on_paid = "UPDATE invoices SET payer = :customer WHERE id = :id""#,
+    )?;
+    let table = shop.table().await?;
+    table.create_tables().await?;
+    for (row, id) in due_rows(&shop, &table).await?.iter().zip(ids) {
+        assert_eq!(row.id, id);
+        assert!(pay(&table, row, 1).await?);
+    }
+    assert_eq!(shop.count("payer = customer").await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn mariadb_with_a_certificate_without_a_name_is_not_asked_for_its_ca() -> Result<()> {
+    let key = rcgen::KeyPair::generate()?;
+    let certificate = rcgen::CertificateParams::default().self_signed(&key)?.pem();
+    let Some(shop) = Shop::mariadb_with(Some([&certificate, &key.serialize_pem()])).await? else {
+        return Ok(());
+    };
+    std::fs::write(shop.folder.path().join("ca.pem"), certificate)?;
+    let port = shop.mariadb.as_ref().map_or(0, |mariadb| mariadb.port);
+    let url = format!("mysql://app@127.0.0.1:{port}/shop?ssl-mode=VERIFY_CA&ssl-ca=ca.pem");
+    shop.source(&["init", &url])?
+        .expect(2, &["the CA is right", "ssl_cert"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn postgres_gives_new_tables_to_no_public_role_and_warns_of_open_ones() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    shop.admin("CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, PUBLIC")
+        .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        events = "it's $do$ %s"
+        owed = "SELECT 1 AS id, 7 AS customer, 500 AS amount, 'EUR' AS currency""#,
+    )?;
+    let table = shop.table().await?;
+    table.create_tables().await?;
+    assert_eq!(table.warnings().await?, [""; 0]);
+    shop.admin(r#"GRANT INSERT ON billingd_results TO anon; DROP TABLE "it's $do$ %s""#)
+        .await?;
+    table.replace_lost_tables().await?;
+    shop.source(&["check"])?
+        .expect(0, &[r#"REVOKE ALL ON "billingd_results" FROM anon;"#])?;
+    Ok(())
 }
 
 #[tokio::test]

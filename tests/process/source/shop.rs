@@ -13,23 +13,23 @@ use crate::common::{end_sessions, one_node};
 
 /// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
 macro_rules! on_both_databases {
-    ($($story:ident),* $(,)?) => {$(
+    (@ $story:ident: $($database:ident = $shop:expr),*) => {
         mod $story {
             use crate::source::shop::Shop;
-
-            #[tokio::test]
-            async fn sqlite() -> anyhow::Result<()> {
-                super::$story(Shop::sqlite()?).await
-            }
-
-            #[tokio::test]
-            async fn postgres() -> anyhow::Result<()> {
-                match Shop::postgres(None).await? {
-                    Some(shop) => super::$story(shop).await,
-                    None => Ok(()),
+            $(
+                #[tokio::test]
+                async fn $database() -> anyhow::Result<()> {
+                    match $shop {
+                        Some(shop) => super::$story(shop).await,
+                        None => Ok(()),
+                    }
                 }
-            }
+            )*
         }
+    };
+    ($($story:ident),* $(,)?) => {$(
+        on_both_databases!(@ $story: sqlite = Some(Shop::sqlite()?),
+            postgres = Shop::postgres(None).await?);
     )*};
 }
 pub(crate) use on_both_databases;
@@ -37,30 +37,8 @@ pub(crate) use on_both_databases;
 /// Runs each story on SQLite, PostgreSQL and MariaDB.
 macro_rules! on_all_databases {
     ($($story:ident),* $(,)?) => {$(
-        mod $story {
-            use crate::source::shop::Shop;
-
-            #[tokio::test]
-            async fn sqlite() -> anyhow::Result<()> {
-                super::$story(Shop::sqlite()?).await
-            }
-
-            #[tokio::test]
-            async fn postgres() -> anyhow::Result<()> {
-                match Shop::postgres(None).await? {
-                    Some(shop) => super::$story(shop).await,
-                    None => Ok(()),
-                }
-            }
-
-            #[tokio::test]
-            async fn mariadb() -> anyhow::Result<()> {
-                match Shop::mariadb().await? {
-                    Some(shop) => super::$story(shop).await,
-                    None => Ok(()),
-                }
-            }
-        }
+        crate::source::shop::on_both_databases!(@ $story: sqlite = Some(Shop::sqlite()?),
+            postgres = Shop::postgres(None).await?, mariadb = Shop::mariadb().await?);
     )*};
 }
 pub(crate) use on_all_databases;
@@ -159,6 +137,14 @@ impl Shop {
     /// Runs statements that end with a semicolon and a line break. Returns all cells, with spaces
     /// between them and `-` for NULL.
     pub async fn sql(&self, statements: &str) -> Result<String> {
+        let statements = match self.mariadb {
+            // Oracle's MySQL lacks this cast, and cannot prepare BEGIN.
+            Some(_) => statements
+                .replace(" AS integer)", " AS signed)")
+                .replace("BEGIN;", "SET autocommit = 0;")
+                .replace("COMMIT", "SET autocommit = 1"),
+            None => statements.to_owned(),
+        };
         let mut cells = Vec::new();
         for sql in statements.split_terminator(";\n") {
             let rows = self

@@ -15,7 +15,7 @@ pub(crate) use self::setup::{grants, missing_columns};
 use self::statements::Statements;
 use crate::config::ColumnConfig;
 pub(crate) use crate::database::IdType;
-use crate::database::{Cells, Database, Dialect, Sql};
+use crate::database::{Cells, Database, Dialect, Origin, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
 use crate::layout::{Layout, POLICIES_REFUSE, Written, json};
@@ -47,7 +47,7 @@ pub(crate) struct ResultColumns {
 impl ResultColumns {
     pub async fn open(config: &ColumnConfig) -> Result<ResultColumns, Error> {
         config.check()?;
-        let database = Database::at(config.database.address()?)?;
+        let database = Database::at(config.database.address()?, config.time_zone.as_deref())?;
         if database.dialect() == Dialect::MySql {
             return Err(setup_error!(
                 "MySQL needs a billing.toml of version 2; `billingctl source init` writes one"
@@ -174,6 +174,14 @@ impl Layout for ResultColumns {
         self.doubts.as_ref()
     }
 
+    fn origin(&self) -> Option<Origin> {
+        Some(Origin {
+            schema: self.config.schema.clone(),
+            table: self.config.table.clone(),
+            column: self.config.columns.id.clone(),
+        })
+    }
+
     fn name(&self) -> String {
         self.config.table.clone()
     }
@@ -201,8 +209,9 @@ impl Layout for ResultColumns {
         self.config.status.failed.is_some()
     }
 
-    fn due_query(&self) -> Sql {
-        Sql::plain(&self.statements.due)
+    fn owed_query(&self, only_due: bool) -> Sql {
+        let Statements { due, owed, .. } = &self.statements;
+        Sql::plain(if only_due { due } else { owed })
     }
 
     async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error> {

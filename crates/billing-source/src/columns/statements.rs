@@ -13,6 +13,8 @@ pub struct Statements {
     pub id_type: IdType,
     pub invoice: InvoiceColumns,
     pub due: String,
+    /// Also the rows that are due later.
+    pub owed: String,
     /// `$1`: a list of ids.
     pub by_ids: String,
     pub paid_ids: String,
@@ -74,11 +76,11 @@ impl Statements {
             sql.literal(&name),
             id_type.convert("$1")
         );
+        let owed = format!("{select} WHERE {is_open} AND {id} IS NOT NULL");
         Ok(Statements {
             id_type,
-            due: format!(
-                "{select} WHERE {is_open} AND {is_due} AND {id} IS NOT NULL ORDER BY {id}"
-            ),
+            due: format!("{owed} AND {is_due} ORDER BY {id}"),
+            owed: format!("{owed} ORDER BY {id}"),
             by_ids: format!("{select} WHERE {}", sql.id_is_listed()),
             paid_ids: format!(
                 "SELECT {} FROM {name} AS t WHERE {fence} IS NOT NULL AND {} = 'paid'",
@@ -127,6 +129,7 @@ impl Builder<'_> {
         Ok(InvoiceColumns {
             id: cell(&columns.id),
             customer: cell(&columns.customer),
+            binary: Vec::new(),
             amount: (cell(&columns.amount), amount_type),
             currency: optional(&columns.currency).unwrap_or(fixed_currency),
             due: optional(&columns.due),
@@ -207,12 +210,12 @@ impl Builder<'_> {
             format!("CAST({} AS bigint)", field(name)),
             self.table.column(column)?,
         );
+        let time = self.table.dialect.time(&field(name));
         Ok(match self.table.dialect {
             _ if column.is_integer() => seconds,
-            Dialect::Postgres if column.is_text() => format!("to_timestamp({seconds})::text"),
-            Dialect::Postgres => format!("to_timestamp({seconds})"),
-            Dialect::Sqlite if column.sql_type == "date" => format!("date({seconds}, 'unixepoch')"),
-            Dialect::MySql | Dialect::Sqlite => format!("datetime({seconds}, 'unixepoch')"),
+            Dialect::Postgres if column.is_text() => format!("{time}::text"),
+            Dialect::Sqlite if column.sql_type == "date" => format!("date({time})"),
+            Dialect::Postgres | Dialect::MySql | Dialect::Sqlite => time,
         })
     }
 

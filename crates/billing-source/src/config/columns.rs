@@ -18,10 +18,15 @@ pub struct ColumnConfig {
     pub name: Option<String>,
     /// The source adopts the invoices that its rows have under this name.
     pub former_name: Option<String>,
+    /// With these databases and queries, the user has confirmed that the source keeps its name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fingerprints: Vec<String>,
     /// `None`: the table is on PostgreSQL's search path, or in SQLite.
     pub schema: Option<String>,
     pub table: String,
     pub amounts: Unit,
+    /// The zone of the times that have none. `None`: the server's zone, or UTC in SQLite.
+    pub time_zone: Option<String>,
     /// The currency of all rows, for a table without such a column.
     pub currency: Option<String>,
     /// As the worker's `--payers`. It applies to rows that name no payment method.

@@ -72,11 +72,25 @@ impl Config {
         }
     }
 
+    pub fn fingerprints(&self) -> &[String] {
+        match self {
+            Config::Columns(config) => &config.fingerprints,
+            Config::Queries(config) => &config.fingerprints,
+        }
+    }
+
     /// `None`: the source has its default name.
     pub fn name(&self) -> Option<&str> {
         match self {
             Config::Columns(config) => config.name.as_deref(),
             Config::Queries(config) => config.name.as_deref(),
+        }
+    }
+
+    pub fn time_zone(&self) -> Option<&str> {
+        match self {
+            Config::Columns(config) => config.time_zone.as_deref(),
+            Config::Queries(config) => config.time_zone.as_deref(),
         }
     }
 

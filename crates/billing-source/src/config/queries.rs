@@ -16,7 +16,12 @@ pub struct QueryConfig {
     pub name: Option<String>,
     /// The source adopts the invoices that its rows have under this name.
     pub former_name: Option<String>,
+    /// With these databases and queries, the user has confirmed that the source keeps its name.
+    #[serde(default)]
+    pub fingerprints: Vec<String>,
     pub amounts: Unit,
+    /// The zone of the times that have none. `None`: the server's zone, or UTC in SQLite.
+    pub time_zone: Option<String>,
     /// As the worker's `--payers`. It applies to rows that name no payment method.
     pub payers: Option<PathBuf>,
     /// What `source init` could not decide. The worker refuses a file that has one left.

@@ -1,4 +1,4 @@
-//! Chooses the driver for a URL, as libpq, Prisma, Rails and SQLAlchemy write it.
+//! Chooses the driver for a URL, as libpq, Prisma, Rails, SQLAlchemy and Symfony write it.
 
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,20 @@ pub enum Address {
 
 impl Address {
     pub fn parse(url: &str) -> Result<Address, Error> {
-        // SQLAlchemy appends the name of its driver.
-        let parts = url.split_once(':');
+        // Symfony may put the name of its driver before the scheme, and SQLAlchemy after it.
+        let parts = url.trim_start_matches("pdo-").split_once(':');
         let parts = parts.map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
         let file = |path| Ok(Address::Sqlite(sqlite::File::new(path)));
         match parts {
-            Some(("postgres" | "postgresql" | "postgis", rest)) if rest.starts_with("//") => {
+            Some(("postgres" | "postgresql" | "pgsql" | "postgis", rest))
+                if rest.starts_with("//") =>
+            {
                 let server = postgres::Server::parse(&rest[2..])?;
                 Ok(Address::Postgres(Box::new(server)))
             }
-            Some(("mysql" | "mysql2" | "mariadb" | "trilogy", rest)) if rest.starts_with("//") => {
+            Some(("mysql" | "mysql2" | "mysqli" | "mariadb" | "trilogy", rest))
+                if rest.starts_with("//") =>
+            {
                 Ok(Address::MySql(mysql::Server::parse(&rest[2..])?))
             }
             Some((scheme @ ("sqlite" | "sqlite3" | "file"), rest)) => {
@@ -66,6 +70,11 @@ fn sqlite_path(scheme: &str, rest: &str, exists: impl Fn(&Path) -> bool) -> Path
     } else if rest.starts_with("///") {
         // For SQLAlchemy, an absolute path has a fourth slash.
         readings.push(path[1..].into());
+        // Symfony's paths begin with a placeholder for the project's folder.
+        readings.extend(
+            path.strip_prefix("/%kernel.project_dir%/")
+                .map(PathBuf::from),
+        );
     }
     let found = readings.into_iter().find(|reading| exists(reading));
     found.unwrap_or_else(|| path.into())
@@ -86,6 +95,9 @@ mod tests {
             "postgresql://app:x@db.example:5432/shop?schema=public&pgbouncer=true&connection_limit=1",
             "postgres://app:x@db.example:5432/shop?pool=5&encoding=unicode&timeout=5000",
             "postgresql+asyncpg://app:x@db.example:5432/shop?ssl=require",
+            "pdo-pgsql://app:!x!@db.example:5432/shop?serverVersion=16&charset=utf8",
+            "postgres://app.project:x@db.example:5432/shop?sslmode=require&supa=base-pooler.x",
+            "postgres://app.project:x@db.example:5432/shop?workaround=supabase-pooler.vercel",
         ] {
             assert_eq!(identity(url).expect(url), "db.example 5432 shop");
         }
@@ -93,6 +105,7 @@ mod tests {
             "mysql://app:x@db.example:3306/shop?sslaccept=strict&connect_timeout=5",
             "mysql2://app:x@db.example/shop?encoding=utf8mb4&pool=5&ssl_mode=required",
             "mariadb+pymysql://app:x@db.example/shop?charset=utf8mb4",
+            "mysql://app:x@db.example/shop?serverVersion=10.11.2-MariaDB&charset=utf8mb4",
         ] {
             assert_eq!(identity(url).expect(url), "db.example 3306 shop");
         }
@@ -114,6 +127,7 @@ mod tests {
             ("file", "./dev.db?connection_limit=1", "prisma/dev.db"),
             ("sqlite3", "storage/a.sqlite3?pool=5", "storage/a.sqlite3"),
             ("sqlite", "///shop.db", "shop.db"),
+            ("sqlite", "///%kernel.project_dir%/var/a.db", "var/a.db"),
             ("sqlite", "///srv/shop.db", "/srv/shop.db"),
             ("sqlite", "////srv/shop.db", "/srv/shop.db"),
         ] {

@@ -82,7 +82,9 @@ impl Dialect {
         match self {
             Dialect::Postgres => format!("to_timestamp(CAST({seconds} AS bigint))"),
             Dialect::MySql => format!("from_unixtime(CAST({seconds} AS signed))"),
-            Dialect::Sqlite => format!("datetime(CAST({seconds} AS integer), 'unixepoch')"),
+            Dialect::Sqlite => {
+                format!("datetime(billingd_to_local(CAST({seconds} AS integer)), 'unixepoch')")
+            }
         }
     }
 
@@ -127,7 +129,8 @@ impl Dialect {
 /// The ranges are unix seconds and milliseconds since 2001. 20261231 is in neither.
 fn sqlite_seconds(due: &str) -> String {
     format!(
-        "CASE WHEN {due} GLOB '????-??-??*' THEN unixepoch({due})
+        "CASE WHEN {due} GLOB '????-??-??*[-+Zz]*' THEN unixepoch({due})
+            WHEN {due} GLOB '????-??-??*' THEN billingd_to_utc(unixepoch({due}))
             WHEN typeof({due}) = 'text' THEN NULL
             WHEN {due} BETWEEN 1e9 AND 1e10 THEN {due}
             WHEN {due} BETWEEN 1e12 AND 1e13 THEN {due} / 1000 END"
@@ -135,10 +138,14 @@ fn sqlite_seconds(due: &str) -> String {
 }
 
 /// The type to which a statement converts ids, so that the database uses its index.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IdType {
-    Integer { bits: u32 },
+    Integer {
+        bits: u32,
+    },
     Uuid,
+    /// MySQL's `BINARY(16)`.
+    Bytes,
     PaddedText,
     Text,
 }
@@ -147,6 +154,7 @@ impl IdType {
     /// `None`: an id cannot have this type.
     pub fn named(dialect: Dialect, sql_type: &str) -> Option<IdType> {
         match (dialect, sql_type) {
+            (Dialect::MySql, "binary(16)") => Some(IdType::Bytes),
             // These two convert text by themselves.
             (Dialect::MySql | Dialect::Sqlite, _) => Some(IdType::Text),
             (Dialect::Postgres, "smallint") => Some(IdType::Integer { bits: 16 }),
@@ -172,7 +180,19 @@ impl IdType {
                 id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
                     && id.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
             }
-            IdType::PaddedText | IdType::Text => true,
+            IdType::Bytes | IdType::PaddedText | IdType::Text => true,
+        }
+    }
+
+    /// Converts an id to text. 16 bytes become 32 hex digits, unless they are readable ASCII: the
+    /// ledger may have charged such a row under that text.
+    pub fn text(self, dialect: Dialect, id: &str) -> String {
+        let text = dialect.text(id);
+        match self {
+            IdType::Bytes => format!(
+                "IF(length({id}) < 16 OR hex({id}) REGEXP '^([2-7].)*$', {text}, hex({id}))"
+            ),
+            IdType::Integer { .. } | IdType::Uuid | IdType::PaddedText | IdType::Text => text,
         }
     }
 
@@ -181,7 +201,7 @@ impl IdType {
             IdType::Integer { .. } => format!("({text})::bigint"),
             IdType::Uuid => format!("({text})::uuid"),
             IdType::PaddedText => format!("({text})::bpchar"),
-            IdType::Text => format!("({text})"),
+            IdType::Bytes | IdType::Text => format!("({text})"),
         }
     }
 }

@@ -36,6 +36,15 @@ impl Sql {
         }
     }
 
+    /// Like [`Sql::bind`], for the text of an [`IdType::Bytes`].
+    pub fn bind_bytes(&mut self, text: &str) -> String {
+        let placeholder = self.bind(Dialect::MySql, Some(text));
+        match text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            true => format!("unhex({placeholder})"),
+            false => placeholder,
+        }
+    }
+
     /// Adds ids, and returns their list for `IN`. `None`: no row can have one of them.
     pub fn bind_ids<'a>(
         &mut self,
@@ -45,7 +54,10 @@ impl Sql {
     ) -> Option<String> {
         let mut list = Vec::new();
         for id in ids.into_iter().filter(|id| id_type.accepts(id)) {
-            list.push(id_type.convert(&self.bind(dialect, Some(id))));
+            list.push(match id_type == IdType::Bytes {
+                true => self.bind_bytes(id),
+                false => id_type.convert(&self.bind(dialect, Some(id))),
+            });
             // SQLite converts no text for a computed id, or for a column without a type.
             if dialect == Dialect::Sqlite && id.parse::<i64>().is_ok() {
                 list.push(format!("{} + 0", self.bind(dialect, Some(id))));

@@ -12,6 +12,7 @@ mod url;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -35,21 +36,61 @@ pub struct Database {
     idle: Mutex<Vec<Box<dyn Connection>>>,
     permits: Semaphore,
     is_read_only: AtomicBool,
+    /// Replaces the server's own zone.
+    time_zone: Option<String>,
 }
 
 impl Database {
     /// Creates no database. Connects with the first statement.
     pub fn open(url: &str) -> Result<Database, Error> {
-        Database::at(Address::parse(url)?)
+        Database::open_in(url, None)
     }
 
-    pub(crate) fn at(address: Address) -> Result<Database, Error> {
+    /// `time_zone`: the zone of the times that have none, such as `Europe/Berlin`.
+    pub fn open_in(url: &str, time_zone: Option<&str>) -> Result<Database, Error> {
+        Database::at(Address::parse(url)?, time_zone)
+    }
+
+    pub(crate) fn at(mut address: Address, time_zone: Option<&str>) -> Result<Database, Error> {
+        if let Some(name) = time_zone {
+            // This also refuses an offset: PostgreSQL would take +09:00 for west of Greenwich.
+            let zone = TimeZone::get(name).map_err(|error| {
+                setup_error!("time_zone must be a name such as UTC or Europe/Berlin: {error}")
+            })?;
+            match &mut address {
+                Address::Postgres(_) => {} // See `transaction_zone`.
+                Address::MySql(server) => server.set_time_zone(name),
+                Address::Sqlite(file) => file.time_zone = zone,
+            }
+        }
         Ok(Database {
+            time_zone: time_zone.map(str::to_owned),
             driver: address.driver()?,
             idle: Mutex::default(),
             permits: Semaphore::new(CONNECTIONS_MAX),
             is_read_only: AtomicBool::new(false),
         })
+    }
+
+    /// The name of the zone in which the database reads and writes a time that has none.
+    pub async fn time_zone(&self) -> Result<String, Error> {
+        let sql = match (&self.time_zone, self.dialect()) {
+            (Some(name), _) => return Ok(name.clone()),
+            (None, Dialect::Sqlite) => return Ok("UTC".to_owned()),
+            (None, Dialect::Postgres) => "SELECT current_setting('TimeZone')",
+            (None, Dialect::MySql) => {
+                "SELECT IF(@@time_zone = 'SYSTEM', @@system_time_zone, @@time_zone)"
+            }
+        };
+        Ok(self.values(sql, &[]).await?.concat())
+    }
+
+    /// PostgreSQL gets the zone for each transaction, because a pooler may hand the session to the
+    /// application next.
+    fn transaction_zone(&self) -> Option<&str> {
+        self.time_zone
+            .as_deref()
+            .filter(|_| self.dialect() == Dialect::Postgres)
     }
 
     /// From now on, each query outside a transaction gets a read-only one.
@@ -137,16 +178,20 @@ impl Session<'_> {
 
     async fn query(&mut self, sql: &Sql, sink: Sink<'_>, limit: Duration) -> Result<(), Error> {
         let database = self.database;
-        let is_read_only = database.is_read_only.load(Ordering::Relaxed) && !self.in_transaction;
-        if is_read_only {
-            self.in_transaction = true;
-            self.script(database.dialect().begin_read_only()).await?;
+        let is_read_only = database.is_read_only.load(Ordering::Relaxed);
+        let begin = match is_read_only {
+            _ if self.in_transaction => None,
+            true => Some(database.dialect().begin_read_only()),
+            false => database.transaction_zone().map(|_| "BEGIN"),
+        };
+        if let Some(begin) = begin {
+            self.begin_with(begin).await?;
         }
         let mut connection = self.take()?;
         let answer = within(limit, connection.query(sql, sink)).await;
         match self.put_back(connection, answer) {
-            answer if !is_read_only => answer,
-            Err(Error::ReadOnly(why)) => Err(setup_error!(
+            answer if begin.is_none() => answer,
+            Err(Error::ReadOnly(why)) if is_read_only => Err(setup_error!(
                 "a query in the file writes or locks, and this command only reads: {why}"
             )),
             answer => self.end(answer).await,
@@ -191,8 +236,16 @@ impl Session<'_> {
 
     /// Each later statement sees all that was committed before it.
     pub async fn begin(&mut self) -> Result<(), Error> {
+        self.begin_with(self.database.dialect().begin()).await
+    }
+
+    async fn begin_with(&mut self, begin: &str) -> Result<(), Error> {
         self.in_transaction = true;
-        self.script(self.database.dialect().begin()).await
+        let mut script = begin.to_owned();
+        if let Some(zone) = self.database.transaction_zone() {
+            script.extend(["; SET LOCAL TIME ZONE ", &Dialect::Postgres.literal(zone)]);
+        }
+        self.script(&script).await
     }
 
     /// Commits if `result` is a success, and rolls back otherwise.

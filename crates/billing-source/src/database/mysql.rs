@@ -7,7 +7,7 @@ use mysql_async::{Column, Conn, Opts, OptsBuilder, Params, SslOpts, UrlError, Va
 
 use super::dialect::Dialect;
 use super::driver::{Connection, Driver, Origin, ResultColumn, Sink, Sql};
-use super::url::{TLS_ADVICE, Url, is_loopback, needs_tls};
+use super::url::{Url, is_loopback, needs_tls, with_tls_advice};
 use crate::error::{Error, setup_error};
 
 const SESSION_SETTINGS: [&str; 3] = [
@@ -15,6 +15,10 @@ const SESSION_SETTINGS: [&str; 3] = [
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
     "SET SESSION autocommit = 1, innodb_lock_wait_timeout = 1",
 ];
+const SELF_MADE_CERTIFICATE: &str = "The certificate that MySQL makes for itself has no host name, \
+    and billingd checks the name even with VERIFY_CA: set the server's ssl_cert and ssl_key, or connect with socket=FILE";
+/// The number of the character set `binary`.
+const BINARY: u16 = 63;
 
 /// The settings in a URL.
 pub struct Server(Opts);
@@ -57,6 +61,14 @@ impl Server {
             .client_found_rows(true)
             .init(SESSION_SETTINGS.to_vec());
         Ok(Server(options.into()))
+    }
+
+    /// Each session gets this zone.
+    pub fn set_time_zone(&mut self, name: &str) {
+        // A server without time zone tables knows only offsets.
+        let zone = Dialect::MySql.literal(if name == "UTC" { "+00:00" } else { name });
+        let settings = [self.0.init(), &[format!("SET time_zone = {zone}")]].concat();
+        self.0 = OptsBuilder::from_opts(self.0.clone()).init(settings).into();
     }
 
     pub fn has_password(&self) -> bool {
@@ -140,6 +152,11 @@ fn text(value: Option<Value>) -> Option<String> {
 fn result_column(column: &Column) -> ResultColumn {
     let sql_type = match column.column_type() {
         ColumnType::MYSQL_TYPE_FLOAT => "real",
+        ColumnType::MYSQL_TYPE_STRING | ColumnType::MYSQL_TYPE_VAR_STRING
+            if column.character_set() == BINARY && column.column_length() == 16 =>
+        {
+            "binary(16)"
+        }
         ColumnType::MYSQL_TYPE_DATE
         | ColumnType::MYSQL_TYPE_DATETIME
         | ColumnType::MYSQL_TYPE_TIMESTAMP => "timestamp",
@@ -164,7 +181,10 @@ impl From<mysql_async::Error> for Error {
             let why = error.to_string();
             let is_tls = ["TLS", "SSL", "certificate"].map(|word| why.contains(word));
             return Error::Unavailable(match is_tls.contains(&true) {
-                true => format!("{why}; {TLS_ADVICE}"),
+                true if why.contains("certificate") => {
+                    format!("{}. {SELF_MADE_CERTIFICATE}", with_tls_advice(&why))
+                }
+                true => with_tls_advice(&why),
                 false => why,
             });
         };
@@ -175,6 +195,9 @@ impl From<mysql_async::Error> for Error {
             // A lock's time-out, a deadlock, NOWAIT.
             1205 | 1213 | 3572 => Error::Locked(why),
             1290 | 1792 | 1836 => Error::ReadOnly(why),
+            1298 => setup_error!(
+                "time_zone: {why}; load the server's time zone tables with mysql_tzinfo_to_sql"
+            ),
             // A full disk, no memory, a failed commit.
             1021 | 1030 | 1037 | 1041 | 1114 | 1180 => Error::Unavailable(why),
             // A lost connection, a shutdown, a killed statement.

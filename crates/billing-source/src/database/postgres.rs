@@ -18,7 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::dialect::Dialect;
 use super::driver::{Cells, Connection, Driver, Origin, ResultColumn, Sink, Sql};
-use super::url::{TLS_ADVICE, Url, is_loopback, needs_tls};
+use super::url::{Url, is_loopback, needs_tls, with_tls_advice};
 use crate::error::{Error, setup_error};
 
 /// SQLSTATE classes that say nothing about the statement: connection, transaction state, resources,
@@ -330,7 +330,7 @@ fn describe(error: &tokio_postgres::Error) -> String {
         // The error's detail would quote the whole row.
         (Some(error), _) => error.message().to_owned(),
         (None, Some(cause)) if error.to_string().contains("TLS") => {
-            format!("{error}: {cause}; {TLS_ADVICE}")
+            with_tls_advice(&format!("{error}: {cause}"))
         }
         (None, Some(cause)) => format!("{error}: {cause}"),
         (None, None) => error.to_string(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use billing_env::Clock;
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::functions::FunctionFlags;
@@ -30,6 +31,7 @@ pub struct File {
     pub path: PathBuf,
     /// Without this, SQLite takes a misspelt or renamed `"column"` for a string, which counts as 0.
     pub quotes_are_names: bool,
+    pub time_zone: TimeZone,
     pub simulated_clock: Option<Arc<dyn Clock>>,
 }
 
@@ -38,6 +40,7 @@ impl File {
         File {
             path,
             quotes_are_names: false,
+            time_zone: TimeZone::UTC,
             simulated_clock: None,
         }
     }
@@ -72,6 +75,9 @@ impl Driver for File {
         if self.quotes_are_names {
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
         }
+        let (zone, utc) = (&self.time_zone, &TimeZone::UTC);
+        define_conversion(&connection, "billingd_to_utc", zone.clone(), utc.clone())?;
+        define_conversion(&connection, "billingd_to_local", utc.clone(), zone.clone())?;
         if let Some(clock) = &self.simulated_clock {
             simulate(&connection, clock)?;
         }
@@ -83,6 +89,27 @@ impl Driver for File {
             has_written: false,
         }))
     }
+}
+
+/// SQLite knows no zones by name. The SQL function `name` converts a wall-clock time, in seconds
+/// since 1970. A time that occurs twice counts as the later one, so no row is due early.
+fn define_conversion(
+    sqlite: &rusqlite::Connection,
+    name: &str,
+    from: TimeZone,
+    to: TimeZone,
+) -> rusqlite::Result<()> {
+    let convert = move |seconds: i64| {
+        let wall_clock = TimeZone::UTC.to_datetime(Timestamp::from_second(seconds).ok()?);
+        let instant = from.to_ambiguous_timestamp(wall_clock).later().ok()?;
+        Some(instant.as_second() + i64::from(to.to_offset(instant).seconds()))
+    };
+    sqlite.create_scalar_function(name, 1, FunctionFlags::SQLITE_UTF8, move |call| {
+        // 9999-12-31 stands for "never", and is beyond the range of `Timestamp`.
+        Ok(call
+            .get::<Option<i64>>(0)?
+            .map(|seconds| convert(seconds).unwrap_or(seconds)))
+    })
 }
 
 /// Takes the real time and the waits for locks and disks out of a connection.

@@ -6,11 +6,12 @@ use percent_encoding::percent_decode_str;
 
 use crate::error::{Error, setup_error};
 
-/// Options of Prisma, Rails and SQLAlchemy for their own pools and drivers.
+/// Options of Prisma, Rails, SQLAlchemy, Symfony and Supabase for their own pools and drivers.
 const IGNORED_OPTIONS: &str = "pgbouncer connection_limit pool_timeout socket_timeout \
     statement_cache_size prepared_statement_cache_size sslaccept pool max_connections timeout \
     checkout_timeout idle_timeout reaping_frequency prepared_statements advisory_locks \
-    min_messages reconnect encoding client_encoding charset collation";
+    min_messages reconnect encoding client_encoding charset collation serverVersion \
+    server_version supa workaround";
 
 /// A URL without its scheme.
 pub struct Url<'a> {
@@ -86,8 +87,16 @@ pub fn needs_tls(mode: Option<&str>, has_authority: bool, is_local: bool) -> Res
     }
 }
 
-/// Follows an error of TLS.
-pub const TLS_ADVICE: &str = "name a private CA in the URL with sslrootcert=FILE, or use sslmode=disable if you trust the network";
+/// Adds the way out to an error of TLS. The drivers pass rustls's error on only as text.
+pub fn with_tls_advice(why: &str) -> String {
+    let remedy = match why.contains("not valid for name") {
+        true => {
+            "the CA is right, but the server needs a certificate with the host name of the URL: install one"
+        }
+        false => "name a private CA in the URL with sslrootcert=FILE",
+    };
+    format!("{why}; {remedy}, or use sslmode=disable if you trust the network")
+}
 
 pub fn is_loopback(host: &str) -> bool {
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();

@@ -30,7 +30,7 @@ const DEFINITIONS: &str = "
 pub type Named = Vec<(String, Sql)>;
 
 pub fn reads(statements: &Statements) -> Named {
-    let mut named = vec![("owed".to_owned(), statements.all_owed())];
+    let mut named = vec![("owed".to_owned(), statements.all_owed(true))];
     for (name, query) in [
         ("state", &statements.state),
         ("payments", &statements.payments),
@@ -64,6 +64,7 @@ pub fn writes(statements: &Statements, unit: Unit) -> Named {
 pub fn own_writes(tables: &OwnTables) -> Named {
     let result = StoredResult {
         fence: FencingToken(0),
+        source: None,
         state: RowState::Paid,
         reference: None,
         reason: None,

@@ -20,10 +20,10 @@ use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
 use self::write::{Booking, standing_payments};
 use crate::config::QueryConfig;
-use crate::database::{Address, Cells, Database, Dialect, Session, Sql};
+use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
-use crate::layout::{Layout, POLICIES_REFUSE, Written, json};
+use crate::layout::{Layout, POLICIES_REFUSE, Written, json, source_name};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
@@ -46,7 +46,7 @@ impl Queries {
         if let Address::Sqlite(file) = &mut address {
             file.quotes_are_names = true;
         }
-        let database = Database::at(address)?;
+        let database = Database::at(address, config.time_zone.as_deref())?;
         let dialect = database.dialect();
         let statements = Statements::new(config, dialect, &mut database.session().await?).await?;
         checks::validate(&database, &checks::reads(&statements), config.row_security).await?;
@@ -81,7 +81,22 @@ impl Queries {
                 valid => valid.map(|()| true)?,
             };
         }
+        let name = source_name(self.config.name.as_deref(), &self.name());
+        self.tables.find_source_column(&mut session, name).await?;
         Ok(found)
+    }
+
+    /// The worker also runs without the column, because its role may not own the table.
+    async fn add_source_column(&self) -> Result<(), Error> {
+        if let Some(alter) = self.tables.add_source_column() {
+            let mut session = self.database.session().await?;
+            // The transaction limits the wait for the table's lock.
+            if session.begin().await.is_ok() {
+                let altered = session.script(&alter).await;
+                session.end(altered).await.ok();
+            }
+        }
+        self.can_read_tables().await.map(drop)
     }
 
     fn reader(&self) -> Reader<'_> {
@@ -186,6 +201,10 @@ impl Layout for Queries {
         self.doubts.as_ref()
     }
 
+    fn origin(&self) -> Option<Origin> {
+        self.statements.origin.clone()
+    }
+
     fn name(&self) -> String {
         let origin = self.statements.origin.as_ref();
         origin.map_or("owed", |origin| &origin.table).to_owned()
@@ -212,13 +231,12 @@ impl Layout for Queries {
         true
     }
 
-    fn due_query(&self) -> Sql {
-        self.statements.all_owed()
+    fn owed_query(&self, only_due: bool) -> Sql {
+        self.statements.all_owed(only_due)
     }
 
     async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error> {
         let mut rows = self.reader().owed_rows(rows);
-        rows.retain(|row| !row.due_later);
         let mut session = self.database.session().await?;
         self.complete(&mut session, &mut rows).await?;
         rows.retain(|row| row.owed);
@@ -256,9 +274,13 @@ impl Layout for Queries {
         Ok(notes.into_iter().flatten().collect())
     }
 
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        self.tables.warnings(&self.database).await
+    }
+
     async fn create_tables(&self) -> Result<(), Error> {
         if self.has_tables() {
-            return Ok(());
+            return self.add_source_column().await;
         }
         let (statements, mut why) = (
             self.tables.create(),
@@ -286,7 +308,7 @@ impl Layout for Queries {
                 self.database.session().await?.script(&statement).await?;
             }
         }
-        Ok(())
+        self.can_read_tables().await.map(drop)
     }
 
     async fn check_statements(&self) -> Result<(), Error> {
@@ -338,10 +360,18 @@ impl Layout for Queries {
         self.reader().payments(&mut session, id).await.map(Some)
     }
 
+    async fn prefetch_payments(&self, rows: &mut [&mut Row]) -> Result<(), Error> {
+        let mut session = self.database.session().await?;
+        self.reader().prefetch_payments(&mut session, rows).await
+    }
+
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         let mut session = self.database.session().await?;
         row.is_remainder = true;
-        row.counted = self.reader().payments(&mut session, &row.id).await?;
+        row.counted = match row.raw.payments.take() {
+            Some(prefetched) => prefetched,
+            None => self.reader().payments(&mut session, &row.id).await?,
+        };
         row.counted.extend(row.reference.clone());
         if row.fence.is_none() {
             return Ok(());

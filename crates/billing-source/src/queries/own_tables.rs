@@ -4,20 +4,27 @@
 use std::collections::BTreeMap;
 
 use billing_core::FencingToken;
+use parking_lot::Mutex;
 
 use super::statements::EventKind;
 use super::template::{Template, Value};
-use crate::database::{Dialect, IdType, Session, Sql};
+use crate::database::{Database, Dialect, IdType, Session, Sql};
 use crate::error::Error;
 use crate::row::{RowState, filled, take};
 
 const RESULTS_DEFAULT: &str = "billingd_results";
 const EVENTS_DEFAULT: &str = "billingd_events";
+/// The roles in which Supabase runs requests from the internet. Its default privileges give them
+/// each new table, so a customer who owes 80 could insert a result that says `paid`.
+const API_ROLES: &str =
+    "SELECT rolname::text FROM pg_roles WHERE rolname IN ('anon', 'authenticated')";
 
 /// A row of the table of results.
 #[derive(Clone, Debug)]
 pub struct StoredResult {
     pub fence: FencingToken,
+    /// Two sellers may share the table.
+    pub source: Option<String>,
     /// Open, paid or failed.
     pub state: RowState,
     pub reference: Option<String>,
@@ -46,6 +53,8 @@ pub struct OwnTables {
     dialect: Dialect,
     results: String,
     events: String,
+    /// The value for `billingd_source`. `None`: the table is of version 0.3, and lacks it.
+    source: Mutex<Option<String>>,
 }
 
 impl OwnTables {
@@ -59,6 +68,7 @@ impl OwnTables {
             dialect,
             results: quoted(results.unwrap_or(RESULTS_DEFAULT)),
             events: quoted(events.unwrap_or(EVENTS_DEFAULT)),
+            source: Mutex::default(),
         }
     }
 
@@ -86,12 +96,12 @@ impl OwnTables {
         let OwnTables {
             results, events, ..
         } = self;
-        vec![
+        let [create_results, create_events] = [
             format!(
                 "CREATE TABLE IF NOT EXISTS {results} (invoice_id {id} NOT NULL PRIMARY KEY, \
                 fence bigint NOT NULL, status varchar(16) NOT NULL, reference text, reason text, \
                 paid_at {time}, next_attempt {time}, booked smallint NOT NULL DEFAULT 0, \
-                closed smallint NOT NULL DEFAULT 0){options};"
+                closed smallint NOT NULL DEFAULT 0, billingd_source text){options};"
             ),
             format!(
                 "CREATE TABLE IF NOT EXISTS {events} (invoice_id {id} NOT NULL, \
@@ -99,7 +109,79 @@ impl OwnTables {
                 customer text NOT NULL, amount varchar(32) NOT NULL, currency varchar(3) NOT NULL, \
                 handled_at {time} NOT NULL, PRIMARY KEY (invoice_id, reference, kind)){options};"
             ),
+        ];
+        vec![
+            self.with_revoke(results, create_results),
+            self.with_revoke(events, create_events),
         ]
+    }
+
+    /// One statement, so that a new table is never open. An existing table keeps its privileges,
+    /// because the application may depend on them.
+    fn with_revoke(&self, table: &str, create: String) -> String {
+        if self.dialect != Dialect::Postgres {
+            return create;
+        }
+        let name = self.dialect.literal(table);
+        let mut quote = "$do$".to_owned();
+        while table.contains(&quote) {
+            quote.insert(1, '_');
+        }
+        format!(
+            "DO {quote} DECLARE grantee text; BEGIN IF to_regclass({name}) IS NULL THEN {create} \
+            FOR grantee IN {API_ROLES} UNION SELECT 'PUBLIC' LOOP \
+            EXECUTE format('REVOKE ALL ON %s FROM %s', {name}, grantee); END LOOP; END IF; END {quote};"
+        )
+    }
+
+    /// Names each existing table that PUBLIC or a role of [`API_ROLES`] may use, unless row-level
+    /// security protects it.
+    pub async fn warnings(&self, database: &Database) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
+        if self.dialect != Dialect::Postgres {
+            return Ok(warnings);
+        }
+        let sql = format!(
+            "SELECT string_agg(rolname, ', ' ORDER BY rolname)
+            FROM pg_class, ({API_ROLES} UNION SELECT 'public') AS roles
+            WHERE oid = to_regclass($1::text) AND NOT relrowsecurity
+                AND has_table_privilege(rolname::name, oid, 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')"
+        );
+        for table in self.quoted() {
+            let roles = match database.values(&sql, &[table]).await {
+                // This role may not look into the table's schema.
+                Err(Error::Denied(_)) => None,
+                roles => roles?.pop(),
+            };
+            warnings.extend(roles.map(|roles| {
+                format!("{table} says which invoices are paid, and is open to {roles}: REVOKE ALL ON {table} FROM {roles};")
+            }));
+        }
+        Ok(warnings)
+    }
+
+    /// From now on each result names this source, if the table has the column for it.
+    pub async fn find_source_column(
+        &self,
+        session: &mut Session<'_>,
+        name: String,
+    ) -> Result<(), Error> {
+        let select = Sql::plain(format!("SELECT billingd_source FROM {}", self.results));
+        let source = match session.validate(&select).await {
+            Err(Error::Refused(_) | Error::Denied(_)) => None,
+            valid => valid.map(|()| Some(name))?,
+        };
+        *self.source.lock() = source;
+        Ok(())
+    }
+
+    /// `None`: the table has that column.
+    pub fn add_source_column(&self) -> Option<String> {
+        let alter = format!(
+            "ALTER TABLE {} ADD COLUMN billingd_source text",
+            self.results
+        );
+        self.source.lock().is_none().then_some(alter)
     }
 
     /// The results of these invoices, by id.
@@ -112,14 +194,20 @@ impl OwnTables {
         let Some(list) = sql.bind_ids(self.dialect, IdType::Text, ids.iter().copied()) else {
             return Ok(BTreeMap::new());
         };
-        let [fence, booked, closed] = ["fence", "booked", "closed"].map(|n| self.dialect.text(n));
+        let source = self
+            .source
+            .lock()
+            .as_ref()
+            .map_or("NULL", |_| "billingd_source");
+        let [fence, booked, closed, source] =
+            ["fence", "booked", "closed", source].map(|n| self.dialect.text(n));
         sql.text = format!(
-            "SELECT invoice_id, {fence}, status, reference, reason, {booked}, {closed}
+            "SELECT invoice_id, {fence}, status, reference, reason, {booked}, {closed}, {source}
             FROM {} WHERE invoice_id IN {list}",
             self.results
         );
         let rows = session.rows(&sql).await?.into_iter().map(|cells| {
-            let [id, fence, status, reference, reason, booked, closed] =
+            let [id, fence, status, reference, reason, booked, closed, source] =
                 take(&mut cells.into_iter());
             let stored = StoredResult {
                 fence: FencingToken(fence.parse().unwrap_or_default()),
@@ -130,6 +218,7 @@ impl OwnTables {
                 },
                 reference: filled(reference),
                 reason: filled(reason),
+                source: filled(source),
                 booked: booked == "1",
                 closed: closed == "1",
             };
@@ -181,15 +270,25 @@ impl OwnTables {
             Dialect::Postgres | Dialect::Sqlite => "ON CONFLICT (invoice_id) DO NOTHING",
             Dialect::MySql => "ON DUPLICATE KEY UPDATE fence = fence",
         };
+        let source = self.source.lock().clone();
+        let [column, value, assignment] = match source {
+            Some(_) => [
+                ", billingd_source",
+                ", :source",
+                ", billingd_source = :source",
+            ],
+            None => [""; 3],
+        };
         let values = [
             ("id", Value::Text(Some(id))),
+            ("source", Value::Text(source.as_deref())),
             ("token", Value::Integer(&token)),
         ];
         [
             format!(
-                "INSERT INTO {results} (invoice_id, fence, status) VALUES (:id, 0, 'open') {keep_existing}"
+                "INSERT INTO {results} (invoice_id, fence, status{column}) VALUES (:id, 0, 'open'{value}) {keep_existing}"
             ),
-            format!("UPDATE {results} SET fence = :token WHERE invoice_id = :id AND fence < :token"),
+            format!("UPDATE {results} SET fence = :token{assignment} WHERE invoice_id = :id AND fence < :token"),
         ]
         .map(|text| self.bind(&text, &values))
     }

@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 
 use super::own_tables::StoredResult;
 use super::statements::Statements;
-use crate::database::{Cells, Session};
+use super::template::Value;
+use crate::database::{Cells, Session, Sql};
 use crate::error::Error;
 use crate::row::{Row, RowState, Unit, filled, take};
+
+/// Copies of the query `payments` in one statement. SQLite allows 500.
+const PAYMENT_QUERIES_MAX: usize = 50;
 
 /// Reads the user's tables.
 pub struct Reader<'a> {
@@ -67,6 +71,38 @@ impl Reader<'_> {
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
+    /// Runs `payments` for each of these owed rows, with few round trips.
+    pub async fn prefetch_payments(
+        &self,
+        session: &mut Session<'_>,
+        rows: &mut [&mut Row],
+    ) -> Result<(), Error> {
+        let Some(query) = &self.statements.payments else {
+            return Ok(());
+        };
+        for rows in rows.chunks_mut(PAYMENT_QUERIES_MAX) {
+            let mut sql = Sql::default();
+            for (nth, row) in rows.iter().enumerate() {
+                let union = if nth == 0 { "" } else { " UNION ALL " };
+                let id = Some(&*row.id).filter(|id| self.statements.id_type.accepts(id));
+                let numbered = query
+                    .clone()
+                    .wrapped(&format!("{union}SELECT '{nth}', p.* FROM ("), ") AS p");
+                sql = numbered.append_to(sql, &[("id", Value::Text(id))]);
+            }
+            let listed = session
+                .rows(&sql)
+                .await
+                .map_err(|error| error.of("payments"))?;
+            for (nth, row) in rows.iter_mut().enumerate() {
+                let nth = Some(nth.to_string());
+                let own = listed.iter().filter(|cells| cells[0] == nth);
+                row.raw.payments = Some(own.filter_map(|cells| cells[1].clone()).collect());
+            }
+        }
+        Ok(())
+    }
+
     /// One row with its status.
     pub async fn row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
         let row = self.rows(session, &[id]).await?.pop();
@@ -121,6 +157,7 @@ pub fn is_closed(row: &Row) -> bool {
 pub fn add_result(row: &mut Row, stored: StoredResult) {
     let is_unbooked = stored.state == RowState::Paid && !stored.booked;
     row.fence = Some(stored.fence);
+    row.written_by = stored.source;
     row.is_recognised = !is_unbooked;
     row.reopened = stored.closed && !is_closed(row);
     match stored.state {

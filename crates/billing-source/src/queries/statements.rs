@@ -108,7 +108,7 @@ impl Statements {
             let parse = |text: &String| parse(name, text, dialect, &verbs, &parameters);
             texts.iter().map(parse).collect::<Result<Vec<_>, _>>()
         };
-        let statements = Statements {
+        let mut statements = Statements {
             dialect,
             invoice: invoice_columns(&columns, dialect)?,
             id_type,
@@ -124,6 +124,7 @@ impl Statements {
                 on_event("on_returned", &config.on_returned, "reason")?,
             ],
         };
+        statements.mark_binary_parameters();
         if statements.needs_lock() && statements.find_row.is_none() {
             return Err(setup_error!(
                 "owed takes its id from no table, so billingd cannot tell which row to lock: add a statement such as lock = \"SELECT 1 FROM invoices WHERE id = :id\""
@@ -142,6 +143,19 @@ impl Statements {
                 statement.verb.to_uppercase()
             )),
             None => Ok(statements),
+        }
+    }
+
+    fn mark_binary_parameters(&mut self) {
+        let queries = [
+            &mut self.state,
+            &mut self.payments,
+            &mut self.find_row,
+            &mut self.find_in_origin,
+        ];
+        let on_event = self.on_event.iter_mut().flatten();
+        for statement in queries.into_iter().flatten().chain(on_event) {
+            statement.binary.clone_from(&self.invoice.binary);
         }
     }
 
@@ -183,28 +197,34 @@ impl Statements {
         self.needs_lock().then_some(sql)
     }
 
-    /// Includes the rows that are due later, because they may repeat the id of a due one.
-    pub fn all_owed(&self) -> Sql {
-        let (select, id) = (self.select(), &self.invoice.id);
-        Sql::plain(format!("{select} ORDER BY {id}"))
+    /// With `only_due`, a row that is due later stays in the database. It still counts as a copy of
+    /// a due row with its id.
+    pub fn all_owed(&self, only_due: bool) -> Sql {
+        let (select, id) = (self.select("true"), &self.invoice.id);
+        let is_due = self.invoice.is_due(self.dialect);
+        Sql::plain(match only_due {
+            true => format!("{select} WHERE {is_due} OR o.copies > 1 ORDER BY {id}"),
+            false => format!("{select} ORDER BY {id}"),
+        })
     }
 
     /// `None`: no row can have one of these ids.
     pub fn owed_by_ids(&self, ids: &[&str]) -> Option<Sql> {
         let mut sql = Sql::default();
         let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
-        sql.text = format!("{} WHERE {} IN {list}", self.select(), self.invoice.id);
+        sql.text = self.select(&format!("{} IN {list}", self.invoice.id));
         Some(sql)
     }
 
     /// The last cell counts the rows with an equal id. The database compares them, as it does in
     /// the user's statements: for MySQL, `a` and `A` may be one id.
-    fn select(&self) -> String {
-        let count = format!("count(*) OVER (PARTITION BY {})", self.invoice.id);
+    fn select(&self, condition: &str) -> String {
         format!(
-            "SELECT {}, {} FROM ({}) AS o",
+            "SELECT {}, {} FROM (SELECT o.*, count(*) OVER (PARTITION BY {}) AS copies
+                FROM ({}) AS o WHERE {condition}) AS o",
             self.invoice.select(self.dialect),
-            self.dialect.text(&count),
+            self.dialect.text("o.copies"),
+            self.invoice.id,
             self.owed.bind(&[]).text
         )
     }
@@ -297,7 +317,11 @@ fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<Invoice
     if dialect != Dialect::Sqlite && due.is_some_and(|due| !is_time(&due.sql_type)) {
         return Err(setup_error!("owed: due must be a date or a timestamp"));
     }
+    let id_type = |name: &str| IdType::named(dialect, &find(columns, name)?.sql_type);
+    let mut binary = vec!["id", "customer"];
+    binary.retain(|name| id_type(name) == Some(IdType::Bytes));
     Ok(InvoiceColumns {
+        binary,
         id: cell(required("id")?),
         customer: cell(required("customer")?),
         amount: (cell(amount), amount.sql_type.clone()),

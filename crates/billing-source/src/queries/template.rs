@@ -28,6 +28,8 @@ pub struct Template {
     pub words: BTreeSet<String>,
     /// For an UPDATE or a DELETE, those before its SET or WHERE. They name the table that changes.
     pub targets: BTreeSet<String>,
+    /// The parameters whose text stands for 16 bytes.
+    pub binary: Vec<&'static str>,
 }
 
 impl Template {
@@ -40,6 +42,7 @@ impl Template {
             verb: String::new(),
             words: BTreeSet::new(),
             targets: BTreeSet::new(),
+            binary: Vec::new(),
         };
         let (mut rest, mut ended) = (text, false);
         while !rest.is_empty() {
@@ -95,10 +98,18 @@ impl Template {
 
     /// A parameter that `values` lacks is NULL.
     pub fn bind(&self, values: &[(&str, Value<'_>)]) -> Sql {
-        let (mut sql, dialect) = (Sql::default(), self.dialect);
+        self.append_to(Sql::default(), values)
+    }
+
+    /// Like [`Template::bind`], as the next part of `sql`.
+    pub fn append_to(&self, mut sql: Sql, values: &[(&str, Value<'_>)]) -> Sql {
+        let dialect = self.dialect;
         for (before, name) in &self.pieces {
             let value = values.iter().find(|(known, _)| known == name);
             let placeholder = match value.map_or(Value::Text(None), |(_, value)| *value) {
+                Value::Text(Some(text)) if self.binary.contains(&name.as_str()) => {
+                    sql.bind_bytes(text)
+                }
                 Value::Text(text) => sql.bind(dialect, text),
                 Value::Integer(digits) => dialect.integer(&sql.bind(dialect, Some(digits))),
                 Value::Decimal(digits) => dialect.decimal(&sql.bind(dialect, Some(digits))),
