@@ -1,183 +1,265 @@
-//! Measures invoices from PostgreSQL through the sandbox and back into the table, beside the same
-//! requests sent straight to the sandbox. The worker's time runs from its start to its exit.
+//! Measures a live worker that charges a large table of PostgreSQL at Stripe's rate limits, beside
+//! one that charges submitted invoices. The times of scans and charges come from the worker's log.
 
 use std::{
+    collections::BTreeMap,
     fs,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Output, Postgres, Process, Signal};
+use billing_testkit::harness::{Output, Postgres, Process, Signal, invoice, wait_until};
+use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
     common::Common,
     cpu,
-    provider::Shop,
+    pace::SANDBOX_FLAGS,
+    provider::{Shop, charged},
     report::{Report, number},
 };
 
-const READ_MEMORY_EVERY: Duration = Duration::from_millis(20);
-
-const COUNT_EVERY: Duration = Duration::from_secs(5);
-/// Sending more straight to the sandbox would only make the run longer.
-const DIRECT_INVOICES_MAX: u32 = 100_000;
+/// The default of `--source-poll`. The rescan and the count of charges begin after it.
+const WARM_UP: Duration = Duration::from_secs(5);
+const FIRST_SCAN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const SCANNED: &str = " scanned ";
+const CHARGED: &str = " charged ";
+/// The sandbox creates customers whose ids have Stripe's form.
+const TABLES: &str = "
+    CREATE TABLE invoices AS SELECT id, 'cus_' || lpad(id::text, 14, '0') AS customer,
+        19.99 AS total, 0.00 AS paid, current_date AS due_date FROM generate_series(1, {rows}) AS id;
+    ALTER TABLE invoices ADD PRIMARY KEY (id);
+    CREATE TABLE payments (invoice_id integer PRIMARY KEY, reference text,
+        at timestamp DEFAULT (clock_timestamp() AT TIME ZONE 'UTC'));
+    ANALYZE invoices";
+/// In the seconds of [`charged`].
+const BOOKED_AT: &str =
+    "SELECT invoice_id, extract(day FROM at) * 86400 + extract(epoch FROM at::time) FROM payments";
 const CONFIG: &str = r#"version = 2
 amounts = "decimal"
-owed = """SELECT id, customer_id AS customer, total - paid AS amount, currency, due_date AS due,
-    stripe_customer_id AS provider_customer, payment_method FROM invoices WHERE total > paid"""
-on_paid = "UPDATE invoices SET paid = paid + :amount WHERE id = :id"
+owed = """SELECT id, customer, total - paid AS amount, 'EUR' AS currency, due_date + {days} AS due
+    FROM invoices WHERE total > paid"""
+payments = "SELECT reference FROM payments WHERE invoice_id = :id"
+on_paid = ["UPDATE invoices SET paid = paid + :amount WHERE id = :id",
+    "INSERT INTO payments VALUES (:id, :reference)"]
 database.url_env = "DATABASE_URL"
 "#;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Rows in the table, each for a customer of its own. One run for each number
-    #[arg(long, value_delimiter = ',', default_values_t = [100_000], value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Rows in the table, one run for each number. The file has as many invoices as the first
+    #[arg(long, value_delimiter = ',', default_values_t = [20_000, 200_000], value_name = "N,...", value_parser = clap::value_parser!(u32).range(2_000..))]
     invoices: Vec<u32>,
-    /// Stop the worker when it has submitted all rows and booked this many [default: all]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    charges: Option<u32>,
-    /// Charges in flight
-    #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
-    in_flight: u16,
+    /// Count each run's charges for at least this time
+    #[arg(long, default_value_t = 20, value_name = "SECONDS")]
+    count_for: u64,
+    /// Count on until a rescan has ended, up to this time
+    #[arg(long, default_value_t = 60, value_name = "SECONDS")]
+    count_for_max: u64,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let (mut report, mut rows, mut first_peak) = (Report::default(), Vec::new(), None);
-    for &invoices in &args.invoices {
-        eprintln!("charging {invoices} invoices");
-        let mut cluster = BenchCluster::start(common).await?;
-        let wanted = invoices.min(args.charges.unwrap_or(invoices));
-        let sent = wanted.min(DIRECT_INVOICES_MAX);
-        let direct = f64::from(sent) / directly(&cluster, sent, args).await?.as_secs_f64();
-        let (paid, took, peak_bytes) = through_worker(&cluster, invoices, wanted, args).await?;
-        cluster.nodes.all_running()?;
-        cluster.stop().await?;
-        let (through, peak) = (f64::from(paid) / took.as_secs_f64(), peak_bytes as f64);
-        if first_peak.is_none() {
-            report.fact("invoices", invoices);
-            report.fact("direct_per_second", direct);
-            report.fact("through_per_second", through);
-            report.fact("ratio", through / direct);
-            report.fact("worker_peak_bytes", peak_bytes);
-        }
-        let growth = peak / *first_peak.get_or_insert(peak);
-        let row = [
-            invoices.into(),
-            paid.into(),
-            direct,
-            through,
-            through / direct,
-            peak / 1e6,
-            growth,
-        ];
-        rows.push(row.map(number).to_vec());
+/// The figures of one run by their titles, in the order of the report.
+#[derive(Default, Serialize)]
+struct Figures(Vec<(&'static str, f64)>);
+
+impl Figures {
+    fn add(&mut self, title: &'static str, value: f64) {
+        self.0.push((title, value));
     }
-    report.line(format!(
-        "invoices from PostgreSQL through the sandbox and back, and the same requests sent directly; one run, {} in flight, no rate limit",
-        args.in_flight
-    ));
-    let head = [
-        "rows",
-        "charged",
-        "directly/s",
-        "from the table/s",
-        "ratio",
-        "worker's peak MB",
-        "times the first",
-    ];
-    report.table(&head, &rows);
+
+    fn get(&self, title: &str) -> Option<f64> {
+        self.0.iter().find(|it| it.0 == title).map(|it| it.1)
+    }
+
+    fn add_ratio(&mut self, title: &'static str, of: &str, base: Option<f64>) {
+        self.0.extend(
+            self.get(of)
+                .zip(base)
+                .map(|(own, base)| (title, own / base)),
+        );
+    }
+}
+
+const PACE: &str = "charges/s";
+const MEMORY: &str = "worker's peak MB";
+
+pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+    let mut runs = vec![from_file(common, args).await?];
+    let mut head = vec![String::new(), "file".to_owned()];
+    for &rows in &args.invoices {
+        eprintln!("charging from a table of {rows} rows");
+        let mut figures = from_table(common, args, rows).await?;
+        figures.add_ratio("charges/s, times the file's", PACE, runs[0].get(PACE));
+        let first = runs.get(1).unwrap_or(&figures).get(MEMORY);
+        figures.add_ratio("peak MB, times the first table's", MEMORY, first);
+        runs.push(figures);
+        head.push(format!("{} rows", number(rows.into())));
+    }
+    let line = |(title, _): &(&str, f64)| {
+        let cells = runs
+            .iter()
+            .map(|run| run.get(title).map_or("-".to_owned(), number));
+        Vec::from_iter([(*title).to_owned()].into_iter().chain(cells))
+    };
+    let mut report = Report::default();
+    report.line("one worker at Stripe's live limits; pace and pauses count from the start of the first rescan; one run each");
+    report.table(
+        &Vec::from_iter(head.iter().map(String::as_str)),
+        &Vec::from_iter(runs[1].0.iter().map(line)),
+    );
+    for (name, figures) in head[1..].iter().zip(&runs) {
+        report.fact(name, serde_json::to_value(figures)?);
+    }
     Ok(report)
 }
 
-/// Each side gets a new sandbox, so that neither meets the other's payments.
-async fn open_shop(cluster: &BenchCluster, side: &str, count: u32) -> Result<(Shop, Vec<String>)> {
-    let folder = cluster.folder().join(side);
-    fs::create_dir(&folder)?;
-    let shop = Shop::open(&folder).await?;
-    let customers = shop.direct.customers(count as usize).await?;
-    Ok((shop, customers))
+async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
+    let cluster = BenchCluster::start(common).await?;
+    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let due =
+        (0..args.invoices[0]).map(|id| invoice(id.to_string(), &format!("cus_{id:014}"), 1_999));
+    cluster.nodes.submit(due).await?;
+    let mut worker = start(shop.default_worker(&cluster)?, &cluster)?;
+    let mut figures = Figures::default();
+    count_charges(&mut worker, args, 0, &mut figures).await?;
+    cluster.stop().await?;
+    Ok(figures)
 }
 
-async fn directly(cluster: &BenchCluster, invoices: u32, args: &Args) -> Result<Duration> {
-    let (shop, customers) = open_shop(cluster, "direct", invoices).await?;
-    let began = Instant::now();
-    shop.direct
-        .charge_all(&customers, args.in_flight.into())
+async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> {
+    let postgres = Postgres::start_with_defaults().await?;
+    let postgres = postgres.context("PostgreSQL is not installed")?;
+    postgres.psql(&TABLES.replace("{rows}", &rows.to_string()))?;
+    let cluster = BenchCluster::start(common).await?;
+    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let first_scan = async |due_in_days: &str| {
+        let file = cluster.folder().join("billing.toml");
+        fs::write(&file, CONFIG.replace("{days}", due_in_days))?;
+        let mut command = shop.default_worker(&cluster)?;
+        command.args(["--yes", "--source"]).arg(file);
+        command.env("DATABASE_URL", postgres.url("admin"));
+        let mut worker = start(command, &cluster)?;
+        wait_until("the first scan ends", FIRST_SCAN_TIMEOUT, async || {
+            worker.check_running()?;
+            Ok(worker.printed().contains(SCANNED))
+        })
         .await?;
-    Ok(began.elapsed())
-}
-
-/// Returns the paid rows, the worker's time and its peak memory in bytes.
-async fn through_worker(
-    cluster: &BenchCluster,
-    invoices: u32,
-    wanted: u32,
-    args: &Args,
-) -> Result<(u32, Duration, u64)> {
-    let postgres = Postgres::start_with_defaults()
-        .await?
-        .context("PostgreSQL is not installed")?;
-    let (shop, customers) = open_shop(cluster, "through", wanted).await?;
-    fill(&postgres, &customers, invoices)?;
-    let file = cluster.folder().join("billing.toml");
-    fs::write(&file, CONFIG)?;
-
-    let mut command = shop.worker(cluster, args.in_flight)?;
-    command
-        .args(["--yes", "--until-empty", "--source"])
-        .arg(&file)
-        .env("DATABASE_URL", postgres.url("admin"));
-    let began = Instant::now();
-    let mut worker = Process::start(
-        "worker",
-        command,
-        &Output::File(cluster.folder().join("worker.log")),
-    )?;
-    let paid = || -> Result<u32> {
-        Ok(postgres
-            .psql("SELECT count(*) FROM invoices WHERE paid = total")?
-            .trim()
-            .parse()?)
+        anyhow::Ok(worker)
     };
-    let (mut peak_bytes, mut next_count) = (0, (wanted < invoices).then_some(began));
-    while worker.exited()?.is_none() {
-        if next_count.is_some_and(|due| due <= Instant::now()) {
-            next_count = (paid()? < wanted).then(|| Instant::now() + COUNT_EVERY);
-            if next_count.is_none() {
-                worker.signal(Signal::TERM)?;
-            }
-        }
-        // Fails if the worker has just ended.
-        peak_bytes = cpu::resident_peak(worker.pid()).unwrap_or(peak_bytes);
-        tokio::time::sleep(READ_MEMORY_EVERY).await;
+    let mut figures = Figures::default();
+    let idle_log = stop(&mut first_scan("30").await?).await?;
+    figures.add(
+        "rows read in a scan while none is due",
+        field(&idle_log, " scanned rows=")?.parse()?,
+    );
+
+    let began = Instant::now();
+    let mut worker = first_scan("0").await?;
+    figures.add(
+        "start to the first scan's end, s",
+        began.elapsed().as_secs_f64(),
+    );
+    let log = count_charges(&mut worker, args, 2, &mut figures).await?;
+    figures.add("slowest booking, s", slowest_booking_s(&log, &postgres)?);
+    let rescan = lines(&log, SCANNED).filter_map(charged).nth(1);
+    if rescan.is_none() {
+        eprintln!(
+            "the rescan has outlasted --count-for-max, so the figures cover only a part of it"
+        );
     }
-    let took = began.elapsed();
-    worker.expect_exit(0, &[]).await?;
-    let paid = paid()?;
-    ensure!(paid >= wanted, "paid rows: {paid}");
-    Ok((paid, took, peak_bytes))
+    figures
+        .0
+        .extend(rescan.map(|(_, took)| ("rescan, s", took.as_secs_f64())));
+    cluster.stop().await?;
+    Ok(figures)
 }
 
-/// The rows beyond `customers` pay with the test card, and are charged last.
-fn fill(postgres: &Postgres, customers: &[String], invoices: u32) -> Result<()> {
-    postgres.psql(
-        "CREATE TABLE invoices (id bigserial PRIMARY KEY, customer_id bigserial,
-            total numeric(12,2) DEFAULT 19.99, paid numeric(12,2) DEFAULT 0,
-            currency text DEFAULT 'EUR', due_date date DEFAULT current_date,
-            stripe_customer_id text, payment_method text DEFAULT 'pm_card_visa')",
-    )?;
-    // The statement is one argument of psql, which Linux limits to 128 KiB.
-    for customers in customers.chunks(2_000) {
-        let values = customers.join("'), ('");
-        postgres.psql(&format!(
-            "INSERT INTO invoices (stripe_customer_id) VALUES ('{values}')"
-        ))?;
+fn start(mut worker: Command, cluster: &BenchCluster) -> Result<Process> {
+    worker
+        .args(["--live", "--payers", "stripe"])
+        .args(["--log", "warn,billing_worker=debug"])
+        .env("BILLING_PROVIDER_KEY", "sk_live_bench");
+    Process::start(
+        "worker",
+        worker,
+        &Output::File(cluster.folder().join("worker.log")),
+    )
+}
+
+/// Returns the worker's log.
+async fn stop(worker: &mut Process) -> Result<String> {
+    worker.signal(Signal::TERM)?;
+    worker.expect_exit(0, &[]).await?;
+    Ok(worker.printed())
+}
+
+/// Watches a worker whose invoices are submitted, until it has made `scans` scans. Returns its log.
+async fn count_charges(
+    worker: &mut Process,
+    args: &Args,
+    scans: usize,
+    figures: &mut Figures,
+) -> Result<String> {
+    let ready = Instant::now();
+    worker.wait_for_words(CHARGED).await?;
+    let first_after = ready.elapsed();
+    tokio::time::sleep(WARM_UP.saturating_sub(first_after)).await;
+    let counting = Instant::now();
+    tokio::time::sleep(Duration::from_secs(args.count_for)).await;
+    while lines(&worker.printed(), SCANNED).count() < scans
+        && counting.elapsed().as_secs() < args.count_for_max
+    {
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    postgres.psql(&format!(
-        "INSERT INTO invoices (paid) SELECT 0 FROM generate_series({}, {invoices})",
-        customers.len() + 1
-    ))?;
-    postgres.psql("ANALYZE invoices").map(drop)
+    let (length, peak_bytes) = (counting.elapsed(), cpu::resident_peak(worker.pid())?);
+    let log = stop(worker).await?;
+
+    let mut ends = Vec::from_iter(lines(&log, CHARGED).filter_map(charged).map(|(end, _)| end));
+    let from = *ends.first().context("no charge was logged")? + WARM_UP.saturating_sub(first_after);
+    ends.retain(|end| (from..from + length).contains(end));
+    let marks = [&[from], &ends[..], &[from + length]].concat();
+    let pause = marks
+        .windows(2)
+        .map(|pair| pair[1].saturating_sub(pair[0]))
+        .max();
+    figures.add(
+        "from there to the first payment, s",
+        first_after.as_secs_f64(),
+    );
+    figures.add(PACE, ends.len() as f64 / length.as_secs_f64());
+    figures.add(
+        "longest pause of charges, s",
+        pause.unwrap_or(length).as_secs_f64(),
+    );
+    figures.add(MEMORY, peak_bytes as f64 / 1e6);
+    Ok(log)
+}
+
+/// The longest time from a charge's end to its `on_paid`. Fails if a charge is not booked.
+fn slowest_booking_s(log: &str, postgres: &Postgres) -> Result<f64> {
+    let booked = postgres.psql(BOOKED_AT)?;
+    let mut booked = BTreeMap::from_iter(booked.lines().filter_map(|row| row.split_once('|')));
+    let mut slowest_s = 0.0_f64;
+    for line in lines(log, CHARGED) {
+        let (id, (end, _)) = (field(line, " invoice=")?, charged(line).context("no time")?);
+        let at = booked
+            .remove(id)
+            .with_context(|| format!("{id} is not booked"))?;
+        slowest_s = slowest_s.max(at.parse::<f64>()? - end.as_secs_f64());
+    }
+    ensure!(booked.is_empty(), "booked without a charge: {booked:?}");
+    Ok(slowest_s)
+}
+
+fn lines<'a>(log: &'a str, message: &'a str) -> impl Iterator<Item = &'a str> {
+    log.lines().filter(move |line| line.contains(message))
+}
+
+/// The word after `prefix`.
+fn field<'a>(log: &'a str, prefix: &str) -> Result<&'a str> {
+    let rest = log.split_once(prefix).map(|(_, rest)| rest);
+    rest.and_then(|rest| rest.split_whitespace().next())
+        .with_context(|| format!("the log lacks {prefix:?}"))
 }

@@ -35,6 +35,7 @@ use registration::NameTaken;
 use row_check::RowCheck;
 pub use rows::report;
 use rows::{Planned, Rows};
+use scan::ScanKind;
 use state::State;
 use write_back::WriteBack;
 
@@ -141,6 +142,9 @@ impl Source {
     async fn confirm(&self, confirm: Confirm) -> Result<()> {
         let mut state = self.read_state()?;
         if state.confirmed {
+            for warning in self.database.warnings().await? {
+                tracing::warn!("{warning}");
+            }
             return Ok(());
         }
         let mut survey = Survey::begin(&self.database, self.state_folder()).await?;
@@ -187,8 +191,8 @@ impl Source {
     async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending> {
         let write_back = WriteBack::new(self, self.read_state()?);
         // With --until-empty, a run that began before the first scan would end at once.
-        let pause = tokio::select! {
-            pause = self.scan_until_done(&write_back) => pause?,
+        tokio::select! {
+            scanned = self.scan_until_done(&write_back, ScanKind::First) => scanned?,
             () = stop.received() => return Ok(Ending::Stopped),
         };
         // No charge begins while the database still refuses the payments of an earlier run.
@@ -196,7 +200,7 @@ impl Source {
         let mut ending = Ending::Empty;
         for _ in 0..ROUNDS_MAX {
             self.has_changed.store(false, Ordering::Relaxed);
-            ending = self.round(&run, &write_back, pause, stop.clone()).await?;
+            ending = self.round(&run, &write_back, stop.clone()).await?;
             let is_idle = matches!(ending, Ending::Empty | Ending::Unfinished { .. });
             if !is_idle || !self.has_changed.load(Ordering::Relaxed) {
                 break;
@@ -221,15 +225,16 @@ impl Source {
         &self,
         run: &Run,
         write_back: &WriteBack<'_>,
-        mut pause: Duration,
         stop: StopSignal,
     ) -> Result<Ending> {
         let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());
         let clock = &self.client.env().clock;
         let scans = async {
+            // The first scan has submitted all rows, so its length says nothing about the next one.
+            let mut pause = self.poll;
             loop {
                 clock.sleep(pause).await;
-                pause = self.scan_until_done(write_back).await?;
+                pause = self.scan_until_done(write_back, ScanKind::Rescan).await?;
             }
         };
         let writes = async {
@@ -263,8 +268,12 @@ impl Source {
     }
 
     /// Returns the pause before the next scan.
-    async fn scan_until_done(&self, write_back: &WriteBack<'_>) -> Result<Duration> {
-        let pause = self.retry(Job::Scan, self.patience(), || self.scan(write_back));
+    async fn scan_until_done(
+        &self,
+        write_back: &WriteBack<'_>,
+        kind: ScanKind,
+    ) -> Result<Duration> {
+        let pause = self.retry(Job::Scan, self.patience(), || self.scan(write_back, kind));
         Ok(pause.await?.max(self.poll))
     }
 

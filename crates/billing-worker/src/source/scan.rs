@@ -9,7 +9,8 @@ use anyhow::Result;
 use billing_client::v1::InvoiceStatus;
 use billing_core::money::grouped;
 use billing_core::rule;
-use billing_source::RowState;
+use billing_env::MonoTime;
+use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
 
 use super::Source;
@@ -19,10 +20,12 @@ use super::registration::register;
 use super::rows::Planned;
 use super::write_back::WriteBack;
 
-/// The pause after a scan is this many times as long as the scan took, up to [`PAUSE_MAX`].
+/// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
 const PAUSE_FACTOR: u32 = 9;
 /// A scan also takes long if the machine was suspended, or the database did not answer.
 const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+/// The longest rest between two batches.
+const REST_MAX: Duration = Duration::from_secs(1);
 
 /// The holder of a lease reads the row itself, so these lack the statuses with a lease.
 const UNFINISHED: [InvoiceStatus; 5] = [
@@ -33,10 +36,56 @@ const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::InDoubt,
 ];
 
+/// What runs beside a scan.
+#[derive(Clone, Copy)]
+pub(super) enum ScanKind {
+    /// Neither the charges nor the write-back have begun.
+    First,
+    /// Both share the thread and the connections with this scan.
+    Rescan,
+}
+
+/// Lets the worker's other jobs run between the batches of a long scan.
+struct ScanBreaks<'a, 'b> {
+    source: &'a Source,
+    write_back: &'a WriteBack<'b>,
+    kind: ScanKind,
+    rows_since_last: usize,
+    last_ended: MonoTime,
+    rested: Duration,
+}
+
+impl ScanBreaks<'_, '_> {
+    async fn after(&mut self, rows: usize) {
+        self.rows_since_last += rows;
+        if self.rows_since_last < BATCH_ROWS {
+            return;
+        }
+        let clock = &self.source.client.env().clock;
+        match self.kind {
+            // Otherwise the first booking would wait until the write-back has read the audit
+            // records of all submissions. The run repeats and reports a write that fails here.
+            ScanKind::First => drop(self.write_back.catch_up().await),
+            // After a failure, the charges wait for the end of this scan.
+            ScanKind::Rescan if self.source.health.check().is_err() => {}
+            ScanKind::Rescan => {
+                let rest = REST_MAX.min(clock.monotonic().since(self.last_ended));
+                clock.sleep(rest).await;
+                self.rested += rest;
+            }
+        }
+        (self.rows_since_last, self.last_ended) = (0, clock.monotonic());
+    }
+}
+
 impl Source {
     /// Returns the shortest pause before the next scan. With `--limit` it ends after that many
     /// chargeable rows, so that a trial with a wrong mapping does not fill the ledger.
-    pub(super) async fn scan(&self, write_back: &WriteBack<'_>) -> Result<Duration> {
+    pub(super) async fn scan(
+        &self,
+        write_back: &WriteBack<'_>,
+        kind: ScanKind,
+    ) -> Result<Duration> {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
         self.check_admitted().await?;
@@ -55,20 +104,32 @@ impl Source {
             self.database.check_writable().await?;
         }
         let reader = self.rows();
+        let mut breaks = ScanBreaks {
+            source: self,
+            write_back,
+            kind,
+            rows_since_last: 0,
+            last_ended: began,
+            rested: Duration::ZERO,
+        };
         for status in UNFINISHED.into_iter().filter(|_| rule!(RowChangesReported)) {
             let mut pages = pin!(reader.plan_listed(status));
             while let Some(plans) = pages.try_next().await? {
+                let rows = plans.len();
                 self.act(plans, write_back).await?;
+                breaks.after(rows).await;
             }
         }
         let mut batches = self.database.due_rows(self.state_folder()).await?;
         // After the rows, so that it knows of every restore that they show.
         let mut lost = LostPayments::read(self, write_back.state()).await?;
         let mut wanted = self.options.limit.unwrap_or(u64::MAX);
-        let (mut submitted, mut failed) = (0, 0);
+        let (mut read, mut submitted, mut failed) = (0, 0, 0);
         while wanted > 0
             && let Some(rows) = batches.next().await?
         {
+            read += rows.len();
+            breaks.after(rows.len()).await;
             let mut plans = reader.plan_rows(rows).await?;
             self.check_admitted().await?;
             let finished = [Some(InvoiceStatus::Paid), Some(InvoiceStatus::Cancelled)];
@@ -101,7 +162,7 @@ impl Source {
             for planned in new {
                 submitted += u64::from(planned.step.changes_ledger());
                 if let Step::Ask(question) = &planned.step {
-                    self.health.report(&planned.row.id, question);
+                    self.health.ask(&planned.row.id, question);
                 }
             }
         }
@@ -115,7 +176,9 @@ impl Source {
             );
         }
         write_back.retry_unwritten();
-        Ok(PAUSE_MAX.min(clock.monotonic().since(began) * PAUSE_FACTOR))
+        let took = clock.monotonic().since(began);
+        tracing::debug!(rows = read, took_us = took.as_micros(), "scanned");
+        Ok(PAUSE_MAX.min(took.saturating_sub(breaks.rested) * PAUSE_FACTOR))
     }
 
     /// Takes the steps of invoices that the ledger has. Returns their plans afterwards.
@@ -128,7 +191,7 @@ impl Source {
             // `reconcile` asks about the rows that no worker would charge now.
             let is_due = row.owed && !row.due_later && row.state != RowState::Failed;
             match step {
-                Step::Ask(question) if is_due => self.health.report(&row.id, question),
+                Step::Ask(question) if is_due => self.health.ask(&row.id, question),
                 Step::Book => write_back.suspect(&row.id),
                 _ => {}
             }
