@@ -1,4 +1,5 @@
-//! Runs a throw-away MariaDB server on a Unix socket and a free port of 127.0.0.1.
+//! Runs a throw-away MariaDB server on a Unix socket and a free port of 127.0.0.1. If the variable
+//! `TEST_MYSQL` names a folder with Oracle's `mysqld` and `mysql`, it runs those instead.
 
 use std::{
     fs,
@@ -13,15 +14,19 @@ use super::{Output, Process, data_template::create_data_folder, free_ports, run}
 
 /// Small files and no syncs, because the data ends with the test. The character set is Debian's,
 /// and its default collation ignores case and trailing spaces.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 6] = [
     "--innodb-buffer-pool-size=16M",
-    "--innodb-log-file-size=4M",
     "--innodb-flush-log-at-trx-commit=0",
     "--innodb-flush-method=nosync",
     "--innodb-use-native-aio=0",
-    "--debug-no-sync",
     "--character-set-server=utf8mb4",
     "--skip-name-resolve",
+];
+const MARIADB_SETTINGS: &[&str] = &["--innodb-log-file-size=4M", "--debug-no-sync"];
+const ORACLE_SETTINGS: &[&str] = &[
+    "--innodb-redo-log-capacity=8M",
+    "--skip-log-bin",
+    "--mysqlx=OFF",
 ];
 
 /// The running server, with the empty database `shop`. The user `root` needs no password, and can
@@ -36,13 +41,20 @@ pub struct MariaDb {
 impl MariaDb {
     /// `tls`: a certificate and its key, in PEM format. `None`: MariaDB is not installed.
     pub async fn start(tls: Option<[&str; 2]>) -> Result<Option<MariaDb>> {
-        let Some(program) = find_server() else {
+        let Some(program) = oracle_program("mysqld").or_else(find_server) else {
             return Ok(None);
         };
         let folder = tempfile::tempdir()?;
-        let mut install = command(Path::new("mariadb-install-db"), folder.path());
-        let options = ["--auth-root-authentication-method=normal", "--skip-test-db"];
-        let options = [&SETTINGS[..], &options].concat();
+        let (installer, own_settings, options): (_, _, &[&str]) = match oracle_program("mysqld") {
+            Some(server) => (server, ORACLE_SETTINGS, &["--initialize-insecure"]),
+            None => (
+                "mariadb-install-db".into(),
+                MARIADB_SETTINGS,
+                &["--auth-root-authentication-method=normal", "--skip-test-db"],
+            ),
+        };
+        let mut install = command(&installer, folder.path());
+        let options = [&SETTINGS, own_settings, options].concat();
         create_data_folder(
             &program,
             &mut install,
@@ -54,6 +66,7 @@ impl MariaDb {
         let mut server = command(&program, folder.path());
         server
             .args(SETTINGS)
+            .args(own_settings)
             .args(["--bind-address=127.0.0.1", &format!("--port={port}")])
             .arg(path_option("socket", &folder.path().join("socket")));
         // Without this option, the server refuses to run as root.
@@ -76,7 +89,7 @@ impl MariaDb {
             folder,
         };
         let setup = "CREATE DATABASE shop;
-            DELETE FROM global_priv WHERE host <> 'localhost';
+            DELETE FROM user WHERE host <> 'localhost';
             FLUSH PRIVILEGES";
         mariadb.client("mysql", setup)?;
         Ok(Some(mariadb))
@@ -94,7 +107,7 @@ impl MariaDb {
     }
 
     fn client(&self, database: &str, sql: &str) -> Result<String> {
-        let mut client = Command::new("mariadb");
+        let mut client = Command::new(oracle_program("mysql").unwrap_or("mariadb".into()));
         client
             .args(["--no-defaults", "--protocol=socket", "--user=root"])
             .arg(path_option("socket", &self.folder.path().join("socket")))
@@ -117,6 +130,10 @@ fn command(program: &Path, folder: &Path) -> Command {
 
 fn path_option(name: &str, path: &Path) -> String {
     format!("--{name}={}", path.display())
+}
+
+fn oracle_program(name: &str) -> Option<PathBuf> {
+    std::env::var_os("TEST_MYSQL").map(|folder| Path::new(&folder).join(name))
 }
 
 /// Debian keeps the server in /usr/sbin, which only root has in the PATH.

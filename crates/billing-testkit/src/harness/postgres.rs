@@ -1,4 +1,5 @@
-//! Runs a throw-away PostgreSQL server on a Unix socket and a free port of 127.0.0.1.
+//! Runs a throw-away PostgreSQL server on a Unix socket and a free port of 127.0.0.1. If the
+//! variable `TEST_PGBOUNCER` names that program, its URLs lead through a pool of transactions.
 
 use std::{
     fs::{self, Permissions},
@@ -31,6 +32,8 @@ const INITDB_OPTIONS: [&str; 6] = [
 pub struct Postgres {
     pub port: u16,
     programs: PathBuf,
+    /// PgBouncer, and the port in the name of its socket.
+    pooler: Option<(Process, u16)>,
     _process: Process,
     folder: TempDir,
 }
@@ -85,6 +88,7 @@ impl Postgres {
         Ok(Some(Postgres {
             port,
             programs,
+            pooler: start_pooler(folder.path(), port).await?,
             _process: process,
             folder,
         }))
@@ -92,7 +96,8 @@ impl Postgres {
 
     /// The URL of the Unix socket. The role `admin` may do everything.
     pub fn url(&self, role: &str) -> String {
-        let (folder, port) = (self.folder.path().display(), self.port);
+        let folder = self.folder.path().display();
+        let port = self.pooler.as_ref().map_or(self.port, |(_, port)| *port);
         format!("postgres://{role}@/postgres?host={folder}&port={port}")
     }
 
@@ -109,6 +114,41 @@ impl Drop for Postgres {
         let mut stop = command(&self.programs.join("pg_ctl"), self.folder.path());
         let _ = run(stop.args(["stop", "-m", "immediate"]));
     }
+}
+
+/// It resets the session after each transaction, so a client that keeps state there fails.
+async fn start_pooler(folder: &Path, server_port: u16) -> Result<Option<(Process, u16)>> {
+    let Some(program) = std::env::var_os("TEST_PGBOUNCER") else {
+        return Ok(None);
+    };
+    let (sockets, port) = (folder.display(), free_ports(1)?[0]);
+    let settings = format!(
+        "[databases]
+        * = host={sockets} port={server_port}
+        [pgbouncer]
+        unix_socket_dir = {sockets}
+        listen_port = {port}
+        auth_type = trust
+        auth_file = users
+        pool_mode = transaction
+        server_reset_query_always = 1"
+    );
+    fs::write(folder.join("pgbouncer.ini"), settings)?;
+    fs::write(
+        folder.join("users"),
+        "\"admin\" \"\"\n\"billing_worker\" \"\"\n",
+    )?;
+    // The server's user may not be allowed into the program's folder.
+    fs::copy(program, folder.join("pgbouncer"))?;
+    let mut pooler = command(&folder.join("pgbouncer"), folder);
+    pooler.arg("pgbouncer.ini");
+    let mut process = Process::start(
+        "pgbouncer",
+        pooler,
+        &Output::File(folder.join("pgbouncer.log")),
+    )?;
+    process.wait_for_words("process up").await?;
+    Ok(Some((process, port)))
 }
 
 fn owner() -> Option<u32> {
