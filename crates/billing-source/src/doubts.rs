@@ -28,7 +28,7 @@ impl DoubtColumns {
     ) -> Option<DoubtColumns> {
         let dialect = table.dialect;
         let cell = |name: &str| format!("t.{}", dialect.quoted(name));
-        let (mut cells, mut columns) = (vec![dialect.text(&cell(id))], Vec::new());
+        let (mut cells, mut columns) = (vec![id_type.text(dialect, &cell(id))], Vec::new());
         for column in table.columns.iter().filter(|column| column.readable) {
             let sign = Sign::of(column).filter(|sign| is_judged(*sign));
             if let Some(sign) = sign.filter(|sign| is_ignored(&column.name, *sign)) {

@@ -22,7 +22,7 @@ pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
 pub use error::Error;
 pub use layout::Written;
-pub use proposal::{Choices, FileVersion, Proposal};
+pub use proposal::{Choices, FileVersion, GUESS_MARK, Proposal, Unread, option};
 pub use result::{Dispute, InvoiceResult, MadeBy, Payment, Stage};
 pub use row::{Debt, Row, RowState};
 pub use source::{Batches, Source};

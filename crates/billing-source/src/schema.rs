@@ -4,8 +4,8 @@ use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 
 /// Each query returns: schema, table, column, type, "1" if unique, "1" if the table needs no schema
-/// before its name, "1" if the role may read the column. The parameter is a table's name, or
-/// empty for all.
+/// before its name, "1" if the role may read the column, "1" if an INSERT must set it. The
+/// parameter is a table's name, or empty for all.
 const POSTGRES_COLUMNS: &str = "
     SELECT n.nspname::text, c.relname::text, a.attname::text,
         CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) WHEN 'e' THEN 'enum'
@@ -13,7 +13,8 @@ const POSTGRES_COLUMNS: &str = "
         EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid
             AND i.indnkeyatts = 1 AND i.indkey[0] = a.attnum AND i.indpred IS NULL)::int::text,
         pg_table_is_visible(c.oid)::int::text,
-        has_column_privilege(c.oid, a.attnum, 'SELECT')::int::text
+        has_column_privilege(c.oid, a.attnum, 'SELECT')::int::text,
+        (a.attnotnull AND NOT a.atthasdef AND a.attidentity = '')::int::text
     FROM pg_class c
     JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -26,14 +27,16 @@ const SQLITE_COLUMNS: &str = "
         (c.pk = 1 AND (SELECT max(pk) FROM pragma_table_info(t.name)) = 1)
             OR EXISTS (SELECT 1 FROM pragma_index_list(t.name) i WHERE i.\"unique\" AND NOT i.partial
                 AND (SELECT group_concat(cid) FROM pragma_index_info(i.name)) = c.cid || ''),
-        1, 1
+        1, 1, (c.\"notnull\" OR c.pk > 0) AND c.dflt_value IS NULL AND c.hidden = 0
+            AND NOT (c.pk = 1 AND lower(c.type) = 'integer')
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE t.type = 'table' AND t.rootpage > 0 AND $1 IN ('', t.name)
     ORDER BY 2, c.cid";
 const MYSQL_COLUMNS: &str = "
     SELECT NULL, c.table_name, c.column_name,
         CASE WHEN c.data_type IN ('enum', 'set') THEN c.data_type ELSE lower(c.column_type) END,
-        u.column_name IS NOT NULL, 1, c.privileges LIKE '%select%'
+        u.column_name IS NOT NULL, 1, c.privileges LIKE '%select%',
+        c.is_nullable = 'NO' AND c.column_default IS NULL AND c.extra = ''
     FROM information_schema.columns c
     LEFT JOIN (SELECT DISTINCT CAST(table_name AS binary) AS table_name, min(column_name) AS column_name
         FROM information_schema.statistics WHERE table_schema = database() AND non_unique = 0
@@ -44,6 +47,9 @@ const MYSQL_COLUMNS: &str = "
         AND CAST(c.table_name AS binary) IN (SELECT CAST(table_name AS binary)
             FROM information_schema.tables WHERE table_schema = database() AND table_type <> 'VIEW')
     ORDER BY CAST(c.table_name AS binary), c.ordinal_position";
+
+/// The type that [`TableSchema::list_by_values`] gives to text such as `110.00`.
+pub const DECIMAL_STRING: &str = "decimal string";
 
 /// A table and its columns.
 pub struct TableSchema {
@@ -62,6 +68,8 @@ pub struct Column {
     pub unique: bool,
     /// The role has the SELECT privilege on it.
     pub readable: bool,
+    /// It allows no NULL and has no default.
+    pub required: bool,
 }
 
 impl TableSchema {
@@ -81,6 +89,7 @@ impl TableSchema {
                 sql_type: text(&row[3]),
                 unique: text(&row[4]) == "1",
                 readable: text(&row[6]) == "1",
+                required: text(&row[7]) == "1",
             });
             TableSchema {
                 dialect,
@@ -91,6 +100,29 @@ impl TableSchema {
             }
         });
         Ok(tables.collect())
+    }
+
+    /// All tables. In SQLite, a text column that has only decimal numbers counts as a number.
+    pub async fn list_by_values(database: &Database) -> Result<Vec<TableSchema>, Error> {
+        let mut tables = TableSchema::list(database, "").await?;
+        for table in tables.iter_mut().filter(|it| it.dialect == Dialect::Sqlite) {
+            let exists = format!("EXISTS (SELECT 1 FROM {} WHERE", table.quoted());
+            for column in table
+                .columns
+                .iter_mut()
+                .filter(|it| it.is_text() && !it.unique)
+            {
+                let name = Dialect::Sqlite.quoted(&column.name);
+                let sql = format!(
+                    "SELECT '' WHERE NOT {exists} {name} GLOB '*[^-0-9.]*' OR {name} GLOB '*.*.*')
+                    AND {exists} {name} GLOB '*.*')"
+                );
+                if !database.values(&sql, &[]).await?.is_empty() {
+                    column.sql_type = DECIMAL_STRING.to_owned();
+                }
+            }
+        }
+        Ok(tables)
     }
 
     /// The name for statements.
@@ -143,6 +175,10 @@ impl Column {
 
     pub fn is_text(&self) -> bool {
         self.type_has("char text")
+    }
+
+    pub fn is_binary(&self) -> bool {
+        self.sql_type.starts_with("binary") || self.type_has("blob bytea varbinary(16)")
     }
 
     fn type_has(&self, words: &str) -> bool {

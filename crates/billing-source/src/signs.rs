@@ -53,6 +53,22 @@ pub enum Sign {
 }
 
 impl Sign {
+    pub fn meaning(self) -> &'static str {
+        match self {
+            Sign::Removed => "the mark of a deleted or void row",
+            Sign::PaidAmount => "a part that is paid already",
+            Sign::OpenAmount => "what remains to be paid",
+            Sign::Credit => "a credit, deposit, discount or surcharge",
+            Sign::Settled => "the mark of a paid row",
+            Sign::Hold => "a reason not to charge a row",
+            Sign::DocumentType => {
+                "the kind of document, such as invoice, credit note or vendor bill"
+            }
+            Sign::Tenant => "the seller, and one worker collects for one seller's account",
+            Sign::Status => "another status, such as draft or void",
+        }
+    }
+
     pub fn of(column: &Column) -> Option<Sign> {
         let name = folded(&column.name);
         let is_event = |stems| has_stem(&name, stems, EVENT_WORDS);
@@ -97,6 +113,23 @@ fn is_status(name: &str) -> bool {
 /// Makes `DueDate`, `due date` and `due_date` equal.
 pub fn folded(name: &str) -> String {
     name.to_lowercase().replace(['_', ' ', '-'], "")
+}
+
+/// The words of `dueDate` or `due_date`, in lower case.
+pub fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for c in name.chars() {
+        if c.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(if c.is_alphanumeric() { c } else { ' ' });
+    }
+    spaced.split_whitespace().map(str::to_lowercase).collect()
+}
+
+/// True for `orderId`, `id_order` and `fk_order`.
+pub fn is_key(name: &str) -> bool {
+    words(name).iter().any(|word| is_among(word, "id fk uuid"))
 }
 
 /// Whether `name` is one of the space-separated `words`, in any spelling.
@@ -165,6 +198,7 @@ mod tests {
                     sql_type: sql_type.to_owned(),
                     unique: false,
                     readable: true,
+                    required: false,
                 };
                 assert_eq!(Sign::of(&column), sign, "{name}");
             }

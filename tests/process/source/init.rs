@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{binary, run};
+use toml::Value;
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
 
-const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recipes");
 const PLAIN: &str = "id integer PRIMARY KEY, customer_id varchar(9) DEFAULT 'ada', \
     currency char(3) DEFAULT 'EUR', status varchar(20)";
 
@@ -17,11 +19,12 @@ on_all_databases!(
     names_and_values_stay_text,
     no_status_is_invented,
     a_table_needs_no_status,
+    each_schema_charges_what_is_owed_or_asks,
 );
 on_both_databases!(version_1_guesses_nothing);
 
-/// Expects exactly one question for each of `questions`, which is a part of it.
-fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<()> {
+/// Expects exactly one question for each of `questions`, which is a part of it. Returns stderr.
+fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
     let run = shop.source(&[&["init"], flags].concat())?;
     let is_numbered = |line: &&str| {
         let number = line.split_once(". ").map(|(number, _)| number);
@@ -34,8 +37,9 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<()> {
         "expected {questions:?}, got:\n{}",
         run.stderr
     );
+    let said = run.stderr.clone();
     run.expect(if questions.is_empty() { 0 } else { 2 }, &[])?;
-    Ok(())
+    Ok(said)
 }
 
 fn file(shop: &Shop) -> Result<String> {
@@ -65,6 +69,11 @@ async fn a_draft_books_a_payment_and_its_return(mut shop: Shop) -> Result<()> {
         (_, Some(_)) => "enum('draft', 'sent', 'partial', 'paid')",
         (None, None) => "text CHECK (status IN ('draft', 'sent', 'partial', 'paid'))",
     };
+    let serial = if shop.url.contains("://") {
+        "serial"
+    } else {
+        "integer"
+    };
     shop.sql(&format!(
         "CREATE TABLE currencies (id integer PRIMARY KEY, name text, code text);
         INSERT INTO currencies VALUES (1, 'Euro', 'EUR');
@@ -75,15 +84,22 @@ async fn a_draft_books_a_payment_and_its_return(mut shop: Shop) -> Result<()> {
         INSERT INTO invoices (id, status, total, amount_paid, balance, deleted_at) VALUES
             (1, 'sent', 10.10, NULL, 10.10, NULL), (2, 'partial', 20.30, 20.10, 0.20, NULL),
             (3, 'draft', 30, 0, 30, NULL), (4, 'sent', 40, 0, 40, '2024-02-01');
-        UPDATE invoices SET total = 200.30, amount_paid = 150.10, balance = 50.20 WHERE id = 2"
+        UPDATE invoices SET total = 200.30, amount_paid = 150.10, balance = 50.20 WHERE id = 2;
+        CREATE TABLE receipts (id {serial} PRIMARY KEY, invoice_id integer NOT NULL,
+            amount decimal(12,2), state text, booked date NOT NULL, reference text);
+        INSERT INTO receipts VALUES (99, 2, 150.10, 'done', '2024-01-01', 'pi_deposit')"
     ))
     .await?;
-    init_with_grants(&mut shop, &[]).await?;
+    let admin_url = shop.url.clone();
+    let payments = "--payments=receipts.amount WHERE state = 'done'";
+    init_with_grants(&mut shop, &[payments]).await?;
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &[]).await?;
     assert_eq!(billing.charges().await?, "1:1010 2:5020");
     let booked = "status = 'paid' AND amount_paid = total AND balance = 0
-        AND paid_at IS NOT NULL AND payment_intent_id LIKE 'pi_%'";
+        AND paid_at IS NOT NULL AND payment_intent_id LIKE 'pi_%'
+        AND total = (SELECT round(sum(amount), 2) FROM receipts
+            WHERE invoice_id = invoices.id AND state = 'done')";
     assert_eq!(shop.count(booked).await?, 2);
 
     billing.strike("1").await?;
@@ -93,6 +109,10 @@ async fn a_draft_books_a_payment_and_its_return(mut shop: Shop) -> Result<()> {
         (id = 1 AND status = 'sent' AND amount_paid = 0 AND balance = 10.10)
         OR (id = 2 AND status = 'partial' AND amount_paid = 150.10 AND balance = 50.20))";
     assert_eq!(shop.count(reopened).await?, 2);
+    drop(billing);
+    shop.url = admin_url;
+    let listed = shop.table().await?.counted_payments("2").await?;
+    assert_eq!(listed.unwrap_or_default(), ["pi_deposit"]);
     Ok(())
 }
 
@@ -100,7 +120,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
     shop.sql(
         "CREATE TABLE customers (id integer PRIMARY KEY, currency text, stripe_id text);
         INSERT INTO customers VALUES (7, 'DKK', 'cus_ada');
-        CREATE TABLE payments (id integer, invoice_id integer);
+        CREATE TABLE payments (id integer, invoice_id integer, amount integer);
         CREATE TABLE invoices (id integer PRIMARY KEY, customer_id integer, status text,
             amount integer, tenant_id integer, kind text, credit integer);
         INSERT INTO invoices VALUES (1, 7, 'open', 1250, 1, 'a', 0), (2, 7, 'dunned', 100, 1, 'a', 0),
@@ -122,7 +142,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
             r#""tenant_id" may be the seller"#,
             "--where=tenant_id = 1 OR tenant_id = 9",
         ),
-        (r#"It has "a", "b""#, "--where=kind = 'a'"),
+        (r#""b" in 1 due row"#, "--where=kind = 'a'"),
         ("--ignore credit", "--ignore=credit"),
         ("--ignore payments", "--ignore=payments"),
     ];
@@ -219,6 +239,7 @@ async fn a_table_needs_no_status(shop: Shop) -> Result<()> {
         &["--force", "--currency=EUR", "--where=customer = 7"],
         &["which rows are unpaid?"],
     )
+    .map(drop)
 }
 
 async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
@@ -268,7 +289,7 @@ async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
         ),
         (
             "total decimal(12,2), due_amount decimal(12,2)",
-            "(1, 'overdue', 200.50, 50)",
+            "(1, 'overdue', 200.50, 50), (2, 'PAID', 7, 0)",
             "due_amount",
             "1:5000:EUR",
         ),
@@ -312,43 +333,31 @@ async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
 }
 
 #[tokio::test]
-async fn columns_that_contradict_their_names_are_questions() -> Result<()> {
-    for (column, open, paid, question) in [
-        ("balance_cents int", "0", "0", "0 in every open row"),
-        ("balance_cents int", "900", "0", "does not fit"),
-        (
-            "amount_due_cents int",
-            "100",
-            "100",
-            "not 0 in 1 of the paid rows",
-        ),
-        ("amount_paid decimal(9,2)", "0.5", "1", "same unit"),
-        ("amount_paid text", "'50'", "'100'", "paid already"),
-        ("deleted boolean", "'f'", "'t'", r#""f", "t""#),
-        ("paid_at datetime", "'2024-01-01'", "NULL", "are they paid?"),
-        (
-            "stripe_invoice_id text",
-            "'in_1'",
-            "NULL",
-            "stripe_invoice_id",
-        ),
-        ("state text", "'completed'", "'sent'", "another status"),
-        ("livemode boolean", "1", "1", "livemode"),
-        ("tax_cents int", "19", "19", "if the amount includes it"),
-        (
-            "base_currency text",
-            "'USD'",
-            "'USD'",
-            "which column has the currency",
-        ),
+async fn check_compares_with_the_books_and_shows_what_the_file_leaves_unread() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, amount int, due date, storniert boolean);
+        INSERT INTO invoices (id, amount, due, storniert) VALUES
+            (1, 1000, NULL, 0), (2, 250, NULL, 1), (3, 400, '2999-01-01', 0)"
+    ))
+    .await?;
+    shop.write_queries(
+        "amounts = 'minor'
+        owed = 'SELECT id, customer_id AS customer, amount, currency, due FROM invoices'",
+    )?;
+    let shown = [
+        "due now: 12.50 EUR; due later: 4.00 EUR",
+        r#"1. "storniert" is set in 1 due row, 2.50 EUR"#,
+        "is read in UTC",
+    ];
+    for (sum, code) in [
+        ("12.50 EUR", 0),
+        ("16.50 EUR", 0),
+        ("10 EUR", 1),
+        ("12.50 USD", 1),
     ] {
-        let shop = Shop::sqlite()?;
-        shop.sql(&format!(
-            "CREATE TABLE invoices ({PLAIN}, amount_cents int, {column});
-            INSERT INTO invoices VALUES (1, 'a', 'EUR', 'open', 100, {open}), (2, 'a', 'EUR', 'paid', 100, {paid})"
-        ))
-        .await?;
-        init(&shop, &[], &[question])?;
+        shop.source(&["check", "--expect", sum])?
+            .expect(code, &shown)?;
     }
     Ok(())
 }
@@ -439,78 +448,80 @@ async fn only_an_unedited_draft_is_replaced_and_paths_stay_relative() -> Result<
     Ok(())
 }
 
-/// What init does with the schema of a recipe.
-struct Adoption {
-    /// The options of the first run, and a part of each of its questions.
-    flags: &'static [&'static str],
-    questions: &'static [&'static str],
-    /// The options that answer them, and the rows that are then owed. `None`: it takes an edit.
-    answered: Option<(&'static [&'static str], &'static str)>,
+fn list<'a>(table: &'a Value, key: &str) -> &'a [Value] {
+    table
+        .get(key)
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
 }
 
-macro_rules! adoptions {
-    ($($name:ident on $shop:expr => $flags:expr, $questions:expr, $answered:expr;)*) => {$(
-        #[tokio::test]
-        async fn $name() -> Result<()> {
-            let adoption = Adoption { flags: &$flags, questions: &$questions, answered: $answered };
-            match $shop {
-                Some(shop) => adopt(stringify!($name), &shop, &adoption).await,
-                None => Ok(()),
-            }
-        }
-    )*};
+fn texts<'a>(table: &'a Value, key: &str) -> Vec<&'a str> {
+    list(table, key).iter().filter_map(Value::as_str).collect()
 }
 
-async fn adopt(name: &str, shop: &Shop, adoption: &Adoption) -> Result<()> {
-    let schema = fs::read_to_string(Path::new(RECIPES).join(name).join("schema.sql"))?;
-    shop.admin(&schema).await?;
-    init(shop, adoption.flags, adoption.questions)?;
-    match adoption.answered {
-        Some((answers, right)) => {
-            init(shop, &[adoption.flags, answers, &["--force"]].concat(), &[])?;
-            assert_eq!(shop.owed()?, right);
+async fn each_schema_charges_what_is_owed_or_asks(shop: Shop) -> Result<()> {
+    let cases: Value = toml::from_str(include_str!("schemas/cases.toml"))?;
+    let (database, reset) = match (&shop.postgres, &shop.mariadb) {
+        (Some(_), _) => (
+            "postgres",
+            "DROP SCHEMA public CASCADE; CREATE SCHEMA public".to_owned(),
+        ),
+        (_, Some(_)) => {
+            let name = shop.sql("SELECT database()").await?;
+            (
+                "mariadb",
+                format!("DROP DATABASE {name}; CREATE DATABASE {name}"),
+            )
         }
-        None => drop(shop.source(&["check"])?.expect(1, adoption.questions)?),
+        (None, None) => ("sqlite", String::new()),
+    };
+    for case in cases[database].as_array().context("no cases")? {
+        shop.admin(&reset).await?;
+        let fresh = reset.is_empty().then(Shop::sqlite).transpose()?;
+        adopt(fresh.as_ref().unwrap_or(&shop), case)
+            .await
+            .context(case["name"].to_string())?;
     }
     Ok(())
 }
 
-adoptions! {
-    antaeus on Some(Shop::sqlite()?) => [], [], Some((&[], "1:12035:EUR 3:31010:DKK"));
-    prisma on Shop::postgres(None).await? => [], [], Some((&[], "part:5000:EUR plain:10000:EUR"));
-    nextjs on Shop::postgres(None).await? => [], ["--amounts minor", "--currency EUR"], Some((
-        &["--amounts=minor", "--currency=USD"],
-        "00000000-0000-4000-8000-00000000000a:14250:USD 00000000-0000-4000-8000-00000000000b:725:USD",
-    ));
-    invoiceshelf on Some(Shop::sqlite()?) => [],
-        ["--amounts minor", "currencies.code", "JPY", "company_id", "payments"], Some((
-        &[
-            "--amounts=minor", "--columns=currency=currencies.code", "--ignore=payments",
-            "--where=company_id = 1 AND currency_id IN (SELECT id FROM currencies WHERE code = 'EUR')",
-        ],
-        "1:10000:EUR 2:5000:EUR",
-    ));
-    lago on Shop::postgres(None).await? => [],
-        ["\"payment_status\" mean", "\"status\" may be", "organization_id", "payments"], Some((
-        &["--open=0", "--paid=1", "--where=status = 1 AND organization_id = 1", "--ignore=payments"],
-        "1:10000:EUR 2:5000:EUR",
-    ));
-    odoo on Shop::postgres(None).await? => [], ["--amounts decimal", "company_id"], Some((
-        &["--amounts=decimal", "--where=company_id = 1"],
-        "1:10000:EUR 2:5000:EUR 8:80000:USD",
-    ));
-    erpnext on Shop::mariadb().await? => [], ["docstatus", "\"company\"", "Payment Entry"], Some((
-        &["--where=docstatus = 1 AND company = 'Oak Works'", "--ignore=tabPayment Entry Reference"],
-        "S-1:10000:EUR S-2:5000:EUR",
-    ));
-    killbill on Shop::postgres(None).await? => [],
-        ["invoice_items", "means paid?", "migrated", "tenant_record_id", "invoice_payments"], None;
-    akaunting on Shop::mariadb().await? => ["--table=ak_documents"],
-        ["\"partial\"", "company_id", "\"type\"", "ak_transactions"], None;
-    invoiceninja on Shop::mariadb().await? => [], [
-        "status_id", "currency", "company_id", "user_id", "\"partial\"", "auto_bill_enabled",
-        "paymentables", "\"clients\"", "does not fit",
-    ], None;
-    invoiceplane on Shop::mariadb().await? => [],
-        ["found no amount", "--amounts minor", "invoice_status_id", "currency", "ip_invoice_amounts"], None;
+async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
+    let text = |key| case.get(key).and_then(Value::as_str);
+    let schema = match text("file") {
+        Some(file) => fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file))?,
+        None => text("sql").context("no schema")?.replace("PLAIN", PLAIN),
+    };
+    shop.admin(&schema).await?;
+    let (mut flags, mut said) = (vec!["--force"], String::new());
+    for step in list(case, "runs") {
+        let asks = texts(step, "asks");
+        flags.extend(texts(step, "add"));
+        said = init(shop, &flags, &asks)?;
+        // The printed command, pasted unread, must ask again or be right.
+        if asks.is_empty() || !paste(shop, &said)?.contains("what is charged") {
+            let owed = shop.owed()?;
+            ensure!(Some(&*owed) == text("owed"), "{owed} after:\n{said}");
+        }
+    }
+    ensure!(
+        texts(case, "says").iter().all(|it| said.contains(it)),
+        "{said}"
+    );
+    if text("owed").is_none() {
+        shop.source(&["check"])?.expect(1, &["open question"])?;
+    }
+    Ok(())
+}
+
+/// Runs the command in the last line of `said` in a shell. Returns stderr.
+fn paste(shop: &Shop, said: &str) -> Result<String> {
+    let (_, words) = said.rsplit_once("next: billingctl").context("no command")?;
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", &format!("\"$0\" {words}")])
+        .arg(binary("billingctl")?);
+    Ok(run(shell
+        .current_dir(&shop.folder)
+        .env("DATABASE_URL", &shop.url))?
+    .stderr)
 }

@@ -3,13 +3,16 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::question::{guess, guess_column, option};
+use super::references::Reference;
 use super::survey::SAMPLE_MAX;
-use super::{FileVersion, Proposer, ignore_option, shell_word};
+use super::unread_tables::names_payments;
+use super::{FileVersion, Proposer};
 use crate::config::Unit;
 use crate::database::Dialect;
-use crate::error::Error;
-use crate::schema::{Column, TableSchema};
-use crate::signs::{Sign, folded, is_among};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, DECIMAL_STRING, TableSchema};
+use crate::signs::{Sign, folded};
 
 /// Removes the noise of floating point, and keeps the decimals of every currency.
 const ROUNDED_PLACES: u32 = 4;
@@ -25,8 +28,10 @@ impl<'a> Proposer<'a> {
             paid = self.candidates("amount_paid")?;
         }
         let totals = self.candidates("amount")?;
+        let chosen_balance = self.candidates("amount_open")?;
         let prefers_balance = self.version == FileVersion::Queries || totals.is_empty();
         let found = match prefers_balance && !balances.is_empty() && !self.is_chosen("amount") {
+            _ if !chosen_balance.is_empty() => chosen_balance,
             true => balances,
             false => totals,
         };
@@ -35,8 +40,12 @@ impl<'a> Proposer<'a> {
         };
         self.find_unit(self.survey.table, first).await?;
         let amount = self.take("amount", &found);
+        self.plan.total = amount;
         if self.version == FileVersion::Columns {
             return Ok(());
+        }
+        if let (Some(amount), []) = (amount, &paid[..]) {
+            paid.extend(self.deducted_paid_amount(amount).await?);
         }
         let paid = self.take("amount_paid", &paid);
         let Some(amount) = amount else {
@@ -44,112 +53,187 @@ impl<'a> Proposer<'a> {
         };
         if let Some(paid) = paid {
             self.compare_units(amount, paid);
-            let number = self.number(paid);
+            let number = self.survey.number(paid);
             let returned = self.rounded(paid, &format!("{number} - :amount"));
             let booked = self.rounded(paid, &format!("coalesce({number}, 0) + :amount"));
             self.plan.stays_partly_paid = Some(format!("{returned} > 0"));
             self.change(paid, &booked, &returned);
         }
-        let number = self.number(amount);
-        let owed = if self.is_balance(amount, paid).await? {
+        let number = self.survey.number(amount);
+        self.check_precision(amount).await?;
+        let is_balance = self.is_balance(amount, paid).await?;
+        if is_balance || Sign::of(amount) == Some(Sign::OpenAmount) {
+            self.plan
+                .examined
+                .extend(self.totals().first().map(|it| &*it.name));
+        }
+        let rest = if is_balance {
+            self.plan.total = self.totals().first().copied();
             let booked = self.rounded(amount, &format!("{number} - :amount"));
             let returned = self.rounded(amount, &format!("{number} + :amount"));
             if let (None, [total]) = (paid, &self.totals()[..]) {
-                self.plan.stays_partly_paid = Some(format!("{returned} < {}", self.number(total)));
+                self.plan.stays_partly_paid =
+                    Some(format!("{returned} < {}", self.survey.number(total)));
             }
             self.change(amount, &booked, &returned);
-            self.rounded(amount, &number)
+            number
         } else if let Some(paid) = paid {
-            let rest = format!("{number} - coalesce({}, 0)", self.number(paid));
-            self.rounded(amount, &rest)
+            format!("{number} - coalesce({}, 0)", self.survey.number(paid))
         } else {
-            self.plan.expressions.insert("amount", number);
-            return Ok(());
+            number
         };
-        self.plan.amount_is_open = true;
+        self.plan.amount_is_open = is_balance || paid.is_some();
+        self.deduct_from(amount, rest).await
+    }
+
+    async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
+        let terms = self.deductions().await?;
+        if terms.is_empty() && !self.plan.amount_is_open {
+            // SQLite would round the text "12,50" to 12.
+            let rounded = self.rounded(amount, &rest);
+            let is_float = ["real", "double", "float"]
+                .iter()
+                .any(|it| amount.sql_type.starts_with(it));
+            let owed = match is_float && rounded != rest {
+                true => format!("iif(typeof({rest}) = 'real', {rounded}, {rest})"),
+                false if amount.sql_type == DECIMAL_STRING && self.plan.total.is_some() => {
+                    self.survey.name(&amount.name)
+                }
+                false => rest,
+            };
+            self.plan.expressions.insert("amount", owed);
+            return Ok(());
+        }
+        let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
+        let owed = self.rounded(amount, &owed);
+        self.check_deductions(amount, &rest, &owed, &terms).await?;
+        // Deducting a discount of 10 does not make 90 the rest of a partly paid row of 100.
+        let paid = self.survey.count(&self.is_paid()).await?;
+        let cleared = self
+            .survey
+            .count(&format!("{} AND {owed} = 0", self.is_paid()))
+            .await?;
+        self.plan.amount_is_open |= 2 * cleared > paid
+            || (self.plan.sums.iter())
+                .any(|it| self.plan.status.is_none() || names_payments(it.reference));
         self.plan.is_unpaid.push(format!("{owed} > 0"));
-        self.plan.is_paid = Some(format!("{owed} = 0"));
+        self.plan.is_paid = self.plan.amount_is_open.then(|| format!("{owed} = 0"));
         self.plan.expressions.insert("amount", owed);
         Ok(())
     }
 
+    /// A float of 32 bits stores 131,072.01 as 131,072.02, and the draft reads two decimal places.
+    async fn check_precision(&mut self, amount: &Column) -> Result<(), Error> {
+        if !self.survey.is_short_float(amount) || self.is_confirmed(&amount.name) {
+            return Ok(());
+        }
+        let (name, number) = (self.survey.name(&amount.name), self.survey.number(amount));
+        let rows = self
+            .count_owed(&format!(
+                "{name} >= 131072 OR abs({name} - {number}) > abs({name}) / 1e7"
+            ))
+            .await?;
+        if rows > 0 {
+            self.ask(guess("confirm", &amount.name), format!("{:?} is a float that gives no exact hundredths in {rows} of the open rows. Leave them out with --where, or pass {} to round them", amount.name, option("confirm", &amount.name)));
+        }
+        Ok(())
+    }
+
     fn totals(&self) -> Vec<&'a Column> {
-        let mut totals = usual_columns(self.survey.table, "amount");
+        let mut totals = match self.is_chosen("amount_open") {
+            true => self.candidates("amount").unwrap_or_default(),
+            false => usual_columns(self.survey.table, "amount"),
+        };
         totals.retain(|column| column.is_number());
         totals
     }
 
     /// Whether payments reduce `amount`. In some applications, `amount_due` keeps the total.
     async fn is_balance(&mut self, amount: &Column, paid: Option<&Column>) -> Result<bool, Error> {
-        if Sign::of(amount) != Some(Sign::OpenAmount) {
+        if !amount.is_number() {
+            if self.is_chosen("amount_open") {
+                return Err(setup_error!(
+                    "{:?} is no number: convert it in owed and on_paid",
+                    amount.name
+                ));
+            }
+
             return Ok(false);
         }
-        let (name, number) = (&amount.name, self.number(amount));
-        let (mut cleared, mut kept) = (0, 0);
-        if let Some(status) = &self.plan.status
-            && let Some(value) = &status.paid
-        {
-            let is_paid = self
-                .survey
-                .is_one_of(status.column, std::slice::from_ref(value));
-            cleared = self
-                .survey
-                .count(&format!("{is_paid} AND {number} = 0"))
-                .await?;
-            kept = self
-                .survey
-                .count(&format!("{is_paid} AND {number} <> 0"))
-                .await?;
+        let (name, number) = (&amount.name, self.survey.number(amount));
+        let is_chosen = self.choices.columns.get("amount_open") == Some(name);
+        let is_named = is_chosen || Sign::of(amount) == Some(Sign::OpenAmount);
+        let is_paid = match self.plan.status {
+            None if is_named => format!("{number} = 0"),
+            None | Some(_) => self.is_paid(),
+        };
+        let cleared = self
+            .survey
+            .count(&format!("{is_paid} AND {number} = 0"))
+            .await?;
+        let kept = self
+            .survey
+            .count(&format!("{is_paid} AND {number} <> 0"))
+            .await?;
+        if !is_named {
+            return Ok(cleared > 0 && kept == 0 && self.totals().iter().all(|it| it.name != *name));
         }
-        let may_be_total = folded(name).contains("due") && !folded(name).contains("balance");
+        let may_be_total =
+            !is_chosen && folded(name).contains("due") && !folded(name).contains("balance");
         if let (Some(paid), 0, 0, true) = (paid, cleared, kept, may_be_total)
             && !self.is_chosen("amount_paid")
         {
-            self.ask(format!(
-                "does {name:?} stay as it is when {:?} grows? No paid row shows it. The draft charges their difference. Pass --columns {} if that is right, or else edit owed and on_paid",
+            self.ask(guess_column("amount_paid", &paid.name), format!(
+                "does {name:?} stay as it is when {:?} grows? No paid row shows it. The draft charges their difference. Pass {} if that is right, or else edit owed and on_paid",
                 paid.name,
-                shell_word(&format!("amount_paid={}", paid.name))
+                option("columns", &format!("amount_paid={}", paid.name))
             ));
         }
         let totals = self.totals();
-        let keeps_total = may_be_total && cleared == 0 && (paid.is_some() || totals.is_empty());
-        let Some(total) = totals.first().filter(|_| !keeps_total) else {
-            return Ok(!keeps_total && cleared >= kept);
-        };
+        if may_be_total && cleared == 0 && (paid.is_some() || totals.is_empty()) {
+            return Ok(false);
+        }
         let fits = |total: &&Column| match paid {
             Some(paid) => format!(
                 "abs({} - coalesce({}, 0) - {number}) < 0.0001",
-                self.number(total),
-                self.number(paid)
+                self.survey.number(total),
+                self.survey.number(paid)
             ),
-            None => format!("abs({number}) <= abs({}) + 0.0001", self.number(total)),
+            None => format!(
+                "abs({number}) <= abs({}) + 0.0001",
+                self.survey.number(total)
+            ),
         };
         let fits = totals.iter().map(fits).collect::<Vec<_>>().join(" OR ");
-        let misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
-        let is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
-            && self
-                .count_owed(&format!("{} > 0", self.number(total)))
-                .await?
-                > 0
-            && self
-                .plan
-                .status
-                .as_ref()
-                .is_some_and(|it| it.is_open.is_some());
-        if (misfits > 0 || kept > 0 || is_unused) && !self.is_confirmed(name) {
-            let finding = match (misfits, kept) {
-                (0, 0) => "it is 0 in every open row".to_owned(),
-                (0, _) => format!("it is not 0 in {kept} of the paid rows"),
-                _ => format!(
-                    "it does not fit {:?} in {misfits} of the open rows",
-                    total.name
-                ),
-            };
-            self.ask(format!(
-                "is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass --confirm {} if it is, or else {}",
-                shell_word(name),
-                ignore_option(name)
-            ));
+        let (mut misfits, mut is_unused, mut has_fallen) = (0, false, cleared > 0 || is_chosen);
+        if let Some(total) = totals.first().map(|it| self.survey.number(it)) {
+            misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
+            is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
+                && self.count_owed(&format!("{total} > 0")).await? > 0
+                && (self.plan.status.as_ref()).is_some_and(|it| it.is_open.is_some());
+            // A partly paid row shows it, too: 50 beside a total of 200 and a paid amount of 150.
+            let is_lower = format!("({fits}) AND {number} < {total}");
+            has_fallen |= paid.is_some() && self.survey.count(&is_lower).await? > 0;
+        }
+        let finding = match (misfits, kept) {
+            (0, 0) if is_unused => "it is 0 in every open row".to_owned(),
+            (0, 0)
+                if has_fallen
+                    || self
+                        .plan
+                        .status
+                        .as_ref()
+                        .is_some_and(|it| it.paid.is_none()) =>
+            {
+                return Ok(true);
+            }
+            (0, 0) => "no paid row shows that it falls".to_owned(),
+            (0, _) => format!("it is not 0 in {kept} of the paid rows"),
+            _ => format!("it does not fit the total in {misfits} of the open rows"),
+        };
+        if !self.is_confirmed(name) {
+            let (confirm, ignore) = (option("confirm", name), option("ignore", name));
+            self.ask(guess("confirm", name), format!("is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass {confirm} if it is, or else {ignore}"));
         }
         Ok(kept == 0 || cleared > 0)
     }
@@ -159,51 +243,62 @@ impl<'a> Proposer<'a> {
             && amount.is_integer() == paid.is_integer()
             && amount.is_number();
         if !is_alike && !self.is_chosen("amount_paid") {
-            self.ask(format!(
-                "are {:?} and {:?} numbers of the same unit? Pass --columns {} if they are, or else edit owed and on_paid",
+            self.ask(guess_column("amount_paid", &paid.name), format!(
+                "are {:?} and {:?} numbers of the same unit? Pass {} if they are, or else edit owed and on_paid",
                 amount.name,
                 paid.name,
-                shell_word(&format!("amount_paid={}", paid.name))
+                option("columns", &format!("amount_paid={}", paid.name))
             ));
         }
     }
 
     /// For a table without an amount: proposes the sum of the invoice's items.
     async fn sum_items(&mut self) -> Result<(), Error> {
-        let items = self.survey.other_tables().into_iter().find_map(|table| {
-            let name = folded(&table.name);
-            let mut ends = ["item", "items", "line", "lines"].into_iter();
-            let reference = self.survey.reference_in(table)?;
-            let amount = *usual_columns(table, "amount").first()?;
-            let id = self.plan.columns.get("id").copied();
-            let own = self.survey.referred_by(table, reference).or(id)?;
-            (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number())
-                .then_some((table, reference, amount, own))
-        });
+        let items = self
+            .plan
+            .references
+            .iter()
+            .filter(|it| !it.is_weak)
+            .find_map(|it| {
+                let Reference {
+                    table,
+                    column: reference,
+                    key: own,
+                    ..
+                } = *it;
+                let name = folded(&table.name);
+                let mut ends = ["item", "items", "line", "lines"].into_iter();
+                let amount = *usual_columns(table, "amount").first()?;
+                (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number())
+                    .then_some((table, reference, amount, own))
+            });
         let (Some((table, reference, amount, own)), FileVersion::Queries) = (items, self.version)
         else {
             let mut columns = self.unexamined();
             columns.retain(|column| column.is_number() && !folded(&column.name).ends_with("id"));
             let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
-            self.ask(format!(
+            self.ask(guess_column("amount", ""), format!(
                 "found no amount. Pass --columns amount=NAME if it is one of {names:?}, or compute it in owed, in a version 2 file"
             ));
             if self.choices.amounts.is_none() {
-                self.ask("does an amount of 1250 mean 12.50 (--amounts minor) or 1250.00 (--amounts decimal)?".to_owned());
+                self.ask(guess("amounts", ""), "does an amount of 1250 mean 12.50 (--amounts minor) or 1250.00 (--amounts decimal)?".to_owned());
             }
             self.plan.unit = self.choices.amounts;
             return Ok(());
         };
         self.survey.learn_names(table, [reference, amount]).await?;
-        let sum = self.rounded(amount, &format!("sum({})", self.number(amount)));
-        let sum = self.survey.subquery(&sum, table, reference, own);
-        self.plan.expressions.insert("amount", sum);
+        let sum = self.rounded(amount, &format!("sum({})", self.survey.number(amount)));
+        let sum = self.survey.subquery(&sum, table, reference, own, None);
+        self.plan
+            .references
+            .retain(|it| it.table.name != table.name);
         self.plan.reads.push((table, "SELECT".to_owned()));
-        self.ask(format!(
+        self.ask(String::new(), format!(
             "does an invoice owe the sum of {:?} in {:?}? The draft charges that, without taxes, quantities or payments from elsewhere. Edit the amount in owed, or pass --columns amount=NAME",
             amount.name, table.name
         ));
-        self.find_unit(table, amount).await
+        self.find_unit(table, amount).await?;
+        self.deduct_from(amount, sum).await
     }
 
     /// Takes the unit from the column's name or type, or from amounts with decimal places. A whole
@@ -231,7 +326,7 @@ impl<'a> Proposer<'a> {
             .iter()
             .filter_map(|amount| amount.parse::<u64>().ok());
         let example = numbers.find(|number| *number > 0).unwrap_or(1250);
-        self.ask(format!(
+        self.ask(guess("amounts", ""), format!(
             "{example} in the column {:?} may mean {}.{:02} (--amounts minor) or {example}.00 (--amounts decimal): pass one of the two",
             column.name,
             example / 100,
@@ -267,34 +362,19 @@ impl<'a> Proposer<'a> {
         let mut codes = self.survey.database.values(&sql, &[]).await?;
         codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
         if !codes.is_empty() {
-            self.ask(format!(
-                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass --confirm {} if that is right, or else edit the amounts in the statements",
+            self.ask(guess("confirm", &amount.name), format!(
+                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass {} if that is right, or else edit the amounts in the statements",
                 amount.name,
-                shell_word(&amount.name)
+                option("confirm", &amount.name)
             ));
         }
         Ok(())
     }
 
-    /// `column` in SQL, with a type that can be added to `:amount`.
-    pub(super) fn number(&self, column: &Column) -> String {
-        let name = self.survey.name(&column.name);
-        let is_inexact = is_among(&column.sql_type, "money real double_precision");
-        match self.survey.table.dialect {
-            Dialect::Postgres if is_inexact => format!("CAST({name} AS numeric)"),
-            Dialect::Postgres | Dialect::Sqlite | Dialect::MySql => name,
-        }
-    }
-
     /// Rounds `sql` if the database computes with `column` in floating point.
     fn rounded(&self, column: &Column, sql: &str) -> String {
-        let is_float = match self.survey.table.dialect {
-            Dialect::Postgres => false,
-            Dialect::Sqlite => !column.is_integer() || self.plan.unit == Some(Unit::Decimal),
-            Dialect::MySql => ["double", "float"]
-                .iter()
-                .any(|it| column.sql_type.starts_with(it)),
-        };
+        let is_float = self.survey.table.dialect == Dialect::Sqlite
+            && (!column.is_integer() || self.plan.unit == Some(Unit::Decimal));
         match is_float && self.plan.unit != Some(Unit::Minor) {
             true => format!("round({sql}, {ROUNDED_PLACES})"),
             false => sql.to_owned(),

@@ -1,4 +1,4 @@
-//! Reads foreign keys, enums and CHECK constraints from the database's catalogue.
+//! Reads foreign keys, enums, CHECK constraints and triggers from the database's catalogue.
 
 use crate::database::{Database, Dialect};
 use crate::error::Error;
@@ -120,6 +120,49 @@ pub async fn allowed_values(
     };
     let list = definitions.iter().flat_map(|sql| checks(sql)).find(is_list);
     Ok(list.map(literals).unwrap_or_default())
+}
+
+/// Whether `table` has a trigger that the role can see.
+pub async fn has_triggers(database: &Database, table: &TableSchema) -> Result<bool, Error> {
+    let sql = match table.dialect {
+        Dialect::Postgres => {
+            "SELECT '' FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid WHERE relname::text = $1 AND NOT tgisinternal"
+        }
+        Dialect::MySql => {
+            "SELECT '' FROM information_schema.triggers WHERE event_object_schema = database() AND event_object_table = ?"
+        }
+        Dialect::Sqlite => {
+            "SELECT '' FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = $1 COLLATE NOCASE"
+        }
+    };
+    Ok(!database.values(sql, &[&table.name]).await?.is_empty())
+}
+
+/// The quoted names of the sequences behind the serial columns of a PostgreSQL table.
+pub async fn sequences(database: &Database, table: &TableSchema) -> Result<Vec<String>, Error> {
+    let sql = "SELECT pg_get_serial_sequence(attrelid::regclass::text, attname)
+        FROM pg_attribute WHERE attrelid = $1::regclass AND atthasdef AND NOT attisdropped";
+    match table.dialect {
+        Dialect::Postgres => database.values(sql, &[&table.quoted()]).await,
+        Dialect::MySql | Dialect::Sqlite => Ok(Vec::new()),
+    }
+}
+
+/// `sql` without its string literals: the part outside its subqueries, and the part inside.
+pub fn split_subqueries(sql: &str) -> [String; 2] {
+    let code = Vec::from_iter(sql.split('\'').step_by(2))
+        .join(" ")
+        .to_lowercase();
+    let (mut parts, mut depth) = ([String::new(), String::new()], 0);
+    for (at, c) in code.char_indices() {
+        match c {
+            '(' if depth > 0 || code[at + 1..].trim_start().starts_with("select") => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            _ => {}
+        }
+        parts[usize::from(depth > 0)].push(c);
+    }
+    parts
 }
 
 /// The parenthesis after each CHECK in `sql`.

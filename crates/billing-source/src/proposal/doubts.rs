@@ -1,11 +1,12 @@
-//! Goes through the remaining columns, and the tables that refer to invoices. Each that may change
-//! what is owed becomes a condition or a question.
+//! Goes through the remaining columns with a known name, and the rows to which an invoice refers.
+//! Each that may change what is owed becomes a condition or a question.
 
+use super::question::{Question, guess, option};
 use super::status::{DUE, ISSUED, NOT_OWED, PAID, PARTLY_PAID, UNPAID, is_main_status};
 use super::survey::{Values, names_a_time};
-use super::{FileVersion, Proposer, ignore_option, shell_word};
+use super::{FileVersion, Proposer};
 use crate::error::Error;
-use crate::schema::{Column, TableSchema};
+use crate::schema::Column;
 use crate::signs::{Sign, folded, is_among};
 
 const INVOICE_TYPES: &str = "invoice out_invoice sales_invoice customer_invoice accrec";
@@ -14,22 +15,11 @@ const OTHER_TYPES: &str = "credit credit_note credit_memo refund out_refund in_i
 /// Parts of the names of flags that do not say by themselves which value allows a charge.
 const UNCLEAR_FLAGS: &str = "active approved livemode archived closed autobill autocharge autopay \
     recurring debit ready migrated";
-/// Parts of the names of statuses that do not concern the debt.
-const OTHER_STATUSES: &str = "mail sms sync ship deliver fulfil pdf export print remind";
-/// Without a status, only such a time tells an invoice from a draft.
-const ISSUE_TIMES: &str = "sent sent_at is_sent issued_at finalized finalized_at posted_at";
-/// In an application for many sellers, one of these is the seller.
-const OWNERS: &str = "user_id account_id owner_id";
 /// Stripe collects its own invoices.
 const COLLECTED_ELSEWHERE: &str = "stripe_invoice_id stripe_invoice stripe_id";
+/// These may be set in every row, where the data cannot show whether the amount includes them.
 const SURCHARGES: &str = "tax taxes tax_amount tax_cents tax_amount_cents tax_total tax_rate vat \
     vat_amount vat_cents vat_rate discount discount_amount discount_cents shipping late_fee";
-/// Parts of the names of tables whose rows settle invoices.
-const SETTLEMENTS: &str = "payment transaction credit refund allocation receipt adjustment writeoff \
-    dispute reconcil settlement charge";
-const NOT_SETTLEMENTS: &str = "history audit method term surcharge";
-/// With these, a table of payments refers to documents of any kind.
-const GENERIC_REFERENCES: &str = "payable_id paymentable_id document_id reference_name";
 
 impl<'a> Proposer<'a> {
     pub(super) async fn examine_columns(&mut self) -> Result<(), Error> {
@@ -37,11 +27,12 @@ impl<'a> Proposer<'a> {
             let Some(sign) = self.sign(column) else {
                 continue;
             };
+            self.plan.examined.insert(&column.name);
             if !column.readable {
-                self.ask(format!(
+                self.ask(guess("ignore", &column.name), format!(
                     "{:?} may change what is owed, but this role cannot read it. Grant SELECT on it, or pass {}",
                     column.name,
-                    ignore_option(&column.name)
+                    option("ignore", &column.name)
                 ));
                 continue;
             }
@@ -50,20 +41,10 @@ impl<'a> Proposer<'a> {
                 FileVersion::Queries => self.examine(column, sign).await?,
             }
         }
-        let plan = &self.plan;
-        let has_status = plan.status.is_some() || !self.candidates("status")?.is_empty();
-        match self.version {
-            FileVersion::Columns if !has_status => {
-                self.ask_for_column("status", &self.unexamined());
-            }
-            FileVersion::Queries
-                if !has_status && plan.is_paid.is_none() && !self.is_chosen("status") =>
-            {
-                self.ask("which rows are unpaid? Found no status, no time of payment and no open amount. Pass --columns status=NAME, or else --columns status= and select them with --where".to_owned());
-                self.plan.is_unpaid.push("1 = 0".to_owned());
-            }
-            FileVersion::Columns | FileVersion::Queries => {}
-        }
+        let has_status = self.plan.status.is_some() || !self.candidates("status")?.is_empty();
+        let needs_none = self.version == FileVersion::Queries
+            && (self.plan.is_paid.is_some() || self.is_chosen("status"));
+        self.plan.lacks_status = !has_status && !needs_none;
         Ok(())
     }
 
@@ -79,31 +60,16 @@ impl<'a> Proposer<'a> {
             || ["total", "gross", "due"]
                 .iter()
                 .any(|it| amount.contains(it));
-        // Such as base_due_amount beside due_amount.
-        let is_copy = column.is_number()
-            && self.plan.changes.iter().any(|change| {
-                matches!(
-                    Sign::of(change.column),
-                    Some(Sign::OpenAmount | Sign::PaidAmount)
-                ) && name.contains(&folded(&change.column.name))
-            });
         let as_number = Sign::of(&Column {
             name: column.name.clone(),
             sql_type: "integer".to_owned(),
             ..*column
         });
-        let has_drafts = (self.plan.status.as_ref())
-            .is_some_and(|status| Sign::of(status.column) != Some(Sign::Settled));
         match Sign::of(column) {
-            Some(Sign::Status) if contains_any(&name, OTHER_STATUSES) => None,
-            // A balance includes credits, but not that only a first part is due.
-            Some(Sign::Credit) if has_balance && name != "partial" => None,
+            _ if self.choices.columns.get("paid_at") == Some(&column.name) => Some(Sign::Settled),
             Some(sign) => Some(sign),
-            None if is_copy => Some(Sign::OpenAmount),
             None if is_among(&name, COLLECTED_ELSEWHERE) => Some(Sign::Hold),
-            None if is_among(&name, OWNERS) => Some(Sign::Tenant),
             None if is_among(&name, SURCHARGES) && !is_gross => Some(Sign::Credit),
-            None if is_among(&name, ISSUE_TIMES) && !has_drafts => Some(Sign::Status),
             None => as_number.filter(|sign| {
                 column.is_text() && matches!(sign, Sign::PaidAmount | Sign::OpenAmount)
             }),
@@ -166,11 +132,11 @@ impl<'a> Proposer<'a> {
                         .await?
                         > 0
                 {
-                    self.ask(self.question(column, sign, values));
+                    self.leave_unread(column, sign);
                 }
                 self.plan.is_invoice.push(condition);
             }
-            None => self.ask(self.question(column, sign, values)),
+            None => self.leave_unread(column, sign),
         }
         match sign {
             Sign::Settled => self.mark_settled(column, values),
@@ -188,11 +154,11 @@ impl<'a> Proposer<'a> {
         };
         let rows = self.count_owed(&format!("NOT ({condition})")).await?;
         if rows > 0 && is_known_open {
-            self.ask(format!(
-                "{:?} is set in {rows} of the open rows: are they paid? The draft does not charge them. Pass --where {} if that is right, or else {}",
+            self.ask(guess("where", &condition), format!(
+                "{:?} is set in {rows} of the open rows: are they paid? The draft does not charge them. Pass {} if that is right, or else {}",
                 column.name,
-                shell_word(&condition),
-                ignore_option(&column.name)
+                option("where", &condition),
+                option("ignore", &column.name)
             ));
         }
         self.plan.is_unpaid.push(condition);
@@ -205,14 +171,14 @@ impl<'a> Proposer<'a> {
         let is_number = column.is_number() && !column.sql_type.is_empty();
         match (is_known && !(is_time && is_number), is_time) {
             (true, true) => self.change(column, ":paid_at", "NULL"),
-            (true, false) if self.has_booleans() && column.is_boolean() => {
+            (true, false) if self.survey.has_booleans() && column.is_boolean() => {
                 self.change(column, "true", "false");
             }
             (true, false) => self.change(column, "1", "0"),
-            (false, _) => self.ask(format!(
+            (false, _) => self.ask(guess("ignore", &column.name), format!(
                 "what does a payment write into {:?}? It has {values}. Add it to on_paid and on_returned, or pass {}",
                 column.name,
-                ignore_option(&column.name)
+                option("ignore", &column.name)
             )),
         }
     }
@@ -240,40 +206,23 @@ impl<'a> Proposer<'a> {
         Ok(())
     }
 
-    fn question(&self, column: &Column, sign: Sign, values: &Values) -> String {
-        let (name, ignore) = (&column.name, ignore_option(&column.name));
-        let sql_name = self.survey.name(name);
-        let example = match sign {
-            Sign::Credit => format!("coalesce({sql_name}, 0) = 0"),
-            _ if column.is_time() => format!("{sql_name} IS [NOT] NULL"),
-            _ => format!("{sql_name} = VALUE"),
-        };
-        let select = format!("--where {}", shell_word(&example));
-        let meaning = meaning(sign);
-        match sign {
-            Sign::PaidAmount | Sign::OpenAmount => format!(
-                "{name:?} may be {meaning}, but the draft neither reads nor updates it. It has {values}. Add it to owed, on_paid and on_returned, or pass {ignore}"
-            ),
-            Sign::Credit => format!(
-                "{name:?} may be {meaning}. It has {values}. Pass {ignore} if the amount includes it. Otherwise edit the amount in owed, or skip such rows with {select}"
-            ),
-            _ => format!(
-                "{name:?} may be {meaning}. It has {values}. Which rows are to be charged? Pass {select}, or {ignore} for all"
-            ),
-        }
+    /// Leaves the column to `examine_data`, which asks about it and shows its effect.
+    fn leave_unread(&mut self, column: &'a Column, sign: Sign) {
+        self.plan.examined.remove(&*column.name);
+        self.plan.signs.insert(&column.name, sign);
     }
 
     /// Version 1 has no conditions. Asks if the rows show that it would need one.
     async fn examine_unmapped(&mut self, column: &Column, sign: Sign) -> Result<(), Error> {
         let values = &self.survey.values(column).await?;
-        let number = self.number(column);
+        let number = self.survey.number(column);
         let amount = self.plan.columns.get("amount").filter(|it| it.is_number());
         let condition = match (sign, amount) {
             (Sign::PaidAmount | Sign::Credit, _) if column.is_number() => {
                 Some(format!("coalesce({number}, 0) = 0"))
             }
             (Sign::OpenAmount, Some(amount)) if column.is_number() => {
-                Some(format!("{number} = {}", self.number(amount)))
+                Some(format!("{number} = {}", self.survey.number(amount)))
             }
             _ => self.condition(column, sign, values),
         };
@@ -289,11 +238,11 @@ impl<'a> Proposer<'a> {
             }
             None => values.0.len() <= 1,
         };
-        let (name, meaning) = (&column.name, meaning(sign));
+        let (name, meaning) = (&column.name, sign.meaning());
         if !is_harmless {
-            self.ask(format!(
+            self.ask(guess("ignore", name), format!(
                 "{name:?} may be {meaning}, which a version 1 file cannot take into account. It has {values}. Pass --file-version 2, or {} to charge every open row in full",
-                ignore_option(name)
+                option("ignore", name)
             ));
         } else if sign != Sign::Settled {
             self.plan.notes.push(format!(
@@ -303,20 +252,70 @@ impl<'a> Proposer<'a> {
         Ok(())
     }
 
-    pub(super) fn examine_tables(&mut self) {
+    /// An instalment of 60 is not owed while its invoice of 60 is a draft, and that stands in the
+    /// row to which the instalment refers.
+    pub(super) async fn examine_parents(&mut self) -> Result<(), Error> {
+        let Some(total) = self.plan.total.filter(|it| it.is_number()) else {
+            return Ok(());
+        };
+        let (survey, mut questions) = (&self.survey, Vec::new());
+        let total = survey.number(total);
+        for from in survey
+            .table
+            .columns
+            .iter()
+            .filter(|it| it.readable && !it.unique)
+        {
+            let same_name = survey.other_tables().into_iter().find_map(|table| {
+                let key = table.column(&from.name).ok()?;
+                (key.unique && key.readable && key.sql_type == from.sql_type && key.is_integer())
+                    .then_some((table, key))
+            });
+            let link = survey.link(from).map(|it| (it.table, it.key));
+            let Some((table, key)) = link.or(same_name) else {
+                continue;
+            };
+            let amounts = table
+                .columns
+                .iter()
+                .filter(|it| it.readable && survey.may_be_amount(table, it));
+            let amounts: Vec<_> = amounts
+                .map(|it| survey.subquery(&survey.number(it), table, key, from, None))
+                .collect();
+            let is_answered = self.is_ignored(&table.name)
+                || (self.choices.conditions.iter()).any(|sql| survey.reads_rows(sql, table, key));
+            let is_customer = self
+                .plan
+                .columns
+                .get("customer")
+                .is_some_and(|it| it.name == from.name);
+            if amounts.is_empty() || is_answered || is_customer {
+                continue;
+            }
+            let rows = self
+                .count_owed(&format!(
+                    "{total} > 0 AND {total} IN ({})",
+                    amounts.join(", ")
+                ))
+                .await?;
+            if rows > 0 {
+                let condition = format!(
+                    "EXISTS {}",
+                    survey.subquery("1", table, key, from, Some("..."))
+                );
+                let (select, ignore) = (option("where", &condition), option("ignore", &table.name));
+                questions.push(Question::gap(guess("where", &condition), format!("{rows} of the open rows belong to a row of {:?} with the same amount, which may be a draft or void. on_paid does not change it. Select by it with {select}, or pass {ignore}", table.name)));
+            }
+        }
+        self.plan.questions.extend(questions);
+        Ok(())
+    }
+
+    pub(super) fn examine_customers(&mut self) {
         let edit = match self.version {
             FileVersion::Columns => "Pass --file-version 2 and edit the draft",
             FileVersion::Queries => "Edit owed, on_paid and on_returned",
         };
-        let mut tables = self.survey.other_tables();
-        tables.retain(|table| self.settles_invoices(table) && !self.is_ignored(&table.name));
-        if !tables.is_empty() {
-            let names: Vec<_> = tables.iter().map(|table| &*table.name).collect();
-            self.ask(format!(
-                "do rows in {names:?} reduce what an invoice owes, or must a payment add one? The file neither reads nor writes them. {edit}, or pass {}",
-                ignore_option(&names.join(","))
-            ));
-        }
         let Some(customers) = self.customer_link().map(|link| link.table) else {
             return;
         };
@@ -326,35 +325,12 @@ impl<'a> Proposer<'a> {
         let balances = customers.columns.iter().filter(is_balance);
         let names: Vec<_> = balances.map(|column| &column.name).collect();
         if !names.is_empty() && !self.is_ignored(&customers.name) {
-            self.ask(format!(
+            self.ask(guess("ignore", &customers.name), format!(
                 "must a payment change {names:?} in {:?}? The file neither reads nor writes that table's amounts. {edit}, or pass {}",
                 customers.name,
-                ignore_option(&customers.name)
+                option("ignore", &customers.name)
             ));
         }
-    }
-
-    fn settles_invoices(&self, table: &'a TableSchema) -> bool {
-        let name = folded(&table.name);
-        let is_generic = contains_any(&name, "payment transaction")
-            && (table.columns.iter()).any(|column| is_among(&column.name, GENERIC_REFERENCES));
-        (contains_any(&name, SETTLEMENTS) || name.ends_with("amounts"))
-            && !contains_any(&name, NOT_SETTLEMENTS)
-            && (is_generic || self.survey.reference_in(table).is_some())
-    }
-}
-
-fn meaning(sign: Sign) -> &'static str {
-    match sign {
-        Sign::Removed => "the mark of a deleted or void row",
-        Sign::PaidAmount => "a part that is paid already",
-        Sign::OpenAmount => "what remains to be paid",
-        Sign::Credit => "a credit, deposit, discount or surcharge",
-        Sign::Settled => "the mark of a paid row",
-        Sign::Hold => "a reason not to charge a row",
-        Sign::DocumentType => "the kind of document, such as invoice, credit note or vendor bill",
-        Sign::Tenant => "the seller, and one worker collects for one seller's account",
-        Sign::Status => "another status, such as draft or void",
     }
 }
 

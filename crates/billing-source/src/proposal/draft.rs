@@ -20,15 +20,13 @@ const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.
 const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
 const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
 const OWN_TABLES: &str = "# billingd's own tables.";
-const PAYMENTS: &str = "\
-# The PaymentIntents that the amount counts, such as deposits. Any other holds the charge back.
-# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\"";
+const PAYMENTS: &str = "# The PaymentIntents that the amount counts, such as deposits. Any other holds the charge back.";
 const ON_PAID: &str = "# Runs once for each payment, while the row still owes that amount.";
 const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
 const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
 
 impl<'a> Proposer<'a> {
-    pub(super) fn draft(mut self, location: &Location) -> Result<Proposal, Error> {
+    pub(super) async fn draft(mut self, location: &Location) -> Result<Proposal, Error> {
         if let Some(reference) = self.find("reference")? {
             self.change(reference, ":reference", "NULL");
         }
@@ -45,8 +43,10 @@ impl<'a> Proposer<'a> {
         self.find("reason")?;
         let mut parts = vec![HEADING.to_owned()];
         if !self.plan.questions.is_empty() {
-            let questions = self.plan.questions.iter();
-            let lines: Vec<_> = questions.map(|it| format!("  {},\n", string(it))).collect();
+            let questions = self.questions().into_iter();
+            let lines: Vec<_> = questions
+                .map(|it| format!("  {},\n", string(&it)))
+                .collect();
             parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
         }
         // If the operator deletes the question unanswered, "minor" charges the smaller amount.
@@ -58,6 +58,8 @@ impl<'a> Proposer<'a> {
         if let Some(payers) = &self.choices.payers {
             parts.push(format!("payers = {}", string(&payers.to_string_lossy())));
         }
+        let zone = self.choices.time_zone.as_ref();
+        parts.extend(zone.map(|it| format!("time_zone = {}", string(it))));
         // The notes have escaped every name and value, so none can end its comment.
         let notes: Vec<_> = (self.plan.notes.iter())
             .map(|it| format!("# Note: {it}.\n"))
@@ -71,25 +73,62 @@ impl<'a> Proposer<'a> {
             self.state()
                 .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
         );
-        parts.extend(self.plan.amount_is_open.then(|| PAYMENTS.to_owned()));
+        let booking = self.plan.booking.as_ref();
+        match booking.and_then(|it| it.payments.as_ref()) {
+            Some(sql) => parts.push(format!("{PAYMENTS}\npayments = {}", string(sql))),
+            None if self.plan.amount_is_open => parts.push(format!(
+                "{PAYMENTS}\n# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\""
+            )),
+            None => {}
+        }
+        if let Some(has_id) = self
+            .has_id()
+            .filter(|_| self.plan.expressions.contains_key("id"))
+        {
+            let table = self.survey.table_name(self.survey.table);
+            parts.push(format!(
+                "lock = {}",
+                string(&format!("SELECT 1 FROM {table} WHERE {has_id}"))
+            ));
+            self.plan.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
+        }
         let changes = |value: for<'c> fn(&'c Change<'a>) -> &'c String| -> Vec<_> {
             let changes = self.plan.changes.iter();
             changes.map(|it| (it.column, value(it).clone())).collect()
         };
-        for (comment, key, values, guard) in [
-            (ON_PAID, "on_paid", changes(|it| &it.on_paid), None),
-            (ON_FAILED, "on_failed", self.failure_values(), None),
+        for (comment, key, values, guard, payment) in [
+            (
+                ON_PAID,
+                "on_paid",
+                changes(|it| &it.on_paid),
+                None,
+                booking.map(|it| &it.on_paid),
+            ),
+            (ON_FAILED, "on_failed", self.failure_values(), None, None),
             // The application may have voided or refunded the invoice since.
             (
                 ON_RETURNED,
                 "on_returned",
                 changes(|it| &it.on_returned),
                 self.has_paid_status(),
+                booking.map(|it| &it.on_returned),
             ),
         ] {
-            parts.push(match self.update(&values, guard) {
-                Some(sql) => format!("{comment}\n{key} = [{}]", string(&sql)),
-                None => format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]"),
+            let mut statements =
+                Vec::from_iter(self.update(&values, guard).map(|sql| string(&sql)));
+            let mut comment = comment.to_owned();
+            match payment {
+                Some(sql) if booking.is_some_and(|it| it.is_complete) => {
+                    statements.push(string(sql))
+                }
+                Some(sql) => {
+                    comment += &format!("\n# Complete and add: {:?}", sql.replace('\n', " "))
+                }
+                None => {}
+            }
+            parts.push(match statements.is_empty() {
+                true => format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]"),
+                false => format!("{comment}\n{key} = [{}]", statements.join(", ")),
             });
         }
         // The search path may differ between roles, and must not lead to a second pair of tables.
@@ -113,13 +152,17 @@ impl<'a> Proposer<'a> {
         let text = parts.join("\n\n");
         Config::parse(&text)?;
         let own_tables = OwnTables::new(self.survey.table.dialect, results, events);
+        self.plan
+            .notes
+            .extend(own_tables.warnings(self.survey.database).await?);
         Ok(Proposal {
             version: FileVersion::Queries,
             table: self.survey.table.name.clone(),
             text: Some(text),
             preparation: own_tables.create(),
             grants: self.grants(&own_tables),
-            questions: self.plan.questions,
+            questions: self.questions(),
+            answers: self.answers(),
             notes: self.plan.notes,
         })
     }
@@ -142,7 +185,9 @@ impl<'a> Proposer<'a> {
                     format!("{} IN (NULL)", self.survey.name(&status.column.name)),
                 );
             }
-            None if has_rivals => conditions.insert(0, "1 = 0".to_owned()),
+            None if has_rivals || self.plan.lacks_status => {
+                conditions.insert(0, "1 = 0".to_owned())
+            }
             None if conditions.is_empty() => conditions.push("1 = 1".to_owned()),
             Some(_) | None => {}
         }
@@ -167,7 +212,12 @@ impl<'a> Proposer<'a> {
         )
     }
 
-    fn has_paid_status(&self) -> Option<String> {
+    /// SQL: the row is the invoice `:id`.
+    pub(super) fn has_id(&self) -> Option<String> {
+        Some(format!("{} = :id", self.expression("id")?))
+    }
+
+    pub(super) fn has_paid_status(&self) -> Option<String> {
         let status = self.plan.status.as_ref()?;
         Some(
             self.survey
@@ -240,7 +290,7 @@ impl<'a> Proposer<'a> {
         let mut written: BTreeSet<_> = written.map(|it| self.survey.name(&it.name)).collect();
         if written.is_empty() {
             // Locking a row takes the UPDATE privilege on some column.
-            written.extend(self.expression("id"));
+            written.insert(self.survey.name(&self.row_key().name));
         }
         let update = match table.dialect {
             Dialect::Sqlite => return Vec::new(),
@@ -250,7 +300,11 @@ impl<'a> Proposer<'a> {
             Dialect::Postgres | Dialect::MySql => "SELECT, UPDATE".to_owned(),
         };
         let privileges = [(table, update)].into_iter().chain(self.plan.reads.clone());
-        let privileges: Vec<_> = privileges.collect();
+        let booking = self.plan.booking.as_ref().filter(|it| it.is_complete);
+        let booked = booking.map(|it| (it.table, "INSERT, DELETE".to_owned()));
+        let privileges: Vec<_> = privileges.chain(booked).collect();
+        let sequences = booking.iter().flat_map(|it| &it.sequences);
+        let sequences = sequences.map(|name| format!("USAGE ON SEQUENCE {name}"));
         let schemas: BTreeSet<_> = privileges.iter().flat_map(|(it, _)| &it.schema).collect();
         let schemas = schemas
             .iter()
@@ -259,7 +313,7 @@ impl<'a> Proposer<'a> {
             .map(|(table, what)| format!("{what} ON {}", self.survey.table_name(table)));
         let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
         let role = table.dialect.quoted(&self.choices.role);
-        let grants = schemas.chain(tables).chain(own);
+        let grants = schemas.chain(tables).chain(sequences).chain(own);
         grants
             .map(|what| format!("GRANT {what} TO {role};"))
             .collect()

@@ -1,6 +1,7 @@
 //! Finds the table, and its columns by their usual names.
 
-use super::survey::SAMPLE_MAX;
+use super::question::guess_column;
+use super::survey::{SAMPLE_MAX, cell};
 use super::{FileVersion, Proposer};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
@@ -9,7 +10,7 @@ use crate::signs::{folded, is_among};
 
 /// For each field of `--columns`, the usual names of its column. Names after a `|` count only if
 /// the table has none of those before it.
-const COLUMN_NAMES: [(&str, &str); 14] = [
+const COLUMN_NAMES: [(&str, &str); 16] = [
     (
         "id",
         "id | invoice_id | invoice_number invoice_no number | uuid",
@@ -23,6 +24,11 @@ const COLUMN_NAMES: [(&str, &str); 14] = [
         "amount amount_cents amount_in_cents amount_minor cents total total_cents total_minor total_amount total_amount_cents amount_total grand_total gross_amount amount_gross total_gross gross_total total_incl_tax total_ttc invoice_total | value",
     ),
     ("amount_paid", ""),
+    ("amount_open", ""),
+    (
+        "payment_reference",
+        "payment_intent_id stripe_payment_intent_id provider_payment_id | transaction_id transaction_reference response_code external_id | reference payment_reference | number payment_number",
+    ),
     (
         "currency",
         "currency currency_code amount_currency total_currency | currency_id",
@@ -74,7 +80,7 @@ pub fn find_table<'a>(
     chosen: Option<&str>,
 ) -> Result<&'a TableSchema, Error> {
     let tables: Vec<_> = (tables.iter())
-        .filter(|table| !table.name.starts_with("billingd_"))
+        .filter(|table| !table.name.starts_with("billingd_") && !table.name.starts_with("sqlite_"))
         .collect();
     let fits = |table: &&TableSchema| match chosen {
         Some(name) => table.name == name || table.full_name() == name,
@@ -159,9 +165,12 @@ impl<'a> Proposer<'a> {
 
     pub(super) fn ask_for_column(&mut self, field: &str, columns: &[&Column]) {
         let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
-        self.ask(format!(
-            "which column has the {field}? Pass --columns {field}=NAME with one of {names:?}"
-        ));
+        self.ask(
+            guess_column(field, ""),
+            format!(
+                "which column has the {field}? Pass --columns {field}=NAME with one of {names:?}"
+            ),
+        );
     }
 
     pub(super) async fn find_fields(&mut self) -> Result<(), Error> {
@@ -169,10 +178,35 @@ impl<'a> Proposer<'a> {
         if self.candidates("customer")?.is_empty() {
             let mut columns = self.unexamined();
             columns.retain(|column| !column.is_time() && !column.is_boolean());
+            columns.sort_by_key(|it| {
+                (
+                    self.survey.link(it).is_none(),
+                    !self.survey.is_key(self.survey.table, it),
+                )
+            });
             self.ask_for_column("customer", &columns);
         }
         self.find("customer")?;
-        self.find_due()
+        for field in ["id", "customer"] {
+            // The worker itself converts MySQL's BINARY(16), and so keeps the use of its index.
+            let dialect = self.survey.table.dialect;
+            let is_converted =
+                |it: &Column| dialect == Dialect::MySql && it.sql_type == "binary(16)";
+            if let Some(column) = self
+                .plan
+                .columns
+                .get(field)
+                .filter(|it| it.is_binary() && !is_converted(it))
+            {
+                self.plan.expressions.insert(field, cell(dialect, column));
+            }
+        }
+        self.find_due()?;
+        self.plan.notes.push(match self.expression("due") {
+            Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.survey.database.time_zone().await?),
+            None => "the file names no due date: every open row is due at once".to_owned(),
+        });
+        Ok(())
     }
 
     fn find_id(&mut self) -> Result<(), Error> {
@@ -191,33 +225,59 @@ impl<'a> Proposer<'a> {
         let name = &id.name;
         if !id.unique {
             let index = table.dialect.quoted(&format!("{}_{name}_key", table.name));
-            self.ask(format!(
+            self.ask(guess_column("id", ""), format!(
                 "is {name:?} unique? A payment is written to every row with its id. Pass --columns id=NAME, or run: CREATE UNIQUE INDEX {index} ON {} ({});",
                 table.quoted(),
                 table.dialect.quoted(name)
-            ));
-        } else if ["binary", "blob", "bytea"]
-            .iter()
-            .any(|it| id.sql_type.contains(it))
-        {
-            self.ask(format!(
-                "{name:?} is binary, but an invoice id is text. Pass --columns id=NAME, or convert it in each statement"
             ));
         }
         Ok(())
     }
 
-    fn find_due(&mut self) -> Result<(), Error> {
-        if self.candidates("due")?.is_empty() {
-            let mut similar = self.unexamined();
-            similar.retain(|column| column.is_time() && folded(&column.name).contains("due"));
-            match similar.is_empty() || self.is_chosen("due") {
-                true => self.plan.notes.push(
-                    "the file names no column for the due date: every open row is due at once"
-                        .to_owned(),
-                ),
-                false => self.ask_for_column("due", &similar),
+    /// Follows `--columns due=DATE+DAYS`.
+    fn add_days(&mut self, start: &'a Column, days: &'a str) -> Result<(), Error> {
+        let table = self.survey.table;
+        if self.version == FileVersion::Columns {
+            return Err(setup_error!(
+                "due=DATE+DAYS needs a version 2 file: pass --file-version 2"
+            ));
+        }
+        self.plan.examined.extend([&start.name, days]);
+        let days = match days.parse::<u16>() {
+            Ok(days) => days.to_string(),
+            Err(_) => format!(
+                "coalesce({}, 0)",
+                self.survey.name(&table.column(days)?.name)
+            ),
+        };
+        let name = self.survey.name(&start.name);
+        let time = match start.is_integer() {
+            true => table.dialect.time(&name),
+            false => name.clone(),
+        };
+        let due = match table.dialect {
+            Dialect::Postgres => format!("{time} + {days} * interval '1 day'"),
+            Dialect::MySql => format!("{time} + INTERVAL {days} DAY"),
+            // NULL would be due at once. The worker reports an unreadable text instead.
+            Dialect::Sqlite => {
+                format!("coalesce(datetime({time}, {days} || ' days'), 'unreadable')")
             }
+        };
+        // An invoice with 30 days to pay is not due before it has been issued.
+        self.plan.is_unpaid.push(format!("{name} IS NOT NULL"));
+        self.plan.expressions.insert("due", due);
+        Ok(())
+    }
+
+    fn find_due(&mut self) -> Result<(), Error> {
+        let table = self.survey.table;
+        let chosen = self
+            .choices
+            .columns
+            .get("due")
+            .filter(|it| table.column(it).is_err());
+        if let Some((start, days)) = chosen.and_then(|it| it.split_once('+')) {
+            return self.add_days(table.column(start.trim())?, days.trim());
         }
         if let Some(due) = self.find("due")?
             && self.version == FileVersion::Queries
@@ -225,8 +285,8 @@ impl<'a> Proposer<'a> {
             && !due.is_time()
         {
             self.plan.columns.remove("due");
-            self.ask(format!(
-                "{:?} is no date, but {}. Convert it in owed and call it due, or pass --columns due= to charge every open row at once",
+            self.ask(guess_column("due", ""), format!(
+                "{:?} is no date, but {}. Pass --columns due=NAME+0 for unix seconds, convert it in owed and call it due, or pass --columns due= to charge every open row at once",
                 due.name, due.sql_type
             ));
         }

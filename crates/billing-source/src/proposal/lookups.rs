@@ -3,8 +3,9 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::question::{guess, guess_column, option};
 use super::survey::Link;
-use super::{FileVersion, Proposer, ignore_option, shell_word};
+use super::{FileVersion, Proposer};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 use crate::signs::{folded, is_among};
@@ -23,6 +24,7 @@ impl<'a> Proposer<'a> {
             self.plan.expressions.insert("currency", literal);
             for column in found {
                 self.compare_currency(column, code).await?;
+                self.plan.examined.insert(&column.name);
             }
             return Ok(());
         }
@@ -38,7 +40,10 @@ impl<'a> Proposer<'a> {
                 Some((link, column)) if self.version == FileVersion::Queries => {
                     self.look_up("currency", link, column, false).await?;
                 }
-                Some(_) | None => self.ask(format!("found no currency column: {ANSWER}")),
+                Some(_) | None => self.ask(
+                    guess("currency", ""),
+                    format!("found no currency column: {ANSWER}"),
+                ),
             }
             return Ok(());
         };
@@ -56,11 +61,11 @@ impl<'a> Proposer<'a> {
                 self.look_up("currency", link, code, link.is_declared)
                     .await?;
             }
-            Some(_) => self.ask(format!(
+            Some(_) => self.ask(guess("currency", ""), format!(
                 "{:?} refers to a currency in another table: pass --file-version 2, or {ANSWER}",
                 column.name
             )),
-            None => self.ask(format!(
+            None => self.ask(guess("currency", ""), format!(
                 "{:?} has {values}, which are no currency codes: {ANSWER}",
                 column.name
             )),
@@ -93,10 +98,10 @@ impl<'a> Proposer<'a> {
         if (values.texts().count() > 1 || values.texts().any(is_other))
             && !self.is_in_condition(&column.name)
         {
-            self.ask(format!(
+            self.ask(guess("ignore", &column.name), format!(
                 "{:?} has {values}: are all rows in {code}? Leave out --currency, select its rows with --where, or pass {}",
                 column.name,
-                ignore_option(&column.name)
+                option("ignore", &column.name)
             ));
         }
         Ok(())
@@ -241,7 +246,7 @@ impl<'a> Proposer<'a> {
         );
         let subquery = self
             .survey
-            .subquery(&value, link.table, link.key, link.from);
+            .subquery(&value, link.table, link.key, link.from, None);
         self.plan.expressions.insert(field, subquery);
         let privilege = format!("SELECT ({key}, {value})");
         self.plan.reads.push((link.table, privilege));
@@ -251,11 +256,11 @@ impl<'a> Proposer<'a> {
                 "currency" => "the currency of all rows, such as --currency EUR".to_owned(),
                 _ => format!("--columns {field}="),
             };
-            self.ask(format!(
-                "is the {field} of an invoice in {source:?}, in the row whose {:?} is the invoice's {:?}? Pass --columns {} if it is, or else {other}",
+            self.ask(guess_column(field, &source), format!(
+                "is the {field} of an invoice in {source:?}, in the row whose {:?} is the invoice's {:?}? Pass {} if it is, or else {other}",
                 link.key.name,
                 link.from.name,
-                shell_word(&format!("{field}={source}"))
+                option("columns", &format!("{field}={source}"))
             ));
         }
         Ok(())

@@ -2,24 +2,42 @@
 //! charge different money, it asks, and names the option that decides. Only reads the database.
 
 mod amount;
+mod booking;
+mod candidates;
 mod constraints;
+mod deductions;
 mod doubts;
 mod draft;
+mod evidence;
 mod fields;
 mod lookups;
 mod mapping;
+mod profile;
+mod question;
+mod references;
 mod status;
 mod survey;
+mod unread;
+mod unread_columns;
+mod unread_tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+
+use billing_core::Currency;
 
 use crate::config::{Location, Unit};
 use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
+use crate::signs::Sign;
+use booking::Booking;
+use question::Question;
+pub use question::{GUESS_MARK, option};
+use references::{Reference, TableSum};
 use status::Status;
 use survey::Survey;
+pub use unread::Unread;
 
 /// The fields of `--columns` that the worker of a version 1 file writes.
 const RESULT_FIELDS: [&str; 5] = ["reference", "paid_at", "fence", "reason", "next_attempt"];
@@ -48,6 +66,11 @@ pub struct Choices {
     pub paid: Option<String>,
     /// SQL that every owed row must satisfy. It answers the questions about the columns in it.
     pub conditions: Vec<String>,
+    /// Columns, and sums as `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`, that reduce the amount.
+    pub deduct: Vec<String>,
+    /// The table in which to book payments, in the form of such a sum.
+    pub payments: Option<String>,
+    pub time_zone: Option<String>,
     /// Columns and tables that do not change what is owed.
     pub ignore: Vec<String>,
     /// Amount columns that the draft reads correctly, although it has a doubt.
@@ -65,7 +88,10 @@ pub struct Proposal {
     pub table: String,
     /// `None` if there are questions and the version cannot hold them.
     pub text: Option<String>,
+    /// The weightiest is first.
     pub questions: Vec<String>,
+    /// Options for a shell that answer them. See [`GUESS_MARK`].
+    pub answers: Vec<String>,
     /// What the operator should know, but need not answer.
     pub notes: Vec<String>,
     /// Adds the result columns, or creates billingd's own tables.
@@ -80,7 +106,7 @@ impl Proposal {
         location: Location,
         choices: &Choices,
     ) -> Result<Proposal, Error> {
-        let tables = TableSchema::list(database, "").await?;
+        let tables = TableSchema::list_by_values(database).await?;
         let table = fields::find_table(&tables, choices.table.as_deref())?;
         let mut proposer = Proposer {
             survey: Survey::new(database, &tables, table).await?,
@@ -90,6 +116,7 @@ impl Proposal {
         };
         proposer.check_choices().await?;
         proposer.find_fields().await?;
+        proposer.plan.references = proposer.survey.references(proposer.row_key()).await?;
         proposer.find_status().await?;
         proposer.find_amount().await?;
         proposer.settle_status();
@@ -97,10 +124,13 @@ impl Proposal {
         proposer.compare_decimals().await?;
         proposer.find_payers().await?;
         proposer.examine_columns().await?;
-        proposer.examine_tables();
+        proposer.examine_customers();
+        proposer.examine_parents().await?;
+        proposer.examine_data().await?;
+        question::sort(&mut proposer.plan.questions);
         match proposer.version {
             FileVersion::Columns => proposer.mapping(location),
-            FileVersion::Queries => proposer.draft(&location),
+            FileVersion::Queries => proposer.draft(&location).await,
         }
     }
 }
@@ -115,13 +145,16 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
         false => FileVersion::Queries,
     });
     let needs_queries = !choices.conditions.is_empty()
-        || (choices.columns.get("amount_paid")).is_some_and(|name| !name.is_empty());
+        || !choices.deduct.is_empty()
+        || choices.payments.is_some()
+        || (choices.columns.iter())
+            .any(|(field, name)| field.starts_with("amount_") && !name.is_empty());
     match version {
         FileVersion::Columns if is_mysql => Err(setup_error!(
             "MySQL and MariaDB need a version 2 file: leave out --file-version"
         )),
         FileVersion::Columns if needs_queries => Err(setup_error!(
-            "--where and amount_paid need a version 2 file: pass --file-version 2"
+            "--where, --deduct, --payments, amount_paid and amount_open need a version 2 file: pass --file-version 2"
         )),
         FileVersion::Columns | FileVersion::Queries => Ok(version),
     }
@@ -146,6 +179,16 @@ struct Plan<'a> {
     examined: BTreeSet<&'a str>,
     unit: Option<Unit>,
     status: Option<Status<'a>>,
+    /// Nothing tells the paid rows from the open ones.
+    lacks_status: bool,
+    /// The amount before payments.
+    total: Option<&'a Column>,
+    /// Columns with a known name that no step could turn into a condition.
+    signs: BTreeMap<&'a str, Sign>,
+    references: Vec<Reference<'a>>,
+    /// The sum of `--payments` is first.
+    sums: Vec<TableSum<'a>>,
+    booking: Option<Booking<'a>>,
     /// SQL: the row is an invoice to collect, whether it is paid or not.
     is_invoice: Vec<String>,
     /// SQL: the row is not paid, apart from its status.
@@ -159,7 +202,7 @@ struct Plan<'a> {
     changes: Vec<Change<'a>>,
     /// What `owed` reads in other tables, as in a GRANT: `SELECT (id, code) ON currencies`.
     reads: Vec<(&'a TableSchema, String)>,
-    questions: Vec<String>,
+    questions: Vec<Question>,
     notes: Vec<String>,
 }
 
@@ -171,8 +214,28 @@ struct Change<'a> {
 }
 
 impl<'a> Proposer<'a> {
-    fn ask(&mut self, question: String) {
-        self.plan.questions.push(question);
+    /// Asks about a gap in the draft.
+    fn ask(&mut self, answer: String, advice: String) {
+        self.plan.questions.push(Question::gap(answer, advice));
+    }
+
+    fn questions(&self) -> Vec<String> {
+        self.plan.questions.iter().map(Question::text).collect()
+    }
+
+    fn answers(&self) -> Vec<String> {
+        let mut seen = BTreeSet::from([""]);
+        let answers = self.plan.questions.iter().map(|it| &*it.answer);
+        answers
+            .filter(|it| seen.insert(it))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// SQL: the row is known to be paid.
+    fn is_paid(&self) -> String {
+        let known = self.has_paid_status().or(self.plan.is_paid.clone());
+        known.unwrap_or("1 = 0".to_owned())
     }
 
     fn change(&mut self, column: &'a Column, on_paid: &str, on_returned: &str) {
@@ -196,7 +259,7 @@ impl<'a> Proposer<'a> {
 
     fn is_in_condition(&self, name: &str) -> bool {
         let mut conditions = self.choices.conditions.iter();
-        conditions.any(|sql| constraints::mentions(sql, name))
+        conditions.any(|sql| self.survey.reads_column(sql, name))
     }
 
     /// The columns that neither a step nor `--ignore` has dealt with.
@@ -240,17 +303,12 @@ impl<'a> Proposer<'a> {
             }
         }
         for sql in &self.choices.conditions {
-            let enclosed = format!("({sql})");
-            let counted = self.survey.count(&enclosed).await;
+            let counted = self.survey.count(&format!("({sql})")).await;
             counted.map_err(|error| setup_error!("--where {sql:?}: {error}"))?;
-            let binds_weakly = sql.contains("||")
-                || constraints::mentions(sql, "or")
-                || constraints::mentions(sql, "xor");
-            let condition = if binds_weakly { enclosed } else { sql.clone() };
-            self.plan.is_invoice.push(condition);
+            self.plan.is_invoice.push(enclosed(sql));
         }
         for table in self.survey.other_tables() {
-            if self.is_in_condition(&table.name) {
+            if (self.choices.conditions.iter()).any(|sql| constraints::mentions(sql, &table.name)) {
                 self.plan.reads.push((table, "SELECT".to_owned()));
             }
         }
@@ -258,19 +316,21 @@ impl<'a> Proposer<'a> {
     }
 }
 
-/// `text` as one word of a shell command.
-fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "_.,=-".contains(c);
-    if text.chars().all(is_plain) {
-        text.to_owned()
-    } else if text.contains(['"', '$', '`', '\\', '!']) {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    } else {
-        format!("\"{text}\"")
+/// The condition `sql` in a form that can stand beside an AND.
+fn enclosed(sql: &str) -> String {
+    match sql.contains("||")
+        || constraints::mentions(sql, "or")
+        || constraints::mentions(sql, "xor")
+    {
+        true => format!("({sql})"),
+        false => sql.to_owned(),
     }
 }
 
-/// The option that declares a column or table irrelevant.
-fn ignore_option(name: &str) -> String {
-    format!("--ignore {}", shell_word(name))
+/// `currency`, with the minor units in an amount of 1.
+fn scale(currency: Currency, unit: Unit) -> (Currency, u32) {
+    match unit {
+        Unit::Minor => (currency, 1),
+        Unit::Decimal => (currency, 10_u32.pow(currency.decimals())),
+    }
 }

@@ -1,8 +1,8 @@
 //! Finds the column that says whether a row is paid, and what its values mean.
 
+use super::question::guess;
 use super::survey::{Values, names_a_time};
 use super::{FileVersion, Proposer};
-use crate::database::Dialect;
 use crate::error::Error;
 use crate::schema::Column;
 use crate::signs::{Sign, is_among};
@@ -48,7 +48,9 @@ impl<'a> Proposer<'a> {
                 .all(|value| is_among(value, "0 1 false true"))
         {
             let has_words = !values.among("false true").is_empty()
-                || (column.is_boolean() && values.texts().next().is_none() && self.has_booleans());
+                || (column.is_boolean()
+                    && values.texts().next().is_none()
+                    && self.survey.has_booleans());
             let [no, yes] = if has_words {
                 ["false", "true"]
             } else {
@@ -78,10 +80,6 @@ impl<'a> Proposer<'a> {
             paid,
         });
         Ok(())
-    }
-
-    pub(super) fn has_booleans(&self) -> bool {
-        self.survey.table.dialect == Dialect::Postgres
     }
 
     /// Prefers the column in which rows are "paid" to one that only has the more usual name.
@@ -167,7 +165,11 @@ impl<'a> Proposer<'a> {
                 ))
             }
         };
-        self.plan.questions.extend(question);
+        if let Some(question) = question {
+            let mut answers = vec![guess("open", "")];
+            answers.extend(status.paid.is_none().then(|| guess("paid", "")));
+            self.ask(answers.join(" "), question);
+        }
         if !others.0.is_empty() && !status.open.is_empty() {
             let note = format!("rows whose {name:?} is {others} are not charged");
             self.plan.notes.push(note);
@@ -175,8 +177,8 @@ impl<'a> Proposer<'a> {
         let is_confirmed =
             (self.plan.columns.get("amount")).is_some_and(|it| self.is_confirmed(&it.name));
         if !partly_paid.is_empty() && !self.plan.amount_is_open && !is_confirmed {
-            self.ask(format!(
-                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
+            self.ask(String::new(), format!(
+                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --deduct, --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
             ));
         }
         if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {

@@ -1,16 +1,22 @@
 //! Reads the values of the invoice table and its links to other tables, and writes names and values
 //! as readable SQL.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::constraints::{ForeignKey, allowed_values};
-use crate::database::{Database, Dialect};
+use billing_core::money::grouped;
+use parking_lot::Mutex;
+
+use super::constraints::{ForeignKey, allowed_values, mentions, split_subqueries};
+use crate::database::{Cells, Database, Dialect, Sql};
 use crate::error::Error;
-use crate::schema::{Column, TableSchema};
+use crate::schema::{Column, DECIMAL_STRING, TableSchema};
 use crate::signs::{folded, is_among};
 
 /// Rows or distinct values that are read to understand a column.
 pub const SAMPLE_MAX: usize = 100;
+/// The newest rows of a table that a scan reads, and the characters of each value.
+pub const ROWS_MAX: usize = 1_000_000;
+pub const CELL_CHARS_MAX: usize = 128;
 /// Values in a question, and characters of each.
 const SHOWN_VALUES_MAX: usize = 12;
 const SHOWN_CHARS_MAX: usize = 40;
@@ -23,6 +29,8 @@ pub struct Survey<'a> {
     keys: Vec<ForeignKey>,
     /// Names that are known to need no quotes, or to need them.
     is_plain: BTreeMap<&'a str, bool>,
+    /// The tables that were not read in full.
+    skipped: Mutex<BTreeSet<String>>,
 }
 
 /// The row of another table to which a column of the invoice refers.
@@ -87,6 +95,7 @@ impl<'a> Survey<'a> {
             table,
             keys: ForeignKey::list(database).await?,
             is_plain: BTreeMap::new(),
+            skipped: Mutex::default(),
         };
         survey.learn_names(table, &table.columns).await?;
         Ok(survey)
@@ -151,7 +160,10 @@ impl<'a> Survey<'a> {
             "true" | "false" => column.is_boolean() && dialect != Dialect::Sqlite,
             _ => (column.is_number() || column.is_boolean()) && value.parse::<i64>().is_ok(),
         };
+        let is_hex = column.is_binary() && value.chars().all(|c| c.is_ascii_hexdigit());
         match is_bare {
+            _ if is_hex && dialect == Dialect::Postgres => format!("decode('{value}', 'hex')"),
+            _ if is_hex => format!("X'{value}'"),
             true => value.to_owned(),
             false => self.text_literal(value),
         }
@@ -227,11 +239,7 @@ impl<'a> Survey<'a> {
         column: &Column,
         condition: &str,
     ) -> Result<Values, Error> {
-        let name = table.dialect.quoted(&column.name);
-        let text = match table.dialect {
-            Dialect::MySql if column.sql_type.starts_with("bit") => format!("{name} + 0"),
-            Dialect::MySql | Dialect::Postgres | Dialect::Sqlite => table.dialect.text(&name),
-        };
+        let text = cell(table.dialect, column);
         let sql = format!(
             "SELECT {text} FROM {} WHERE {condition} GROUP BY 1 ORDER BY count(*) DESC, 1 LIMIT {SAMPLE_MAX}",
             table.quoted()
@@ -240,16 +248,107 @@ impl<'a> Survey<'a> {
         Ok(Values(rows.into_iter().flatten().collect()))
     }
 
+    /// Passes on the newest rows that satisfy `condition`, with a cell for each column.
+    pub async fn scan(
+        &self,
+        table: &TableSchema,
+        condition: &str,
+        limit: usize,
+        mut visit: impl FnMut(Cells) + Send,
+    ) -> Result<(), Error> {
+        let (dialect, name) = (table.dialect, table.quoted());
+        let cells = table.columns.iter().map(|column| match column.readable {
+            true => format!("substr({}, 1, {CELL_CHARS_MAX})", cell(dialect, column)),
+            false => dialect.text("NULL"),
+        });
+        let key = table.columns.iter().find(|it| it.unique && it.readable);
+        let order = key.map(|it| format!("ORDER BY {name}.{} DESC", dialect.quoted(&it.name)));
+        let (cells, order) = (Vec::from_iter(cells).join(", "), order.unwrap_or_default());
+        let sql = Sql::plain(format!(
+            "SELECT {cells} FROM {name} WHERE {condition} {order} LIMIT {limit}"
+        ));
+        let mut rows = 0;
+        let mut sink = |cells| {
+            rows += 1;
+            visit(cells);
+            Ok(())
+        };
+        let scanned = self.database.session().await?.scan(&sql, &mut sink).await;
+        if scanned.is_err() || rows == ROWS_MAX || table.columns.iter().any(|it| !it.readable) {
+            self.note_skipped(table);
+        }
+        match scanned {
+            Err(Error::Denied(_) | Error::Refused(_)) if table.name != self.table.name => Ok(()),
+            scanned => scanned,
+        }
+    }
+
+    pub fn note_skipped(&self, table: &TableSchema) {
+        self.skipped.lock().insert(table.name.clone());
+    }
+
+    pub fn skipped(&self) -> Option<String> {
+        let tables = Values(self.skipped.lock().iter().cloned().map(Some).collect());
+        let rows = grouped(ROWS_MAX as u64);
+        (!tables.0.is_empty()).then(|| format!("warning: did not examine all of {tables}: the role lacks a privilege, a table has more than {rows} rows, or too many tables refer to the invoices"))
+    }
+
+    /// Whether `sql` uses this column of the invoice, and not only its namesake in a subquery.
+    pub fn reads_column(&self, sql: &str, name: &str) -> bool {
+        let [outer, inner] = split_subqueries(sql);
+        let is_shadowed = (self.other_tables().iter())
+            .any(|it| mentions(&inner, &it.name) && it.column(name).is_ok());
+        mentions(&outer, name) || mentions(&inner, name) && !is_shadowed
+    }
+
+    /// Whether `sql` uses the rows of `table` that refer to an invoice by `column`.
+    pub fn reads_rows(&self, sql: &str, table: &TableSchema, column: &Column) -> bool {
+        mentions(sql, &table.name)
+            && (table.name != self.table.name || mentions(&split_subqueries(sql)[1], &column.name))
+    }
+
+    pub fn has_booleans(&self) -> bool {
+        self.table.dialect == Dialect::Postgres
+    }
+
+    /// `column` in SQL, as an exact number that can be added to `:amount`.
+    pub fn number(&self, column: &Column) -> String {
+        let (name, is_short) = (self.name(&column.name), self.is_short_float(column));
+        match (self.table.dialect, &*column.sql_type) {
+            // A direct conversion keeps six digits, and would charge 12,345.70 for 12,345.67.
+            (Dialect::Postgres, "real") => {
+                format!("CAST(CAST({name} AS float8) AS numeric(20, 2))")
+            }
+            (Dialect::Postgres, "money" | "double precision") => format!("CAST({name} AS numeric)"),
+            (Dialect::Sqlite, DECIMAL_STRING) => Dialect::Sqlite.decimal(&name),
+            (Dialect::MySql, _) if is_short => format!("CAST({name} AS decimal(20, 2))"),
+            (Dialect::MySql, it) if it.starts_with("double") => Dialect::MySql.decimal(&name),
+            (Dialect::Postgres | Dialect::Sqlite | Dialect::MySql, _) => name,
+        }
+    }
+
+    /// Whether `column` is a float of 32 bits.
+    pub fn is_short_float(&self, column: &Column) -> bool {
+        self.table.dialect != Dialect::Sqlite
+            && (column.sql_type == "real" || column.sql_type.starts_with("float"))
+    }
+
+    pub fn foreign_key(&self, table: &TableSchema, column: &Column) -> Option<&ForeignKey> {
+        self.keys.iter().find(|key| key.starts_at(table, column))
+    }
+
     pub fn other_tables(&self) -> Vec<&'a TableSchema> {
         let is_other = |table: &&TableSchema| {
-            table.name != self.table.name && !table.name.starts_with("billingd_")
+            table.name != self.table.name
+                && !table.name.starts_with("billingd_")
+                && !table.name.starts_with("sqlite_")
         };
         self.tables.iter().filter(is_other).collect()
     }
 
     /// Follows a foreign key, or else a name such as `currency_id` to `currencies.id`.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
-        let declared = self.keys.iter().find(|key| key.starts_at(self.table, from));
+        let declared = self.foreign_key(self.table, from);
         let stem = folded(&from.name);
         let stem = stem.strip_suffix("id").unwrap_or(&stem);
         let table = self
@@ -272,42 +371,56 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// The column of `table` that refers to an invoice, by a foreign key or by its name.
-    pub fn reference_in(&self, table: &'a TableSchema) -> Option<&'a Column> {
-        let is_declared = |column: &&Column| {
-            let mut keys = self.keys.iter();
-            keys.any(|key| key.starts_at(table, column) && key.ends_at(self.table))
-        };
-        let names = format!(
-            "{}id invoice_id invoice_number invoice",
-            singular(&self.table.name)
-        );
-        let is_named =
-            |column: &&Column| table.schema == self.table.schema && is_among(&column.name, &names);
-        let columns = || table.columns.iter();
-        columns()
-            .find(is_declared)
-            .or_else(|| columns().find(is_named))
-    }
-
     /// The column of the invoice to which `column` of `table` refers, if a foreign key says it.
     pub fn referred_by(&self, table: &TableSchema, column: &Column) -> Option<&'a Column> {
-        let key = self.keys.iter().find(|key| key.starts_at(table, column))?;
+        let key = self.foreign_key(table, column)?;
         let mut columns = self.table.columns.iter();
         columns.find(|column| column.name.eq_ignore_ascii_case(&key.target_column))
     }
 
     /// A subquery over the rows of `table` whose `key` equals the invoice's column `own`. Unlike a
     /// join, it drops no invoice and leaves the names in `--where` unambiguous.
-    pub fn subquery(&self, value: &str, table: &TableSchema, key: &Column, own: &Column) -> String {
+    pub fn subquery(
+        &self,
+        value: &str,
+        table: &TableSchema,
+        key: &Column,
+        own: &Column,
+        condition: Option<&str>,
+    ) -> String {
+        let (alias, inner) = match table.name == self.table.name {
+            true => (" AS other", "other".to_owned()),
+            false => ("", self.name(&table.name)),
+        };
+        let mut sides = [
+            format!("{inner}.{}", self.name(&key.name)),
+            format!("{}.{}", self.name(&self.table.name), self.name(&own.name)),
+        ];
+        if self.table.dialect == Dialect::Postgres && key.is_text() != own.is_text() {
+            sides = sides.map(|it| Dialect::Postgres.text(&it));
+        }
+        let condition = condition
+            .map(|sql| format!(" AND {sql}"))
+            .unwrap_or_default();
         format!(
-            "(SELECT {value} FROM {} WHERE {}.{} = {}.{})",
+            "(SELECT {value} FROM {}{alias} WHERE {}{condition})",
             self.table_name(table),
-            self.name(&table.name),
-            self.name(&key.name),
-            self.name(&self.table.name),
-            self.name(&own.name),
+            sides.join(" = ")
         )
+    }
+}
+
+/// SQL: the value of `column` as text. Bytes become hex digits.
+pub fn cell(dialect: Dialect, column: &Column) -> String {
+    let name = dialect.quoted(&column.name);
+    match dialect {
+        Dialect::Postgres if column.is_binary() => format!("encode({name}, 'hex')"),
+        Dialect::Postgres => dialect.amount_text(&name, &column.sql_type),
+        Dialect::MySql | Dialect::Sqlite if column.is_binary() => {
+            format!("nullif(hex({name}), '')")
+        }
+        Dialect::MySql if column.sql_type.starts_with("bit") => format!("{name} + 0"),
+        Dialect::MySql | Dialect::Sqlite => dialect.text(&name),
     }
 }
 
@@ -326,4 +439,12 @@ fn singular(name: &str) -> String {
         Some(stem) => format!("{stem}y"),
         None => name.strip_suffix('s').unwrap_or(&name).to_owned(),
     }
+}
+
+pub fn position(table: &TableSchema, column: &Column) -> usize {
+    table
+        .columns
+        .iter()
+        .take_while(|it| it.name != column.name)
+        .count()
 }

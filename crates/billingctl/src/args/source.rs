@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use billing_core::Money;
 use clap::Subcommand;
 
 use super::source_init::{FILE_DEFAULT, SourceInit};
@@ -11,8 +12,10 @@ pub enum Source {
     Init(Box<SourceInit>),
     /// Show the rows and amounts that a worker would charge, and name the doubtful ones.
     ///
-    /// Changes nothing, and needs only read access and no cluster. Exits with 1 if a due row is
-    /// held or is not a valid invoice, if the file has open questions, or on a replica.
+    /// Also shows the columns and tables that the file does not read and that may change what is
+    /// owed. Changes nothing, and needs only read access and no cluster. Exits with 1 if a due row
+    /// is held or is not a valid invoice, if the file has open questions, if the sum is not that of
+    /// --expect, or on a replica.
     Check {
         /// The file that describes the database.
         #[arg(default_value = FILE_DEFAULT)]
@@ -20,6 +23,10 @@ pub enum Source {
         /// List all rows that would be charged instead of the summary, for example with -o csv.
         #[arg(long)]
         rows: bool,
+        /// What your application shows as owed, such as '412.50 EUR': either due now, or in all.
+        /// Repeat it for each currency.
+        #[arg(long, value_name = "SUM", value_parser = crate::expected::sum)]
+        expect: Vec<Money>,
     },
     /// Say that the open amount of a row already counts a payment, which ends that REVIEW.
     ///

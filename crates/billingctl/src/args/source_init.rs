@@ -9,17 +9,20 @@ pub(super) const FILE_DEFAULT: &str = "billing.toml";
 const INIT_EXAMPLES: &str = "\
 Examples:
   billingctl source init               the URL is in DATABASE_URL
-  billingctl source init shop.db --where 'company_id = 1' --ignore payments
+  billingctl source init shop.db --where 'company_id = 1' --deduct payments.amount
   billingctl source init --table sales.bills --columns amount=gross --amounts minor --currency EUR";
 
 /// Find the table of invoices, and write a draft of billing.toml.
 ///
 /// If a column or another table may change what is owed, such as a discount or a table of payments,
 /// the command prints a question about it and exits with 2. Answer with options, or edit the draft.
+/// The last line is a command with an answer to each question. A value that begins with `?` is a
+/// guess, and counts only once you remove that mark.
+///
 /// Prints the SQL that prepares the database, and the GRANTs for the worker. The file never
 /// contains a password.
 #[derive(Debug, Args)]
-#[command(after_help = INIT_EXAMPLES)]
+#[command(after_help = INIT_EXAMPLES, args_override_self = true)]
 pub struct SourceInit {
     /// `postgres://USER@HOST/NAME`, `mysql://USER@HOST/NAME`, or an SQLite file. Other users of the
     /// machine can see arguments, so leave out a URL with a password: --url-env supplies it.
@@ -30,9 +33,10 @@ pub struct SourceInit {
     /// The table, as `NAME` or `SCHEMA.NAME`.
     #[arg(long, value_name = "NAME")]
     pub table: Option<String>,
-    /// Columns for these fields: id, customer, amount, amount_paid, currency, status, due,
-    /// provider_customer, payment_method, and the result columns of version 1: reference, paid_at,
-    /// fence, reason, next_attempt. `FIELD=` leaves an optional one out.
+    /// Columns for these fields: id, customer, amount, amount_paid, amount_open, currency, status,
+    /// due (also as DATE+DAYS), paid_at, provider_customer, payment_method, payment_reference (in
+    /// the table of payments), and the result columns of version 1: reference, paid_at, fence,
+    /// reason, next_attempt. `FIELD=` leaves an optional one out.
     #[arg(long, value_name = "FIELD=NAME,...", value_delimiter = ',', value_parser = field_and_column)]
     pub columns: Vec<(String, String)>,
     /// The unit of the amount column.
@@ -50,6 +54,17 @@ pub struct SourceInit {
     /// A condition for the rows to charge. It answers the questions about the columns in it.
     #[arg(long = "where", value_name = "SQL")]
     pub conditions: Vec<String>,
+    /// Charge less by a column, or by the sum over the rows of a table that refer to the invoice:
+    /// `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`. May be repeated.
+    #[arg(long, value_name = "COLUMN|SUM")]
+    pub deduct: Vec<String>,
+    /// The table in which to book payments, written as for --deduct. Alone, it says that the
+    /// invoice's own columns count them already.
+    #[arg(long, value_name = "SUM")]
+    pub payments: Option<String>,
+    /// The zone of the times that have none, such as Europe/Berlin. Default: that of the database.
+    #[arg(long, value_name = "ZONE")]
+    pub time_zone: Option<String>,
     /// Columns and tables that do not change what is owed.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub ignore: Vec<String>,
@@ -83,6 +98,9 @@ pub enum SourceUnit {
     Minor,
     /// 12.50 is 12.50 EUR.
     Decimal,
+    /// The gap in a printed command.
+    #[value(name = "?", hide = true)]
+    Undecided,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -5,20 +5,27 @@ use std::path::Path;
 
 use billing_core::{CustomerId, Money};
 use billing_sheets::{CUSTOMER_ID, Column, Entry, Options, customer_id, open_file};
-use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey};
+use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey, Unread};
 
 use super::print;
 use crate::{
     commands::{context::Context, submit::total_json},
+    expected::differences,
     failure::{Exit, Problem},
     output::{self, Json, json::object},
 };
 
-pub async fn run(context: &mut Context<'_, '_>, file: &Path, rows: bool) -> Result<Exit, Problem> {
+pub async fn run(
+    context: &mut Context<'_, '_>,
+    file: &Path,
+    rows: bool,
+    expected: &[Money],
+) -> Result<Exit, Problem> {
     let source = Source::open(Config::read(file)?).await?;
     let config = source.config();
     let payers = PayerCheck::new(&source)?;
     let can_pay = |row: &Row, debt: &Debt| payers.can_pay(row, debt);
+    let unread = Unread::find(&source, &std::env::temp_dir()).await?;
     let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
     let mut printer = context.printer();
     let mut listing = rows.then(|| printer.listing("rows"));
@@ -38,24 +45,82 @@ pub async fn run(context: &mut Context<'_, '_>, file: &Path, rows: bool) -> Resu
         context.say(&headline);
     } else {
         let lines = [vec![headline], summary.details()].concat();
-        print(context, &lines, source.name(), summary_json(summary))?;
+        print(
+            context,
+            &lines,
+            source.name(),
+            summary_json(summary, &unread),
+        )?;
     }
     for note in notes(&source).await? {
         context.say(&note);
     }
     let is_writable = check_writes(context, &source).await?;
-    let needs_user = summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
+    let agrees = compare(context, expected, summary, &unread);
+    let needs_user =
+        !agrees || summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
     Ok(match is_writable && !needs_user {
         true => Exit::Done,
         false => Exit::Refused,
     })
 }
 
+/// Shows the sums that may explain a difference from the user's books. False: there is one.
+fn compare(
+    context: &mut Context<'_, '_>,
+    expected: &[Money],
+    summary: &Summary,
+    unread: &Unread,
+) -> bool {
+    unread.notes.iter().for_each(|note| context.say(note));
+    if !unread.candidates.is_empty() {
+        context.say("the file does not read these, and they may change what is owed:");
+    }
+    for (candidate, number) in unread.candidates.iter().zip(1..) {
+        context.say(&format!("{number}. {candidate}"));
+    }
+    let (now, later) = (&summary.totals, &unread.due_later);
+    if later.count() > 0 || !expected.is_empty() {
+        context.say(&format!("due now: {now}; due later: {later}"));
+    }
+    if expected.is_empty() {
+        return true;
+    }
+    let (of_due, of_all) = (
+        differences(expected, now),
+        differences(expected, &unread.open),
+    );
+    if of_due.is_empty() || of_all.is_empty() {
+        let when = if of_due.is_empty() {
+            "now"
+        } else {
+            "now and later"
+        };
+        context.say(&format!(
+            "the expected sum equals the rows that are due {when}"
+        ));
+        return true;
+    }
+    context.say(&format!(
+        "due now differs from your books: {}",
+        of_due.join("; ")
+    ));
+    if later.count() > 0 {
+        context.say(&format!(
+            "with the rows that are due later: {}",
+            of_all.join("; ")
+        ));
+    }
+    false
+}
+
 async fn notes(source: &Source) -> Result<Vec<String>, Error> {
     let mut notes = source.notes().await?;
-    if !source.has_due_dates() {
-        notes.push("the file names no due date: every open row is due at once".to_owned());
-    }
+    let advice = "set time_zone in the file if the application writes another";
+    notes.push(match source.time_zone().await? {
+        Some(zone) => format!("a time without a zone is read in {zone}: {advice}"),
+        None => "the file names no due date: every open row is due at once".to_owned(),
+    });
     if !source.has_payer_columns() && source.config().payers().is_none() {
         let note =
             "the file names no payment methods: without --payers, the worker charges a test card";
@@ -84,7 +149,7 @@ async fn check_writes(context: &mut Context<'_, '_>, source: &Source) -> Result<
     Ok(is_fine)
 }
 
-fn summary_json(summary: &Summary) -> Json {
+fn summary_json(summary: &Summary, unread: &Unread) -> Json {
     let totals = summary.totals.iter().map(total_json);
     let customers = summary
         .without_payment_method
@@ -107,6 +172,8 @@ fn summary_json(summary: &Summary) -> Json {
         doubtful_rows: summary.doubtful.count,
         doubtful: reasons(&summary.doubtful),
         finished_rows: summary.finished.count,
+        due_later: unread.due_later.iter().map(total_json).collect::<Vec<_>>(),
+        candidates: unread.candidates.clone(),
     }
 }
 

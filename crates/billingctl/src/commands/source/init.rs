@@ -4,7 +4,9 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use billing_source::{Choices, Database, FileVersion, Location, Proposal, Unit};
+use billing_source::{
+    Choices, Database, FileVersion, GUESS_MARK, Location, Proposal, Unit, option,
+};
 
 use super::print;
 use crate::{
@@ -12,6 +14,7 @@ use crate::{
     commands::context::Context,
     failure::{Exit, Problem},
     output::json::object,
+    text::quoted,
 };
 
 /// The last line of a draft with questions. A checksum of the lines before it follows.
@@ -29,12 +32,13 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         Some(url) => url.clone(),
         None => Location::UrlEnv(args.url_env.clone()).url()?,
     };
-    let database = Database::open(&url)?;
+    let database = Database::open_in(&url, args.time_zone.as_deref())?;
     let location = match Location::of(&url, &args.url_env)? {
         Location::Sqlite(path) => Location::Sqlite(seen_from(&args.file, &path)?),
         other => other,
     };
-    let mut proposal = Proposal::new(&database, location.clone(), &choices(args)?).await?;
+    let choices = choices(args)?;
+    let mut proposal = Proposal::new(&database, location.clone(), &choices).await?;
     if let Some(text) = &proposal.text {
         write(context, &args.file, text, &proposal.questions)?;
     }
@@ -66,9 +70,10 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         print_statements(context, &file, &proposal)?;
     }
     if !proposal.questions.is_empty() {
-        return Err(questions(&file, &proposal));
+        let command = command(args, &choices, &location, &proposal);
+        return Err(questions(&file, &proposal, command));
     }
-    context.say("next: billingctl source check");
+    context.say("next: billingctl source check, with --expect and the sum that your application shows as owed");
     Ok(Exit::Done)
 }
 
@@ -77,6 +82,8 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         Some(path) if path != Path::new("stripe") => Some(seen_from(&args.file, path)?),
         other => other.clone(),
     };
+    let is_decided = |value: &String| !value.starts_with(GUESS_MARK);
+    let decided = |values: &[String]| values.iter().filter(|it| is_decided(it)).cloned().collect();
     Ok(Choices {
         version: args.file_version.map(|version| match version {
             SourceFileVersion::Columns => FileVersion::Columns,
@@ -84,17 +91,26 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         }),
         add_columns: args.add_columns,
         table: args.table.clone(),
-        columns: args.columns.iter().cloned().collect(),
-        amounts: args.amounts.map(|unit| match unit {
-            SourceUnit::Minor => Unit::Minor,
-            SourceUnit::Decimal => Unit::Decimal,
+        columns: args
+            .columns
+            .iter()
+            .filter(|(_, it)| is_decided(it))
+            .cloned()
+            .collect(),
+        amounts: args.amounts.and_then(|unit| match unit {
+            SourceUnit::Minor => Some(Unit::Minor),
+            SourceUnit::Decimal => Some(Unit::Decimal),
+            SourceUnit::Undecided => None,
         }),
-        currency: args.currency.clone(),
-        open: args.open.clone(),
-        paid: args.paid.clone(),
-        conditions: args.conditions.clone(),
-        ignore: args.ignore.clone(),
-        confirm: args.confirm.clone(),
+        currency: args.currency.clone().filter(is_decided),
+        open: decided(&args.open),
+        paid: args.paid.clone().filter(is_decided),
+        conditions: decided(&args.conditions),
+        deduct: decided(&args.deduct),
+        payments: args.payments.clone().filter(is_decided),
+        time_zone: args.time_zone.clone(),
+        ignore: decided(&args.ignore),
+        confirm: decided(&args.confirm),
         payers,
         role: args.role.clone(),
     })
@@ -219,18 +235,77 @@ fn print_statements(
     print(context, &lines, file.to_owned(), json)
 }
 
-fn questions(file: &str, proposal: &Proposal) -> Problem {
+/// The command with the decisions so far, and an answer to each question. It has no password.
+fn command(
+    args: &SourceInit,
+    choices: &Choices,
+    location: &Location,
+    proposal: &Proposal,
+) -> String {
+    let mut words = vec!["billingctl source init".to_owned()];
+    let url = args
+        .url
+        .as_deref()
+        .filter(|_| !matches!(location, Location::UrlEnv(_)));
+    words.extend(url.map(quoted));
+    let one = |value: &Option<String>| value.clone().unwrap_or_default();
+    let path = |path: &PathBuf| path.display().to_string();
+    let columns = choices
+        .columns
+        .iter()
+        .map(|(field, name)| format!("{field}={name}"));
+    let version = match choices.version {
+        Some(FileVersion::Columns) => "1",
+        Some(FileVersion::Queries) => "2",
+        None => "",
+    };
+    let unit = match choices.amounts {
+        Some(Unit::Minor) => "minor",
+        Some(Unit::Decimal) => "decimal",
+        None => "",
+    };
+    for (name, value, default) in [
+        ("url-env", args.url_env.clone(), "DATABASE_URL"),
+        ("file", path(&args.file), "billing.toml"),
+        ("file-version", version.to_owned(), ""),
+        ("role", args.role.clone(), "billing_worker"),
+        ("payers", one(&args.payers.as_ref().map(path)), ""),
+        ("time-zone", one(&choices.time_zone), ""),
+        ("table", one(&choices.table), ""),
+        ("columns", Vec::from_iter(columns).join(","), ""),
+        ("amounts", unit.to_owned(), ""),
+        ("currency", one(&choices.currency), ""),
+        ("open", choices.open.join(","), ""),
+        ("paid", one(&choices.paid), ""),
+        ("payments", one(&choices.payments), ""),
+        ("ignore", choices.ignore.join(","), ""),
+        ("confirm", choices.confirm.join(","), ""),
+    ] {
+        words.extend((value != default).then(|| option(name, &value)));
+    }
+    words.extend(choices.conditions.iter().map(|it| option("where", it)));
+    words.extend(choices.deduct.iter().map(|it| option("deduct", it)));
+    words.extend(args.add_columns.then(|| "--add-columns".to_owned()));
+    words.extend((args.force && proposal.text.is_none()).then(|| "--force".to_owned()));
+    words.extend_from_slice(&proposal.answers);
+    words.join(" ")
+}
+
+fn questions(file: &str, proposal: &Proposal, command: String) -> Problem {
     let mut lines = vec![match proposal.questions.len() {
         1 => "1 question decides what is charged".to_owned(),
         count => format!("{count} questions decide what is charged"),
     }];
     let numbered = proposal.questions.iter().zip(1..);
     lines.extend(numbered.map(|(question, number)| format!("{number}. {question}")));
-    let next = match proposal.text {
-        Some(_) => format!(
-            "repeat the command with the answers added, or edit {file} and delete its questions"
-        ),
-        None => "repeat the command with the answers added; nothing was written".to_owned(),
-    };
-    Problem::failed(lines.join("\n"), next)
+    lines.push(match proposal.text {
+        Some(_) => {
+            format!("Answer with the command below, or edit {file} and delete its questions.")
+        }
+        None => "Answer with the command below; nothing was written.".to_owned(),
+    });
+    if proposal.answers.iter().any(|it| it.contains(GUESS_MARK)) {
+        lines.push(format!("Only you can decide the values with {GUESS_MARK}. Complete or replace each, and remove its mark: until then it answers nothing."));
+    }
+    Problem::failed(lines.join("\n"), command)
 }

@@ -22,7 +22,9 @@ impl From<billing_source::Error> for Problem {
 pub async fn run(mut context: Context<'_, '_>, verb: Source) -> Result<Exit, Problem> {
     match verb {
         Source::Init(args) => init::run(&mut context, &args).await,
-        Source::Check { file, rows } => check::run(&mut context, &file, rows).await,
+        Source::Check { file, rows, expect } => {
+            check::run(&mut context, &file, rows, &expect).await
+        }
         Source::Counted {
             invoice_id,
             reference,

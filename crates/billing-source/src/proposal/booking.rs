@@ -1,0 +1,215 @@
+//! Drafts the statements for the application's table of payments. Invents no value: an INSERT that
+//! the existing rows do not complete stays a comment.
+
+use super::Proposer;
+use super::constraints::{has_triggers, mentions, sequences};
+use super::evidence::Referring;
+use super::fields::usual_columns;
+use super::profile::Profile;
+use super::references::{Reference, TableSum, points_at};
+use crate::database::Dialect;
+use crate::error::Error;
+use crate::schema::{Column, TableSchema};
+use crate::signs::{Sign, folded};
+
+/// The length of a PaymentIntent's id.
+const REFERENCE_CHARS: u32 = 27;
+
+pub struct Booking<'a> {
+    pub table: &'a TableSchema,
+    /// `None`: the table has no column for a reference.
+    pub payments: Option<String>,
+    pub on_paid: String,
+    pub on_returned: String,
+    /// False: the operator must complete or approve the two statements.
+    pub is_complete: bool,
+    /// The INSERT draws from these sequences of PostgreSQL.
+    pub sequences: Vec<String>,
+}
+
+impl<'a> Proposer<'a> {
+    pub(super) async fn booking(
+        &self,
+        sum: &TableSum<'a>,
+        rows: &Referring<'a>,
+        notes: &mut Vec<String>,
+    ) -> Result<Booking<'a>, Error> {
+        let (
+            survey,
+            Reference {
+                table, column, key, ..
+            },
+        ) = (&self.survey, sum.reference);
+        let reference = self.reference_column(sum, rows)?;
+        let (mut names, mut values, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+        for (own, profile) in rows
+            .columns
+            .iter()
+            .filter(|(it, _)| it.name != sum.amount.name)
+        {
+            let is_selected = sum
+                .condition
+                .as_ref()
+                .is_some_and(|sql| mentions(sql, &own.name));
+            // Such as "Invoice" in `payable_type`.
+            let names_table = profile.texts().any(|it| points_at(it, &survey.table.name));
+            let is_serial = own.is_text()
+                && !profile.has_dates()
+                && profile
+                    .texts()
+                    .all(|it| it.contains(char::is_numeric) && !it.contains(' '));
+            let is_state = is_selected
+                || names_table && profile.values.len() == 1
+                || Sign::of(own) == Some(Sign::Status);
+            // The application may join by a key that every row has, and miss a row without it.
+            let is_link = !is_state && !own.unique && (is_serial || survey.is_key(table, own));
+            let is_needed = own.required
+                || is_state
+                || is_link && profile.set.rows > 0 && profile.unset.rows == 0;
+            let value = if own.name == column.name {
+                Some(survey.name(&key.name))
+            } else if reference.is_some_and(|it| it.name == own.name) {
+                Some(":reference".to_owned())
+            } else {
+                self.payment_value(own, profile, is_needed && !is_link)
+            };
+            if value.is_some() || is_needed {
+                unknown.extend(value.is_none().then_some(&own.name));
+                names.push(survey.name(&own.name));
+                values.push(value.unwrap_or("...".to_owned()));
+            }
+        }
+        let (name, amount) = (survey.table_name(table), survey.name(&sum.amount.name));
+        let invoice = format!(
+            "FROM {} WHERE {}",
+            survey.table_name(survey.table),
+            self.has_id().unwrap_or_default()
+        );
+        let insert = |is_negative| {
+            let sign = if is_negative { "-" } else { "" };
+            format!(
+                "INSERT INTO {name} ({amount}, {})\nSELECT {sign}:amount, {}\n{invoice}",
+                names.join(", "),
+                values.join(", ")
+            )
+        };
+        let own_rows = format!(
+            "FROM {name}\nWHERE {} = (SELECT {} {invoice})",
+            survey.name(&column.name),
+            survey.name(&key.name)
+        );
+        let counted = sum
+            .condition
+            .as_ref()
+            .map(|sql| format!(" AND {sql}"))
+            .unwrap_or_default();
+        let reference = reference.map(|it| survey.name(&it.name));
+        let obstacle = match has_triggers(survey.database, table).await? {
+            // With a trigger that raises the paid amount, on_paid would book 50 as 100.
+            true => Some("a trigger on it may change the invoice, too".to_owned()),
+            false => (!unknown.is_empty())
+                .then(|| format!("its rows do not show what belongs into {unknown:?}")),
+        };
+        notes.extend(obstacle.iter().map(|why| {
+            format!("warning: on_paid adds no row to {:?}, because {why}. The file has the statements as comments", table.name)
+        }));
+        if reference.is_none() {
+            notes.push(format!("found no column of {:?} for a payment's id, so the file has no `payments`: name one with --columns payment_reference=NAME", table.name));
+        }
+        Ok(Booking {
+            table,
+            payments: reference.as_ref().map(|it| {
+                format!("SELECT coalesce({it}, 'unnamed') AS reference {own_rows}{counted}")
+            }),
+            on_paid: insert(sum.is_negative),
+            on_returned: match reference {
+                Some(it) => format!("DELETE {own_rows} AND {it} = :reference"),
+                None => insert(!sum.is_negative).replace(", :paid_at", ", current_timestamp"),
+            },
+            is_complete: obstacle.is_none(),
+            sequences: sequences(survey.database, table).await?,
+        })
+    }
+
+    /// The column that has the provider's ids, or a usual name.
+    fn reference_column(
+        &self,
+        sum: &TableSum<'a>,
+        rows: &Referring<'a>,
+    ) -> Result<Option<&'a Column>, Error> {
+        let table = sum.reference.table;
+        if let Some(name) = self.choices.columns.get("payment_reference") {
+            return (!name.is_empty()).then(|| table.column(name)).transpose();
+        }
+        let mut texts: Vec<_> = rows.columns.iter().collect();
+        texts.retain(|(it, _)| {
+            let is_free = it.name != sum.reference.column.name
+                && self.survey.foreign_key(table, it).is_none();
+            it.is_text() && is_free && has_room(it, REFERENCE_CHARS)
+        });
+        let usual = usual_columns(table, "payment_reference");
+        let by_value = texts
+            .iter()
+            .find(|(_, it)| it.texts().any(|text| text.starts_with("pi_")));
+        let by_name = texts
+            .iter()
+            .find(|(it, _)| usual.iter().any(|own| own.name == it.name));
+        Ok(by_value.or(by_name).map(|(column, _)| *column))
+    }
+
+    /// The SQL for `column` in a new payment, as part of a SELECT from the invoice.
+    fn payment_value(&self, column: &Column, profile: &Profile, is_needed: bool) -> Option<String> {
+        let (survey, name) = (&self.survey, &column.name);
+        let is_currency = folded(name).contains("currency");
+        let is_always_set = profile.unset.rows == 0 && (is_needed || profile.set.rows > 0);
+        if column.unique {
+            let uuid = match survey.table.dialect {
+                Dialect::MySql if column.is_binary() => "unhex(replace(uuid(), '-', ''))",
+                _ if !(column.sql_type == "uuid" || column.is_text() && has_room(column, 36)) => {
+                    return None;
+                }
+                Dialect::MySql => "uuid()",
+                Dialect::Postgres => "gen_random_uuid()",
+                Dialect::Sqlite => "lower(hex(randomblob(16)))",
+            };
+            return is_needed.then(|| uuid.to_owned());
+        }
+        let shared = survey.table.columns.iter().find(|own| {
+            let is_used = |field| {
+                self.plan
+                    .columns
+                    .get(field)
+                    .is_some_and(|it| it.name == own.name)
+            };
+            let is_party =
+                is_used("customer") || is_used("currency") || Sign::of(own) == Some(Sign::Tenant);
+            is_party && (own.name == *name || folded(&own.name) == folded(name) + "id")
+        });
+        if let Some(own) = shared {
+            Some(survey.name(&own.name))
+        } else if is_currency && column.is_text() {
+            Some(":currency".to_owned())
+        } else if column.is_time() || profile.has_dates() {
+            let is_unset = is_needed && !column.required && profile.set.rows == 0;
+            let time = (is_always_set && profile.largest == 0.0).then_some(":paid_at");
+            is_unset.then_some("NULL").or(time).map(str::to_owned)
+        } else {
+            // A fee of 3 in the only payment so far says nothing about the next payment.
+            let is_amount = survey.may_be_amount(survey.table, column)
+                && profile.largest > 1.0
+                && !column.is_integer();
+            match Vec::from_iter(profile.values.keys())[..] {
+                [Some(value)] if is_needed && !is_amount => Some(survey.literal(column, value)),
+                [None] if is_needed => Some("NULL".to_owned()),
+                _ => None,
+            }
+        }
+    }
+}
+
+fn has_room(column: &Column, chars: u32) -> bool {
+    let length = column.sql_type.split(['(', ')']).nth(1);
+    length
+        .and_then(|it| it.parse().ok())
+        .is_none_or(|it: u32| it >= chars)
+}

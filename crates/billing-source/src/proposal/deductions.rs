@@ -1,0 +1,331 @@
+//! Applies `--deduct` and `--payments`, and asks where the data contradicts them.
+
+use super::booking::Booking;
+use super::constraints::mentions;
+use super::evidence::{Evidence, Referring};
+use super::question::{Question, Rank, guess, option};
+use super::references::{Reference, TableSum};
+use super::unread_tables::{described, names_payments};
+use super::{Proposer, enclosed};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, TableSchema};
+
+impl<'a> Proposer<'a> {
+    /// The deducted column that equals `total` in most paid rows, so a payment must raise it.
+    pub(super) async fn deducted_paid_amount(
+        &self,
+        total: &Column,
+    ) -> Result<Option<&'a Column>, Error> {
+        let (survey, is_paid) = (&self.survey, self.is_paid());
+        let columns = self
+            .choices
+            .deduct
+            .iter()
+            .filter_map(|name| survey.table.column(name).ok());
+        for column in columns.filter(|it| it.is_number() && total.is_number()) {
+            let is_equal = format!(
+                "{is_paid} AND abs({} - {}) < 0.0001",
+                survey.number(column),
+                survey.number(total)
+            );
+            if 2 * survey.count(&is_equal).await? > survey.count(&is_paid).await? {
+                return Ok(Some(column));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The SQL that follows the amount, such as ` - coalesce(credit, 0)`, with each term's column.
+    pub(super) async fn deductions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
+        let (choices, table, mut terms) = (self.choices, self.survey.table, Vec::new());
+        if let Some(text) = &choices.payments {
+            let sum = self.table_sum(text, choices.deduct.contains(text)).await?;
+            self.plan.sums.push(sum);
+        }
+        for text in std::collections::BTreeSet::from_iter(&choices.deduct) {
+            match table.column(text) {
+                Ok(_)
+                    if self
+                        .plan
+                        .columns
+                        .get("amount_paid")
+                        .is_some_and(|it| it.name == *text) => {}
+                Ok(column) => {
+                    let is_negative = self.is_negative(table, column, None).await?;
+                    self.plan.examined.insert(&column.name);
+                    terms.push((term(&self.survey.number(column), is_negative), column));
+                }
+                Err(_) if choices.payments.as_ref() == Some(text) => {}
+                Err(_) => {
+                    let sum = self.table_sum(text, true).await?;
+                    self.plan.sums.push(sum);
+                }
+            }
+        }
+        for sum in self.plan.sums.iter().filter(|it| it.is_deducted) {
+            let Reference {
+                table, column, key, ..
+            } = sum.reference;
+            let value = format!("sum({})", self.survey.number(sum.amount));
+            let sql = self
+                .survey
+                .subquery(&value, table, column, key, sum.condition.as_deref());
+            terms.push((term(&sql, sum.is_negative), sum.amount));
+        }
+        Ok(terms)
+    }
+
+    /// Reads `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`.
+    async fn table_sum(&mut self, text: &str, is_deducted: bool) -> Result<TableSum<'a>, Error> {
+        let (rest, condition) = split(text, " where ");
+        let (name, by) = split(rest, " by ");
+        let found = name.rsplit_once('.').and_then(|(table, column)| {
+            let tables = self
+                .survey
+                .tables
+                .iter()
+                .filter(|it| it.name == table || it.full_name() == table);
+            Some((
+                tables.min_by_key(|it| it.schema != self.survey.table.schema)?,
+                column,
+            ))
+        });
+        let (table, amount) = found.ok_or_else(|| {
+            setup_error!(
+                "{name:?} is neither a column of {:?} nor TABLE.COLUMN",
+                self.survey.table.name
+            )
+        })?;
+        let amount = table.column(amount)?;
+        let mut known = self.plan.references.clone();
+        known.retain(|it| {
+            it.table.full_name() == table.full_name() && by.is_none_or(|by| it.column.name == by)
+        });
+        let reference = match (&known[..], by) {
+            ([reference], _) => *reference,
+            (_, Some(by)) => {
+                let reference = Reference {
+                    table,
+                    column: table.column(by)?,
+                    key: self.row_key(),
+                    is_weak: false,
+                };
+                self.plan.references.push(reference);
+                reference
+            }
+            (_, None) => {
+                return Err(setup_error!(
+                    "which column of {:?} refers to the invoice? Write \"{name} BY COLUMN\"",
+                    table.name
+                ));
+            }
+        };
+        self.survey.learn_names(table, &table.columns).await?;
+        self.plan.reads.push((table, "SELECT".to_owned()));
+        let is_negative = self.is_negative(table, amount, condition).await;
+        Ok(TableSum {
+            reference,
+            amount,
+            condition: condition.map(enclosed),
+            is_deducted,
+            is_negative: is_negative.map_err(|error| setup_error!("{text:?}: {error}"))?,
+        })
+    }
+
+    /// Some applications store a credit of 30 as -30. Subtracting that from 100 would charge 130.
+    async fn is_negative(
+        &self,
+        table: &TableSchema,
+        column: &Column,
+        condition: Option<&str>,
+    ) -> Result<bool, Error> {
+        if !column.is_number() {
+            return Err(setup_error!(
+                "{:?} is no number, but {}: convert and subtract it in owed",
+                column.name,
+                column.sql_type
+            ));
+        }
+        let number = self.survey.number(column);
+        let sql = format!(
+            "SELECT CASE WHEN min({number}) < 0 AND max({number}) <= 0 THEN 'yes' END FROM {} WHERE {}",
+            table.quoted(),
+            condition.unwrap_or("1 = 1")
+        );
+        Ok(!self.survey.database.values(&sql, &[]).await?.is_empty())
+    }
+
+    /// Asks if `owed`, which is `rest` with `terms`, seems to have a wrong sign or unit, or to take
+    /// the same money off twice. A paid row of 300 would then owe -300.
+    pub(super) async fn check_deductions(
+        &mut self,
+        amount: &Column,
+        rest: &str,
+        owed: &str,
+        terms: &[(String, &Column)],
+    ) -> Result<(), Error> {
+        if terms.is_empty() || self.is_confirmed(&amount.name) {
+            return Ok(());
+        }
+        let is_paid = self.is_paid();
+        let paid = self.survey.count(&is_paid).await?;
+        let overpaid = self
+            .survey
+            .count(&format!("{is_paid} AND {owed} < 0"))
+            .await?;
+        let finding = if self
+            .count_owed(&format!("{owed} > {rest} + 0.0001"))
+            .await?
+            > 0
+        {
+            "it raises the amount of some open rows"
+        } else if overpaid > 0 && 2 * overpaid >= paid {
+            "paid rows would owe less than nothing, as if it took the same money off twice"
+        } else if terms
+            .iter()
+            .any(|(_, it)| it.is_integer() != amount.is_integer())
+        {
+            "the columns may have different units"
+        } else if paid == 0 && (terms.len() > 1 || self.plan.amount_is_open) {
+            "no paid row shows that it takes no money off twice"
+        } else {
+            return Ok(());
+        };
+        let confirm = option("confirm", &amount.name);
+        self.ask(String::new(), format!("is --deduct right? The draft applies it, but {finding}. Change it, name payments that the amount counts with --payments, or pass {confirm}"));
+        Ok(())
+    }
+
+    /// Asks about the tables of `--deduct` and `--payments`, and drafts the booking of a payment.
+    pub(super) async fn examine_sums(
+        &self,
+        evidence: &Evidence<'_, 'a>,
+        questions: &mut Vec<Question>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Booking<'a>>, Error> {
+        let mut booking = None;
+        for sum in &self.plan.sums {
+            let mut rows = evidence
+                .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
+                .await?;
+            rows.sums.retain(|(it, _)| it.name == sum.amount.name);
+            questions.extend(self.sum_questions(evidence, sum, &rows).await?);
+            // Without a status, an invoice with a full credit note counts as paid, too.
+            let looks_paid = rows.sums.iter().any(|(_, it)| it.looks_paid())
+                && (self.plan.status.is_some() || self.plan.sums.len() == 1);
+            let all = evidence.follow(sum.reference, "1 = 1").await?;
+            questions.extend(evidence.instalment_question(sum.reference, &all));
+            let awaits_payment = all
+                .sums
+                .iter()
+                .any(|(_, it)| 2 * it.equals_total.open > it.all.open);
+            if awaits_payment && self.choices.payments.is_none() {
+                notes.push(format!("warning: on_paid leaves {:?} untouched, because it has rows for the open amounts already. Add an UPDATE, or pass it to --payments for an INSERT", sum.reference.table.name));
+                continue;
+            }
+            let is_own = sum.reference.table.name == self.survey.table.name;
+            if booking.is_none()
+                && !is_own
+                && (self.choices.payments.is_some() || looks_paid || names_payments(sum.reference))
+            {
+                booking = Some(self.booking(sum, &rows, notes).await?);
+            }
+        }
+        Ok(booking)
+    }
+
+    async fn sum_questions(
+        &self,
+        evidence: &Evidence<'_, 'a>,
+        sum: &TableSum<'a>,
+        rows: &Referring<'a>,
+    ) -> Result<Vec<Question>, Error> {
+        let (table, mut questions) = (&sum.reference.table.name, Vec::new());
+        let ignore = option("ignore", table);
+        let mut ask = |finding, advice, answer| {
+            questions.push(Question {
+                rank: Rank::Payments,
+                weight: 0.0,
+                finding,
+                advice,
+                answer,
+            });
+        };
+        if let Some((_, sums)) = rows.sums.first().filter(|(_, it)| {
+            !sum.is_deducted && it.uncounted.open > 0 && self.plan.total.is_some()
+        }) {
+            ask(
+                format!("{table:?} has more payments than the amount counts for {}", sums.uncounted),
+                "Pass it to --deduct in place of --payments, narrow it with WHERE, or leave those rows out with --where".to_owned(),
+                String::new(),
+            );
+        }
+        let mut kinds = evidence.kinds(sum.reference, rows);
+        kinds.retain(|(it, _)| {
+            !sum.condition
+                .as_ref()
+                .is_some_and(|sql| mentions(sql, &it.name))
+        });
+        if !kinds.is_empty() && !self.is_ignored(table) {
+            ask(
+                format!(
+                    "the draft counts rows of {table:?} that may differ{}",
+                    described(&kinds)
+                ),
+                format!(
+                    "Select those that count, as in \"{table}.{} WHERE ...\", or pass {ignore} if all do",
+                    sum.amount.name
+                ),
+                guess("ignore", table),
+            );
+        }
+        // An open row of 900 may have a payment of 900 that is authorised and not yet captured.
+        if let Some(condition) = sum
+            .condition
+            .as_ref()
+            .filter(|_| !self.is_answered(&sum.reference))
+        {
+            let is_left_out = format!("({condition}) IS NOT TRUE");
+            let others = evidence.follow(sum.reference, &is_left_out).await?;
+            let kinds: Vec<_> = others
+                .columns
+                .iter()
+                .filter(|(it, _)| mentions(condition, &it.name))
+                .collect();
+            let example = kinds
+                .first()
+                .map(|(it, _)| format!("{} IN (...)", self.survey.name(&it.name)));
+            let none = evidence.has_none(sum.reference, example.as_deref());
+            if others.with.open > 0 {
+                ask(
+                    format!(
+                        "{table:?} has further rows for {}{}",
+                        others.with,
+                        described(&kinds)
+                    ),
+                    format!(
+                        "If one is a payment on its way, leave its invoice out, as with {}. Otherwise pass {ignore}",
+                        option("where", &none)
+                    ),
+                    guess("where", &none),
+                );
+            }
+        }
+        Ok(questions)
+    }
+}
+
+fn term(sql: &str, is_negative: bool) -> String {
+    format!(
+        " {} coalesce({sql}, 0)",
+        if is_negative { '+' } else { '-' }
+    )
+}
+
+/// The text before and after `keyword`, which may be in any case.
+fn split<'t>(text: &'t str, keyword: &str) -> (&'t str, Option<&'t str>) {
+    match text.to_ascii_lowercase().find(keyword) {
+        Some(at) => (text[..at].trim(), Some(text[at + keyword.len()..].trim())),
+        None => (text, None),
+    }
+}

@@ -1,0 +1,185 @@
+//! Reads the invoice table once, and each table that refers to it, into profiles.
+
+use std::collections::BTreeMap;
+
+use super::profile::{Amounts, CODE_MAX, Group, Invoice, Profile, Standing, number};
+use super::references::Reference;
+use super::survey::{ROWS_MAX, Survey, position};
+use crate::error::Error;
+use crate::schema::{Column, TableSchema};
+use crate::signs::is_key;
+
+/// The newest paid invoices, with which the open ones are compared.
+pub const PAID_ROWS_MAX: usize = 10_000;
+
+/// How a file reads the invoice table.
+pub struct Reading<'a> {
+    pub id: &'a Column,
+    /// The amount before payments.
+    pub total: Option<&'a Column>,
+    /// By id.
+    pub invoices: BTreeMap<String, Invoice>,
+    /// The standing of every other row.
+    pub others: Standing,
+}
+
+pub struct Evidence<'s, 'a> {
+    pub survey: &'s Survey<'a>,
+    pub references: &'s [Reference<'a>],
+    pub columns: Vec<(&'a Column, Profile)>,
+    /// "paid", or "closed" if the file does not tell paid rows from void ones.
+    pub paid_word: &'static str,
+    /// The open invoices and the newest paid ones.
+    invoices: Vec<Invoice>,
+    /// Their positions, by the position of a key column and its value.
+    positions: BTreeMap<usize, BTreeMap<String, usize>>,
+    today: String,
+}
+
+/// The rows of a table that refer to invoices.
+pub struct Referring<'a> {
+    /// The invoices that have such a row, and those that have none.
+    pub with: Group,
+    pub without: Group,
+    /// The sum per invoice of each column that may be an amount, the likeliest first.
+    pub sums: Vec<(&'a Column, Amounts)>,
+    pub columns: Vec<(&'a Column, Profile)>,
+}
+
+impl<'s, 'a> Evidence<'s, 'a> {
+    pub async fn read(
+        survey: &'s Survey<'a>,
+        references: &'s [Reference<'a>],
+        reading: Reading<'a>,
+    ) -> Result<Self, Error> {
+        let table = survey.table;
+        let today = format!("SELECT {}", table.dialect.text("current_date"));
+        let keys = references
+            .iter()
+            .map(|it| (position(table, it.key), BTreeMap::new()));
+        let mut evidence = Evidence {
+            survey,
+            references,
+            columns: profiles(table),
+            paid_word: if reading.others == Standing::Paid {
+                "closed"
+            } else {
+                "paid"
+            },
+            invoices: Vec::new(),
+            positions: keys.collect(),
+            today: survey.database.values(&today, &[]).await?.concat(),
+        };
+        let (id, total) = (
+            position(table, reading.id),
+            reading.total.map(|it| position(table, it)),
+        );
+        let other = Invoice {
+            standing: reading.others,
+            owed: 0.0,
+            total: 0.0,
+            currency: None,
+        };
+        let mut paid_rows = 0;
+        let scan = survey.scan(table, "1 = 1", ROWS_MAX, |cells| {
+            let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
+            let mut invoice = *known.unwrap_or(&other);
+            invoice.total = total
+                .and_then(|at| number(cells[at].as_ref()?))
+                .unwrap_or(invoice.total);
+            for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
+                profile.add(&invoice, cell, &evidence.today);
+            }
+            let is_paid = invoice.standing == Standing::Paid;
+            paid_rows += usize::from(is_paid);
+            if invoice.is_open() || is_paid && paid_rows <= PAID_ROWS_MAX {
+                for (key, positions) in &mut evidence.positions {
+                    positions.extend(cells[*key].clone().map(|it| (it, evidence.invoices.len())));
+                }
+                evidence.invoices.push(invoice);
+            }
+        });
+        scan.await?;
+        Ok(evidence)
+    }
+
+    /// Reads the rows behind one of `self.references` that satisfy `condition`.
+    pub async fn follow(
+        &self,
+        reference: Reference<'a>,
+        condition: &str,
+    ) -> Result<Referring<'a>, Error> {
+        let Reference {
+            table, column, key, ..
+        } = reference;
+        let is_amount =
+            |it: &&Column| it.name != column.name && self.survey.may_be_amount(table, it);
+        let amounts = table.columns.iter().filter(is_amount);
+        let amounts: Vec<_> = amounts.map(|it| position(table, it)).collect();
+        let positions = self.positions.get(&position(self.survey.table, key));
+        let (own, mut columns) = (position(table, column), profiles(table));
+        let mut sums = vec![None; self.invoices.len()];
+        let scan = self.survey.scan(table, condition, ROWS_MAX, |cells| {
+            let Some(&found) = cells[own].as_ref().and_then(|key| positions?.get(key)) else {
+                return;
+            };
+            for ((_, profile), cell) in columns.iter_mut().zip(&cells) {
+                profile.add(&self.invoices[found], cell, &self.today);
+            }
+            let sums: &mut Vec<f64> = sums[found].get_or_insert_with(|| vec![0.0; amounts.len()]);
+            for (sum, at) in sums.iter_mut().zip(&amounts) {
+                *sum += cells[*at].as_deref().and_then(number).unwrap_or(0.0);
+            }
+        });
+        scan.await?;
+        let mut rows = Referring {
+            with: Group::default(),
+            without: Group::default(),
+            sums: amounts
+                .iter()
+                .map(|at| (&table.columns[*at], Amounts::default()))
+                .collect(),
+            columns,
+        };
+        for (invoice, sums) in self.invoices.iter().zip(&sums) {
+            match sums {
+                Some(_) => rows.with.add(invoice, invoice.owed),
+                None => rows.without.add(invoice, invoice.owed),
+            }
+            for (at, (_, amounts)) in rows.sums.iter_mut().enumerate() {
+                amounts.add(invoice, sums.as_ref().map_or(0.0, |sums| sums[at]));
+            }
+        }
+        rows.sums.retain(|(it, sums)| {
+            let values = &rows.columns[position(table, it)].1;
+            let is_code = it.is_integer() && values.all.rows > 0 && values.largest <= CODE_MAX;
+            sums.equals_total.rows > 0 || !(values.has_dates() || is_code)
+        });
+        rows.sums.sort_by_key(|(column, it)| {
+            std::cmp::Reverse((
+                it.equals_total.rows,
+                !column.is_integer(),
+                it.nonzero.weight() as u64,
+            ))
+        });
+        Ok(rows)
+    }
+}
+
+impl Survey<'_> {
+    pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
+        column.is_number() && !self.is_key(table, column)
+    }
+
+    pub fn is_key(&self, table: &TableSchema, column: &Column) -> bool {
+        column.unique || is_key(&column.name) || self.foreign_key(table, column).is_some()
+    }
+}
+
+fn profiles(table: &TableSchema) -> Vec<(&Column, Profile)> {
+    table
+        .columns
+        .iter()
+        .map(|it| (it, Profile::default()))
+        .collect()
+}

@@ -1,0 +1,310 @@
+//! Counts how the values of a column are spread over open and paid invoices. Pure, and of constant
+//! size. Its floating-point sums only illustrate questions: no charge uses them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use billing_core::{Currency, Money, money::grouped};
+
+/// A column with more distinct values is no short list.
+const LIST_VALUES_MAX: usize = 30;
+/// A whole number up to this is a code or a count, such as a dunning level.
+pub const CODE_MAX: f64 = 12.0;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    Due,
+    DueLater,
+    Paid,
+    Other,
+}
+
+/// An invoice as the file reads it. Amounts are in the unit of the database.
+#[derive(Clone, Copy)]
+pub struct Invoice {
+    pub standing: Standing,
+    pub owed: f64,
+    pub total: f64,
+    /// With the minor units in an amount of 1. `None` while the currency or the unit is unknown.
+    pub currency: Option<(Currency, u32)>,
+}
+
+impl Invoice {
+    pub fn is_open(&self) -> bool {
+        matches!(self.standing, Standing::Due | Standing::DueLater)
+    }
+}
+
+/// Some invoices. Prints the open ones, as `3 due rows, 412.50 EUR`.
+#[derive(Clone, Default)]
+pub struct Group {
+    pub rows: u64,
+    pub open: u64,
+    pub paid: u64,
+    has_later: bool,
+    sums: BTreeMap<Option<(Currency, u32)>, f64>,
+}
+
+impl Group {
+    pub fn add(&mut self, invoice: &Invoice, amount: f64) {
+        self.rows += 1;
+        self.paid += u64::from(invoice.standing == Standing::Paid);
+        self.has_later |= invoice.standing == Standing::DueLater;
+        if invoice.is_open() {
+            self.open += 1;
+            *self.sums.entry(invoice.currency).or_default() += amount;
+        }
+    }
+
+    pub fn weight(&self) -> f64 {
+        self.sums.values().map(|sum| sum.abs()).sum()
+    }
+
+    /// Whether its share of all paid rows is below a quarter of its share of all open rows.
+    pub fn is_rarely_paid(&self, all: &Group) -> bool {
+        4 * self.paid * all.open < self.open * all.paid
+    }
+}
+
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.has_later { "open" } else { "due" };
+        let rows = if self.open == 1 { "row" } else { "rows" };
+        write!(f, "{} {kind} {rows}", grouped(self.open))?;
+        for (currency, sum) in self.sums.iter().filter(|(_, sum)| **sum != 0.0) {
+            let Some((currency, scale)) = currency else {
+                write!(f, ", {}", (sum * 1e4).round() / 1e4)?;
+                continue;
+            };
+            let minor = (sum.abs() * f64::from(*scale)).round() as u64;
+            let sign = if *sum < 0.0 { "-" } else { "" };
+            write!(f, ", {sign}{}", Money::new(minor, *currency))?;
+        }
+        Ok(())
+    }
+}
+
+/// Compares a number of each invoice with the invoice's amounts.
+#[derive(Clone, Default)]
+pub struct Amounts {
+    pub all: Group,
+    /// Its sums are those of the number itself.
+    pub nonzero: Group,
+    pub equals_total: Group,
+    /// The number is below zero or above the total.
+    pub misfits: Group,
+    /// The number is more than the file has taken off the total.
+    pub uncounted: Group,
+    below_owed: Group,
+    /// The number turns the total into the amount that the file charges.
+    converts: Group,
+    /// Its sums are those that the file charges.
+    pub not_one: Group,
+}
+
+impl Amounts {
+    pub fn add(&mut self, invoice: &Invoice, number: f64) {
+        const NOISE: f64 = 0.0005;
+        let (size, total) = (number.abs(), invoice.total.abs());
+        if number != 1.0 {
+            self.not_one.add(invoice, invoice.owed);
+        }
+        let is_owed = |amount: f64| (amount - invoice.owed).abs() < 0.01;
+        for (group, applies) in [
+            (
+                &mut self.converts,
+                invoice.owed > 0.0
+                    && !is_owed(total)
+                    && (is_owed(total * size) || is_owed(total / size)),
+            ),
+            (&mut self.all, true),
+            (&mut self.nonzero, size > NOISE),
+            (
+                &mut self.equals_total,
+                size > NOISE && (size - total).abs() < NOISE,
+            ),
+            (&mut self.misfits, number < -NOISE || size > total + NOISE),
+            (&mut self.below_owed, size + NOISE < invoice.owed),
+            (&mut self.uncounted, size > total - invoice.owed + NOISE),
+        ] {
+            if applies {
+                group.add(invoice, number);
+            }
+        }
+    }
+
+    /// Such as 300 in a paid row of 300, and 150 in an open row of 200.
+    pub fn looks_paid(&self) -> bool {
+        let (all, equal) = (&self.all, &self.equals_total);
+        equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
+    }
+
+    /// No row contradicts [`Amounts::looks_paid`], and an open row has 0, as no net amount would.
+    pub fn is_surely_paid(&self) -> bool {
+        self.looks_paid()
+            && self.equals_total.paid == self.all.paid
+            && self.equals_total.open + self.misfits.open == 0
+            && self.nonzero.open < self.all.open
+    }
+
+    /// The condition `paid < total` reads the column, and still charges 200 where 150 is paid.
+    pub fn shows_overcharge(&self) -> bool {
+        self.looks_paid() && self.uncounted.open > 0
+            || self.looks_open() && self.equals_total.open > 0 && self.below_owed.open > 0
+    }
+
+    /// Such as 0 in a paid row of 300, and 50 in an open row of 200.
+    pub fn looks_open(&self) -> bool {
+        self.nonzero.is_rarely_paid(&self.all) && 2 * self.nonzero.open > self.all.open
+    }
+}
+
+/// The values of one column.
+#[derive(Clone, Default)]
+pub struct Profile {
+    pub all: Group,
+    pub set: Group,
+    pub unset: Group,
+    /// The value is a day after today.
+    pub future: Group,
+    /// The first distinct values. `None` is NULL.
+    pub values: BTreeMap<Option<String>, Group>,
+    pub amounts: Amounts,
+    pub largest: f64,
+    numbers: u64,
+    dates: u64,
+}
+
+impl Profile {
+    /// `today` is a day such as 2026-12-31.
+    pub fn add(&mut self, invoice: &Invoice, cell: &Option<String>, today: &str) {
+        let text = cell.as_deref().filter(|text| is_set(text));
+        let (number, day) = (text.and_then(number), text.and_then(day));
+        self.numbers += u64::from(number.is_some());
+        self.dates += u64::from(day.is_some());
+        self.largest = self.largest.max(number.unwrap_or(0.0).abs());
+        self.amounts.add(invoice, number.unwrap_or(0.0));
+        // A condition needs each spelling of "not set", even in a column with many values.
+        let room = LIST_VALUES_MAX * if text.is_some() { 1 } else { 2 };
+        if self.values.len() <= room {
+            self.values.entry(cell.clone()).or_default();
+        }
+        let groups = [
+            Some(&mut self.all),
+            text.is_some().then_some(&mut self.set),
+            text.is_none().then_some(&mut self.unset),
+            day.is_some_and(|day| *day > *today)
+                .then_some(&mut self.future),
+            self.values.get_mut(cell),
+        ];
+        for group in groups.into_iter().flatten() {
+            group.add(invoice, invoice.owed);
+        }
+    }
+
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.values.keys().flatten()
+    }
+
+    pub fn has_dates(&self) -> bool {
+        self.dates > 0 && self.dates == self.set.rows
+    }
+
+    pub fn has_numbers(&self) -> bool {
+        self.numbers == self.set.rows
+    }
+
+    /// An invoice of 100 USD with a rate of 0.9 may show an open amount of 90, which is in EUR.
+    pub fn looks_like_rate(&self) -> bool {
+        let Amounts {
+            converts, not_one, ..
+        } = &self.amounts;
+        let is_often_one = not_one.open > 0 && not_one.open < self.all.open && self.unset.open == 0;
+        converts.open > 0 || is_often_one && not_one.sums.len() < self.all.sums.len()
+    }
+
+    pub fn is_flag(&self) -> bool {
+        self.texts()
+            .all(|text| !is_set(text) || ["1", "t", "true"].contains(&&**text))
+    }
+
+    /// False also for serial numbers of which two sellers share a few.
+    pub fn has_repeats(&self) -> bool {
+        let set = self
+            .values
+            .iter()
+            .filter(|(it, _)| it.as_deref().is_some_and(is_set));
+        let (values, rows) = set.fold((0, 0), |(values, rows), (_, it)| {
+            (values + 1, rows + it.rows)
+        });
+        rows > values && (values <= 6 || 2 * rows >= 3 * values)
+    }
+
+    /// Whether open invoices have a value that paid ones rarely have, or no paid one tells.
+    pub fn is_unusual(&self) -> bool {
+        let values = self.values.values().filter(|_| self.is_list());
+        let mut groups = values.chain([&self.set, &self.unset, &self.future]);
+        self.all.paid == 0 || groups.any(|it| it.is_rarely_paid(&self.all))
+    }
+
+    /// True for kinds and codes. False for serial numbers, addresses and prose, even in few rows.
+    pub fn is_list(&self) -> bool {
+        let is_word = |text: &String| !text.contains(|c: char| c.is_numeric() || c == ' ');
+        let is_code = |text: &String| text.len() <= 3 || number(text).is_none();
+        let fits = match self.has_repeats() {
+            true => 2 * self.values.len() as u64 <= self.all.rows || self.texts().all(is_code),
+            false => self
+                .texts()
+                .all(|text| is_word(text) || text.len() == 1 && self.all.rows < 4),
+        };
+        fits && self.values.len() <= LIST_VALUES_MAX
+            && !self.has_dates()
+            && !self.texts().any(|text| text.contains('@'))
+    }
+
+    /// Whether the application seems to change the column when it books a payment.
+    pub fn follows_payment(&self) -> bool {
+        let is_only_paid =
+            |it: &Group| it.paid > 0 && it.paid == self.all.paid && 2 * it.open < self.all.open;
+        self.amounts.looks_paid()
+            || is_only_paid(&self.set)
+            || is_only_paid(&self.unset)
+            || self.is_list()
+                && self.all.paid > 2
+                && self
+                    .values
+                    .values()
+                    .any(|it| is_only_paid(it) && it.open == 0)
+    }
+}
+
+/// False for zero, for "no", and for the dates that applications write in place of NULL.
+pub fn is_set(text: &str) -> bool {
+    !["", "f", "false"].contains(&text.trim())
+        && number(text) != Some(0.0)
+        && day(text).is_none_or(|day| ("1970-01-02".."9999").contains(&&*day))
+}
+
+pub fn number(text: &str) -> Option<f64> {
+    text.trim().parse().ok().filter(|it: &f64| it.is_finite())
+}
+
+/// The day of an ISO 8601 time, or of unix seconds or milliseconds between 2001 and 2128.
+pub fn day(text: &str) -> Option<String> {
+    let seconds = match (text.parse::<i64>(), text.as_bytes()) {
+        (Ok(seconds @ 1_000_000_000..5_000_000_000), _) => seconds,
+        (Ok(ms @ 1_000_000_000_000..5_000_000_000_000), _) => ms / 1000,
+        (_, [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, rest @ ..])
+            if matches!(rest, [] | [b' ' | b'T', ..]) =>
+        {
+            return text.get(..10).map(str::to_owned);
+        }
+        _ => return None,
+    };
+    Some(
+        jiff::Timestamp::from_second(seconds)
+            .ok()?
+            .strftime("%F")
+            .to_string(),
+    )
+}

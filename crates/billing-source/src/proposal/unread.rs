@@ -1,0 +1,165 @@
+//! Finds for `source check` what a finished file does not read, by the rules of `source init`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use billing_sheets::Totals;
+
+use super::evidence::{Evidence, Reading};
+use super::fields::usual_columns;
+use super::profile::{Invoice, Standing, number};
+use super::question::sort;
+use super::survey::{ROWS_MAX, Survey};
+use super::{constraints::mentions, scale};
+use crate::config::Config;
+use crate::error::{Error, setup_error};
+use crate::row::RowState;
+use crate::schema::{Column, TableSchema};
+use crate::signs::Sign;
+use crate::source::Source;
+
+/// What may explain a difference between the due rows and the user's books.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Unread {
+    /// The rows that are due now or later.
+    pub open: Totals,
+    pub due_later: Totals,
+    /// Columns and tables that may change what is owed, with their sums. The weightiest is first.
+    pub candidates: Vec<String>,
+    /// What the search has left out.
+    pub notes: Vec<String>,
+}
+
+impl Unread {
+    /// `folder` is for a temporary file.
+    pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
+        let (unit, sql, lock) = match source.config() {
+            Config::Queries(it) => (it.amounts, it.owed.clone(), it.lock.as_deref()),
+            Config::Columns(it) => {
+                let names = it
+                    .read_columns()
+                    .chain(it.written_columns())
+                    .chain([&it.table]);
+                (it.amounts, Vec::from_iter(names.cloned()).join(", "), None)
+            }
+        };
+        let (mut unread, mut invoices) = (Unread::default(), BTreeMap::new());
+        let mut batches = source.owed_rows(folder).await?;
+        while let Some(rows) = batches.next().await? {
+            for row in rows {
+                let (Ok(debt), RowState::Open) = (&row.debt, row.state) else {
+                    continue;
+                };
+                unread.open.add(&row.id, debt.amount.get(), debt.currency);
+                if row.due_later {
+                    unread
+                        .due_later
+                        .add(&row.id, debt.amount.get(), debt.currency);
+                }
+                if invoices.len() == ROWS_MAX {
+                    continue;
+                }
+                let standing = if row.due_later {
+                    Standing::DueLater
+                } else {
+                    Standing::Due
+                };
+                let owed = number(&row.raw.amount).unwrap_or(0.0);
+                let currency = Some(scale(debt.currency, unit));
+                invoices.insert(
+                    row.id,
+                    Invoice {
+                        standing,
+                        owed,
+                        total: owed,
+                        currency,
+                    },
+                );
+            }
+        }
+        // The file itself works, so a time-out in this search must not fail the check.
+        if let Err(error) = unread.search(source, &sql, lock, invoices).await {
+            unread.notes.push(format!(
+                "warning: cannot tell what the file leaves unread: {error}"
+            ));
+        }
+        Ok(unread)
+    }
+
+    async fn search(
+        &mut self,
+        source: &Source,
+        sql: &str,
+        lock: Option<&str>,
+        invoices: BTreeMap<String, Invoice>,
+    ) -> Result<(), Error> {
+        let (database, origin) = (source.layout().database(), source.layout().origin());
+        let tables = TableSchema::list_by_values(database).await?;
+        // Behind a view, the text of `owed` does not show which columns it uses.
+        let found = tables
+            .iter()
+            .filter(|it| mentions(sql, &it.name))
+            .find_map(|table| {
+                let is_id = |id: &&Column| match &origin {
+                    Some(it) => {
+                        it.table == table.name
+                            && it.column == id.name
+                            && (it.schema.as_ref().zip(table.schema.as_ref()))
+                                .map_or(table.on_search_path, |(a, b)| a == b)
+                    }
+                    None => {
+                        id.is_binary()
+                            && lock.is_some_and(|it| {
+                                mentions(it, &table.name) && mentions(it, &id.name)
+                            })
+                    }
+                };
+                Some((table, table.columns.iter().find(is_id)?))
+            });
+        let (table, id) = found
+            .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
+        let survey = Survey::new(database, &tables, table).await?;
+        let is_read = |column: &Column| survey.reads_column(sql, &column.name);
+        let amounts = table
+            .columns
+            .iter()
+            .filter(|it| is_read(it) && survey.may_be_amount(table, it));
+        let first = amounts.min_by_key(|it| (it.is_integer(), sql.find(&it.name)));
+        let total = usual_columns(table, "amount").first().copied().or(first);
+        let references = survey.references(id).await?;
+        let reading = Reading {
+            id,
+            total,
+            invoices,
+            others: Standing::Paid,
+        };
+        let evidence = Evidence::read(&survey, &references, reading).await?;
+        let mut questions = evidence
+            .table_questions(
+                |it| !survey.reads_rows(sql, it.table, it.column),
+                |_| false,
+                false,
+            )
+            .await?;
+        let columns: Vec<_> = evidence
+            .columns
+            .iter()
+            .filter(|(it, profile)| !is_read(it) || profile.amounts.shows_overcharge())
+            .collect();
+        questions.extend(
+            columns
+                .iter()
+                .filter_map(|(it, profile)| evidence.column_question(it, profile, Sign::of(it))),
+        );
+        questions.extend(
+            evidence
+                .due_question(&columns)
+                .filter(|_| !source.has_due_dates()),
+        );
+        sort(&mut questions);
+        self.candidates = questions.into_iter().map(|it| it.finding).collect();
+        self.notes.extend(survey.skipped());
+        Ok(())
+    }
+}

@@ -1,0 +1,298 @@
+//! Decides from its values whether a column that the file does not read may change what is owed.
+
+use super::evidence::Evidence;
+use super::profile::{Amounts, CODE_MAX, Group, Profile, is_set};
+use super::question::{Question, Rank, guess, guess_column, option};
+use crate::schema::Column;
+use crate::signs::{Sign, folded, words};
+
+/// Values of a list that a question shows with their sums.
+const SHOWN_VALUES_MAX: usize = 6;
+
+impl Evidence<'_, '_> {
+    /// `None`: the data dismisses the column. It never dismisses one whose name is a `sign`.
+    pub fn column_question(
+        &self,
+        column: &Column,
+        profile: &Profile,
+        sign: Option<Sign>,
+    ) -> Option<Question> {
+        let is_amount = matches!(
+            sign,
+            Some(Sign::PaidAmount | Sign::OpenAmount | Sign::Credit)
+        ) || profile.amounts.equals_total.paid > 0 && column.is_text()
+            || self.survey.may_be_amount(self.survey.table, column)
+                && profile.has_numbers()
+                && !(profile.has_dates() || profile.is_flag())
+                && (profile.largest > CODE_MAX || !column.is_integer());
+        let by_amount = is_amount.then(|| self.amount_question(column, profile, sign));
+        let mut question = match by_amount.flatten() {
+            Some(question) => question,
+            // A number that no open row lacks is a tax or a subtotal, unless it is a code.
+            None if is_amount
+                && sign.is_none()
+                && !(column.is_integer() && profile.largest < 1000.0) =>
+            {
+                return None;
+            }
+            None => self.selection_question(column, profile, sign)?,
+        };
+        let name = &column.name;
+        question.finding = match sign {
+            Some(sign) => format!(
+                "{name:?} may be {}. It {}",
+                sign.meaning(),
+                question.finding
+            ),
+            None => format!("{name:?} {}", question.finding),
+        };
+        if sign.is_some() && question.rank != Rank::Idle {
+            question.rank = question.rank.min(Rank::Unusual);
+        }
+        Some(question)
+    }
+
+    fn amount_question(
+        &self,
+        column: &Column,
+        profile: &Profile,
+        sign: Option<Sign>,
+    ) -> Option<Question> {
+        let (name, amounts, paid) = (&column.name, &profile.amounts, self.paid_word);
+        let (deduct, ignore) = (option("deduct", name), option("ignore", name));
+        let unset = self.is_unset(column, profile);
+        let mut question = Question {
+            rank: Rank::Payments,
+            weight: amounts.nonzero.weight(),
+            finding: format!("has an amount in {}", amounts.nonzero),
+            advice: format!(
+                "Pass {deduct} to charge that much less, or {ignore} if the amount includes it"
+            ),
+            answer: guess("deduct", name),
+        };
+        if profile.looks_like_rate() && !column.is_integer() {
+            let condition = format!("{} = 1", self.survey.name(name));
+            question.finding = format!(
+                "seems to be an exchange rate, so the amount may be in the company's currency in {}",
+                amounts.not_one
+            );
+            question.advice = format!(
+                "Pass {} to leave them out, convert the amount in owed, or pass {ignore} if it is in the invoice's currency",
+                option("where", &condition)
+            );
+            question.answer = guess("where", &condition);
+        } else if amounts.looks_paid() {
+            question.finding += &self.equals_total(amounts);
+            if amounts.uncounted.open == 0 && amounts.nonzero.open > 0 {
+                question.advice = format!(
+                    "The amount seems to count it already. Pass {ignore} if it does, or else {deduct}"
+                );
+                question.answer = guess("ignore", name);
+            } else if amounts.is_surely_paid() && column.is_number() {
+                question.answer = deduct;
+            }
+        } else if amounts.looks_open() {
+            question.finding += &format!(
+                ", and in {} of {} {paid} rows",
+                amounts.nonzero.paid, amounts.all.paid
+            );
+            let open = option("columns", &format!("amount_open={name}"));
+            question.advice = format!(
+                "Pass {open} if it is what remains to be paid, {deduct} to charge that much less, or {ignore}"
+            );
+            question.answer = guess_column("amount_open", name);
+        } else if profile.set.open == 0 {
+            sign?;
+            question.rank = Rank::Idle;
+            question.answer = guess("where", &unset);
+        } else {
+            // Without a paid row, a number that is never zero may still be the rest or a deposit.
+            let is_unproven = amounts.all.paid == 0 && amounts.equals_total.open < amounts.all.open;
+            if profile.unset.rows == 0 && sign.is_none() && !is_unproven {
+                return None;
+            }
+            question.rank = Rank::Amount;
+            question.answer = guess("where", &unset);
+        }
+        Some(question)
+    }
+
+    pub fn equals_total(&self, amounts: &Amounts) -> String {
+        match (amounts.equals_total.paid, amounts.all.paid) {
+            (0, _) => String::new(),
+            (equal, all) => format!(
+                ", and equals the total in {equal} of {all} {} rows",
+                self.paid_word
+            ),
+        }
+    }
+
+    fn selection_question(
+        &self,
+        column: &Column,
+        profile: &Profile,
+        sign: Option<Sign>,
+    ) -> Option<Question> {
+        let Profile {
+            all,
+            set,
+            unset,
+            future,
+            ..
+        } = profile;
+        let is_key = self.survey.is_key(self.survey.table, column);
+        let is_mark = profile.is_flag() || profile.has_dates();
+        let is_list = !is_mark && (profile.is_list() || is_key && profile.has_repeats());
+        let mut values: Vec<_> = profile
+            .values
+            .iter()
+            .filter(|(_, it)| it.open > 0)
+            .collect();
+        values.sort_by_key(|(_, it)| std::cmp::Reverse((it.paid, it.open)));
+        let differs = values.first().map_or(0, |(_, it)| it.open) < all.open;
+        let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
+        let is_shown_by_value =
+            is_list || matches!(sign, Some(Sign::Tenant | Sign::Status | Sign::DocumentType));
+        // The rows in doubt, what sets them apart, and the condition that leaves them out.
+        let (doubted, finding, condition) = match &values[..] {
+            [(usual, first), rest @ ..] if is_shown_by_value => {
+                let others = rest.iter().map(|(_, it)| *it);
+                let doubted = others.max_by_key(|it| (it.is_rarely_paid(all), it.weight() as u64));
+                let condition = match usual {
+                    Some(value) => self.survey.is_one_of(column, std::slice::from_ref(value)),
+                    None => self.is_unset(column, profile),
+                };
+                (
+                    doubted.unwrap_or(first),
+                    format!("is {}", listed(&values)),
+                    condition,
+                )
+            }
+            _ if future.open > 0 && !is_split => (
+                future,
+                format!("is in the future in {future}"),
+                self.has_come(column, profile),
+            ),
+            _ if set.open >= unset.open && unset.is_rarely_paid(all) => {
+                let finding = format!("is set in {set}, and not in {unset}");
+                (
+                    unset,
+                    finding,
+                    format!("NOT ({})", self.is_unset(column, profile)),
+                )
+            }
+            _ => (
+                set,
+                format!("is set in {set}"),
+                self.is_unset(column, profile),
+            ),
+        };
+        let is_unusual = all.paid == 0 || doubted.is_rarely_paid(all) || profile.follows_payment();
+        let rank = if !(is_shown_by_value && differs || is_split || future.open > 0) {
+            sign.map(|_| Rank::Idle)?
+        } else {
+            match (!is_key && (is_mark || is_list), is_unusual) {
+                (true, true) => Rank::Unusual,
+                (true, false) | (false, true) => Rank::Differs,
+                (false, false) => Rank::Minor,
+            }
+        };
+        let (select, ignore) = (option("where", &condition), option("ignore", &column.name));
+        Some(Question {
+            rank,
+            weight: doubted.weight(),
+            finding,
+            advice: format!("Select the rows to charge, as with {select}, or pass {ignore}"),
+            answer: match (sign, rank) {
+                // Today this changes nothing, and later it keeps a second seller's rows out.
+                (Some(Sign::Tenant), Rank::Idle) if all.open > 0 && profile.values.len() == 1 => {
+                    select
+                }
+                (None, Rank::Minor) => guess("ignore", &column.name),
+                _ => guess("where", &condition),
+            },
+        })
+    }
+
+    /// For a file without a due date. `None`: no column in `unread` could give one.
+    pub fn due_question(&self, unread: &[&(&Column, Profile)]) -> Option<Question> {
+        let is_date = |(column, it): &&&(&Column, Profile)| {
+            let is_named = column.is_time() && folded(&column.name).contains("due");
+            is_named || it.has_dates() && (2 * it.set.open > it.all.open || it.future.open > 0)
+        };
+        let mut dates: Vec<_> = unread.iter().filter(is_date).collect();
+        dates.sort_by_key(|(_, it)| std::cmp::Reverse(it.future.open));
+        let days = unread.iter().filter(|(column, it)| {
+            column.is_integer()
+                && self.survey.may_be_amount(self.survey.table, column)
+                && (5.0..=366.0).contains(&it.largest)
+        });
+        let start = &dates.first()?.0.name;
+        let mut choices: Vec<_> = days.map(|(it, _)| format!("{start}+{}", it.name)).collect();
+        let future = &dates[0].1.future;
+        // A framework's time stamp gives a due date only together with a number of days.
+        let is_stamp = |name: &str| {
+            words(name)
+                .iter()
+                .any(|it| ["created", "inserted", "modified", "updated"].contains(&&**it))
+        };
+        let alone = dates
+            .iter()
+            .filter(|(column, it)| it.future.open > 0 || !is_stamp(&column.name));
+        let at = if future.open > 0 { 0 } else { choices.len() };
+        choices.splice(at..at, alone.map(|(it, _)| it.name.clone()));
+        let effect = match future.open {
+            0 => format!("the file charges {} at once", dates[0].1.all),
+            _ => format!("{start:?} is in the future in {future}"),
+        };
+        Some(Question {
+            rank: Rank::Gap,
+            weight: 0.0,
+            answer: guess_column("due", choices.first()?),
+            finding: format!("one of {choices:?} may be the due date: {effect}"),
+            advice: "Pass --columns due=DATE, due=DATE+DAYS with a column or a number of days, or due= to charge every open row at once".to_owned(),
+        })
+    }
+
+    /// SQL: the column has NULL, or one of its other spellings of "not set".
+    fn is_unset(&self, column: &Column, profile: &Profile) -> String {
+        let name = self.survey.name(&column.name);
+        let spellings = profile.texts().filter(|it| !is_set(it));
+        let spellings: Vec<_> = spellings.map(|it| self.survey.text_literal(it)).collect();
+        if column.is_boolean() && self.survey.has_booleans() {
+            format!("{name} IS NOT TRUE")
+        } else if (column.is_number() || column.is_boolean())
+            && profile.texts().all(|it| it.parse::<f64>().is_ok())
+        {
+            format!("coalesce({}, 0) = 0", self.survey.number(column))
+        } else if spellings.is_empty() {
+            format!("{name} IS NULL")
+        } else {
+            let text = self.survey.table.dialect.text(&name);
+            format!("{name} IS NULL OR {text} IN ({})", spellings.join(", "))
+        }
+    }
+
+    /// SQL: the time in the column is not in the future.
+    pub fn has_come(&self, column: &Column, profile: &Profile) -> String {
+        let (name, dialect) = (self.survey.name(&column.name), self.survey.table.dialect);
+        let time = match profile.largest {
+            1e12.. => dialect.time(&format!("{name} / 1000")),
+            1.0.. => dialect.time(&name),
+            _ => name.clone(),
+        };
+        format!("{name} IS NULL OR {time} <= current_timestamp")
+    }
+}
+
+fn listed(values: &[(&Option<String>, &Group)]) -> String {
+    let shown = values
+        .iter()
+        .take(SHOWN_VALUES_MAX)
+        .map(|(value, group)| match value {
+            Some(text) => format!("{text:?} in {group}"),
+            None => format!("NULL in {group}"),
+        });
+    let more = (values.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
+    Vec::from_iter(shown.chain(more)).join("; ")
+}

@@ -1,0 +1,259 @@
+//! Decides from its rows whether a table that refers to the invoices may change what is owed.
+
+use super::evidence::{Evidence, Referring};
+use super::profile::Profile;
+use super::question::{Question, Rank, guess, option};
+use super::references::{Reference, points_at};
+use super::survey::Values;
+use crate::error::Error;
+use crate::schema::Column;
+use crate::signs::{Sign, folded};
+
+/// Each costs one query. A note names the tables behind further references.
+const REFERENCES_MAX: usize = 100;
+
+impl<'a> Evidence<'_, 'a> {
+    /// `is_open`: the file's amount is what remains after payments.
+    pub async fn table_questions(
+        &self,
+        is_unread: impl Fn(&Reference<'a>) -> bool,
+        is_in_condition: impl Fn(&Reference<'a>) -> bool,
+        is_open: bool,
+    ) -> Result<Vec<Question>, Error> {
+        let has_amounts = |it: &Reference<'_>| {
+            let mut others = it
+                .table
+                .columns
+                .iter()
+                .filter(|own| own.name != it.column.name);
+            others.any(|own| self.survey.may_be_amount(it.table, own))
+        };
+        let mut unread = self
+            .references
+            .iter()
+            .filter(|it| is_unread(it) && (!it.is_weak || has_amounts(it)));
+        let mut questions = Vec::new();
+        for reference in unread.by_ref().take(REFERENCES_MAX) {
+            let rows = self.follow(*reference, "1 = 1").await?;
+            // Skipping a row with a pending payment does not deduct 150 that another has paid.
+            let is_uncounted = rows
+                .sums
+                .first()
+                .is_some_and(|(_, it)| it.uncounted.open > 0);
+            if let Some(mut question) = self.instalment_question(*reference, &rows) {
+                question.advice += &format!(
+                    ". If that date is no due date, pass {}",
+                    option("ignore", &reference.table.name)
+                );
+                questions.push(question);
+            } else if (is_uncounted || !is_in_condition(reference))
+                && !self.is_dismissed(*reference, &rows)
+            {
+                questions.push(self.table_question(*reference, &rows, is_open));
+            }
+        }
+        unread.for_each(|it| self.survey.note_skipped(it.table));
+        Ok(questions)
+    }
+
+    /// An invoice of 484 with two rows of 242, of which one is due in February, owes 242 today.
+    pub fn instalment_question(
+        &self,
+        reference: Reference<'a>,
+        rows: &Referring<'a>,
+    ) -> Option<Question> {
+        let (date, values) = rows.columns.iter().find(|(_, it)| it.future.open > 0)?;
+        let (_, sums) = rows.sums.iter().find(|(_, it)| it.equals_total.open > 0)?;
+        let (table, later) = (
+            &reference.table.name,
+            format!("NOT ({})", self.has_come(date, values)),
+        );
+        let none = self.has_none(reference, Some(&later));
+        Some(Question {
+            rank: Rank::Gap,
+            weight: 0.0,
+            finding: format!(
+                "{table:?} seems to hold instalments: its rows add up to the total of {}, and {:?} is in the future in {} of its rows",
+                sums.equals_total, date.name, values.future.open
+            ),
+            advice: format!(
+                "Start again with {} to charge each on its date, or pass {} to wait for the last one",
+                option("table", table),
+                option("where", &none)
+            ),
+            answer: guess("where", &none),
+        })
+    }
+
+    fn is_dismissed(&self, reference: Reference<'a>, rows: &Referring<'a>) -> bool {
+        let is_own = reference.table.name == self.survey.table.name;
+        let is_uniform = self.is_uniform(reference, rows);
+        let Some((_, sums)) = rows.sums.first() else {
+            return reference.is_weak || rows.with.open == 0 || is_uniform;
+        };
+        // The items of an invoice add up to its total, whether it is paid or not.
+        let are_items = rows.with.open > 0
+            && rows.with.rows > 2
+            && sums.equals_total.rows == sums.all.rows
+            && !names_payments(reference)
+            && is_uniform;
+        let mut tables = self.survey.tables.iter();
+        let is_other_key = tables.any(|it| points_at(&reference.column.name, &it.name));
+        let fits =
+            sums.nonzero.open > 0 && 2 * sums.misfits.rows < sums.nonzero.rows && !is_other_key;
+        let is_chance =
+            reference.is_weak && !fits && 4 * sums.equals_total.rows < rows.with.rows.max(1);
+        are_items || is_chance || is_own && rows.with.open == 0
+    }
+
+    /// Whether every invoice has rows, and those of open and paid invoices look alike. Two
+    /// instalments of 50 add up to 100 as items do, but one of them may be paid or due next month.
+    fn is_uniform(&self, reference: Reference<'a>, rows: &Referring<'a>) -> bool {
+        rows.without.rows == 0
+            && !self
+                .kinds(reference, rows)
+                .iter()
+                .any(|(_, it)| it.is_unusual())
+    }
+
+    fn table_question(
+        &self,
+        reference: Reference<'a>,
+        rows: &Referring<'a>,
+        is_open: bool,
+    ) -> Question {
+        let Reference { table, column, .. } = reference;
+        let (kinds, ignore) = (self.kinds(reference, rows), option("ignore", &table.name));
+        let none = self.has_none(
+            reference,
+            (rows.without.open == 0 && !kinds.is_empty()).then_some("..."),
+        );
+        let skip = option("where", &none);
+        let mut question = Question {
+            rank: if rows.with.paid == 0 || rows.without.rows == 0 {
+                Rank::Differs
+            } else {
+                Rank::Minor
+            },
+            weight: rows.with.weight(),
+            finding: format!(
+                "{:?} refers by {:?} to {}{}",
+                table.name,
+                column.name,
+                rows.with,
+                described(&kinds)
+            ),
+            advice: format!("Pass {skip} to leave them out, or {ignore}"),
+            answer: guess("where", &none),
+        };
+        let Some((amount, sums)) = rows.sums.first() else {
+            return question;
+        };
+        let is_payments = sums.looks_paid() || names_payments(reference);
+        question.rank = if is_payments {
+            Rank::Payments
+        } else if rows.with.open == 0 {
+            Rank::Idle
+        } else if self.is_uniform(reference, rows) {
+            Rank::Minor
+        } else if reference.is_weak || rows.without.rows == 0 {
+            Rank::Amount
+        } else {
+            Rank::Unusual
+        };
+        question.finding += &format!(
+            ". {:?} has a sum for {}{}",
+            amount.name,
+            sums.nonzero,
+            self.equals_total(sums)
+        );
+        let mut sum = format!("{}.{}", table.name, amount.name);
+        if self
+            .references
+            .iter()
+            .filter(|it| it.table.name == table.name)
+            .count()
+            > 1
+        {
+            sum += &format!(" BY {}", column.name);
+        }
+        if !kinds.is_empty() {
+            sum += " WHERE ...";
+        }
+        let counted = match is_open && is_payments {
+            true => format!(
+                "{} if the amount counts these payments already, ",
+                option("payments", &sum)
+            ),
+            false => String::new(),
+        };
+        let deduct = option("deduct", &sum);
+        question.advice = format!(
+            "Pass {counted}{deduct} to charge that much less, {skip} to leave those rows out, or {ignore}"
+        );
+        question.answer = match question.rank {
+            Rank::Payments if is_open => guess("payments", &sum),
+            _ if sums.is_surely_paid()
+                && kinds.is_empty()
+                && names_payments(reference)
+                && !reference.is_weak =>
+            {
+                deduct
+            }
+            Rank::Minor => guess("ignore", &table.name),
+            _ => guess("deduct", &sum),
+        };
+        question
+    }
+
+    /// The flags, dates and lists that may say which of the rows count, such as a payment's state.
+    pub fn kinds<'r>(
+        &self,
+        reference: Reference<'a>,
+        rows: &'r Referring<'a>,
+    ) -> Vec<&'r (&'a Column, Profile)> {
+        let is_kind = |(column, it): &&(&Column, Profile)| {
+            let is_mark = (it.is_flag() || it.has_dates()) && it.set.rows > 0 && it.unset.rows > 0;
+            let is_list =
+                it.is_list() && it.values.len() > 1 && !self.survey.is_key(reference.table, column);
+            let is_named = matches!(Sign::of(column), Some(Sign::Status | Sign::Removed));
+            let is_amount = rows
+                .sums
+                .first()
+                .is_some_and(|(own, _)| own.name == column.name);
+            (is_mark || is_list || is_named || it.future.rows > 0)
+                && !is_amount
+                && column.name != reference.column.name
+        };
+        rows.columns.iter().filter(is_kind).collect()
+    }
+
+    /// SQL: no row that satisfies `condition` refers to the invoice.
+    pub fn has_none(&self, reference: Reference<'a>, condition: Option<&str>) -> String {
+        let Reference {
+            table, column, key, ..
+        } = reference;
+        format!(
+            "NOT EXISTS {}",
+            self.survey.subquery("1", table, column, key, condition)
+        )
+    }
+}
+
+pub fn names_payments(reference: Reference<'_>) -> bool {
+    folded(&reference.table.name)
+        .trim_end_matches('s')
+        .ends_with("payment")
+}
+
+/// A further sentence for each column, with its values.
+pub fn described(kinds: &[&(&Column, Profile)]) -> String {
+    let kinds = kinds.iter().map(|(column, it)| {
+        format!(
+            ". {:?} has {}",
+            column.name,
+            Values(it.values.keys().cloned().collect())
+        )
+    });
+    kinds.collect()
+}
