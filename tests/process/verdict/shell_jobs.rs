@@ -8,11 +8,16 @@ use billing_testkit::harness::{Output, Process, Signal, TIMEOUT, run, wait_until
 use super::verdict;
 
 /// `pay N` charges an invoice, and marks it as paid with a file. `once N` adds a stable key.
+/// `intent N` charges as billingd needs it, with a stable `order` and a `run` that changes.
 const FUNCTIONS: &str = r#"
 post() { $WRAPPER curl -fs -o /dev/null -u "$STRIPE_API_KEY:" "$STRIPE_API_BASE/v1/charges" \
     -d amount=500 -d currency=eur -d customer=cus_mine "$@"; }
 pay() { n=$1; shift; [ -e $n ] || { post -d "${FIELD:-metadata[invoice]}=inv-$n" "$@" && touch $n; }; }
 once() { pay $1 -H "Idempotency-Key: $1"; }
+intent() { [ -e $1 ] || { curl -fs -o /dev/null -u "$STRIPE_API_KEY:" \
+    "$STRIPE_API_BASE/v1/payment_intents" -d amount=50$1 -d currency=eur -d customer=cus_mine \
+    -d payment_method=pm_card_visa -d confirm=true -d off_session=true \
+    -d "metadata[order]=$1" -d "metadata[run]=$1-$$" && touch $1; }; }
 all() { for i in 1 2 3 4; do $1 $i; done; }
 "#;
 
@@ -96,21 +101,37 @@ fn the_invoice_of_a_charge_is_never_guessed() -> Result<()> {
 }
 
 #[test]
+fn billingd_cures_a_job_with_a_metadata_key_of_its_own() -> Result<()> {
+    let flags = "--through-billingd --invoice-from metadata.order";
+    check(
+        flags,
+        "all intent",
+        0,
+        &["--invoice-metadata-key order", "4 invoices charged once"],
+    )
+}
+
+#[test]
+fn a_key_that_changes_with_each_run_does_not_pass_by_its_own_count() -> Result<()> {
+    let flags = "--through-billingd --invoice-metadata-key run --allow-unresolved --patience 0s";
+    check(
+        flags,
+        "all intent",
+        2,
+        &["took 501 minor units", "protects nothing"],
+    )
+}
+
+#[test]
 fn billingd_cannot_cure_a_job_whose_invoice_ids_change() -> Result<()> {
     if !billing_testkit::require_command("curl", &["--version"]) {
         return Ok(());
     }
-    let script = r#"
-intent() { [ -e $1 ] || { curl -fs -o /dev/null -u "$STRIPE_API_KEY:" \
-    "$STRIPE_API_BASE/v1/payment_intents" -d amount=500 -d currency=eur -d customer=cus_mine \
-    -d payment_method=pm_card_visa -d confirm=true -d off_session=true \
-    -d "metadata[order]=$1" -d "metadata[invoice_id]=$1-$$" && touch $1; }; }
-all intent"#;
-    let flags = "--through-billingd --invoice-from metadata.order";
+    let flags = "--through-billingd --invoice-metadata-key run --invoice-from metadata.order";
     let words = ["1 was charged", "CHARGED, worker killed before the reply"];
     let folder = tempfile::tempdir()?;
     let mut command = verdict(folder.path(), flags)?;
-    command.args(["sh", "-c", &format!("{FUNCTIONS}{script}")]);
+    command.args(["sh", "-c", &format!("{FUNCTIONS}all intent")]);
     let printed = run(&mut command)?.expect(1, &words)?;
     let lines = printed.lines().filter(|line| line.starts_with("  worker"));
     let lost = lines.filter(|line| line.contains("reply lost in an outage"));

@@ -23,7 +23,10 @@ pub struct Billingd {
 impl Billingd {
     /// Points the worker at the provider on this port of 127.0.0.1. The future returns the address
     /// of the worker's HTTP API, once it can charge.
-    pub fn start(port: u16) -> Result<(Billingd, impl Future<Output = Result<String>>)> {
+    pub fn start(
+        port: u16,
+        metadata_key: Option<&str>,
+    ) -> Result<(Billingd, impl Future<Output = Result<String>> + use<>)> {
         let [billingctl] = billing_env::find_programs(["billingctl"])
             .map_err(|missing| anyhow!("{}: {}", missing.what, missing.next))?;
         let folder = TempDir::with_prefix("billing-verdict-").context("no temporary folder")?;
@@ -31,6 +34,7 @@ impl Billingd {
         let supervisor = Command::new(billingctl)
             .args(["dev", "--free-ports", "--exit-with-parent", "-o", "jsonl"])
             .args(["--provider-url", &format!("http://127.0.0.1:{port}")])
+            .args(metadata_key.map(|key| format!("--invoice-metadata-key={key}")))
             .arg("--data")
             .arg(folder.path().join("data"))
             .env_clear()

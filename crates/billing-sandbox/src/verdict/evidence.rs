@@ -69,6 +69,13 @@ impl<'a> Payment<'a> {
         Some(values.collect::<Option<Vec<_>>>()?.join(" / "))
     }
 
+    /// Its customer and its sum, as words.
+    pub fn debt(&self) -> String {
+        let [customer, amount, currency] =
+            ["customer", "amount", "currency"].map(|name| text(&self.0[name]).unwrap_or_default());
+        format!("{amount} minor units of {currency} from {customer}")
+    }
+
     /// The fields that `--invoice-from` could name, with their values.
     pub fn fields(&self) -> String {
         let metadata = self.0["metadata"].as_object().into_iter().flatten();

@@ -38,6 +38,10 @@ pub struct Args {
     /// worker, kills the worker, and implies --expire-keys. Runs `billingctl dev`.
     #[arg(long)]
     through_billingd: bool,
+    /// The worker's setting of this name: the job's own metadata key for its invoices, such as
+    /// order_id [default: the key of --invoice-from metadata.KEY].
+    #[arg(long, value_name = "KEY", requires = "through_billingd")]
+    invoice_metadata_key: Option<String>,
     /// The fields of a payment that identify its invoice: metadata.KEY, description, customer,
     /// amount [default: metadata.invoice_id, or a similar key].
     #[arg(long, value_name = "FIELD,...", value_delimiter = ',')]
@@ -75,6 +79,14 @@ pub struct Args {
 }
 
 impl Args {
+    /// The key that the worker reads beside `invoice_id`.
+    fn worker_metadata_key(&self) -> Option<&str> {
+        match (&self.invoice_metadata_key, self.invoice_from.as_slice()) {
+            (Some(key), _) | (None, [Field::Metadata(key)]) if key != "invoice_id" => Some(key),
+            _ => None,
+        }
+    }
+
     fn expires_keys(&self) -> bool {
         self.expire_keys || self.through_billingd
     }

@@ -95,6 +95,8 @@ pub struct Trial<'a> {
     invoices: BTreeMap<String, History>,
     /// The invoices that were charged, while no reply has told the job so.
     unresolved: BTreeSet<String>,
+    /// By customer and sum: the invoices that the worker has charged.
+    same_debt: BTreeMap<String, BTreeSet<String>>,
     refusals: BTreeSet<String>,
 }
 
@@ -141,6 +143,7 @@ impl<'a> Trial<'a> {
             charges: HashSet::new(),
             invoices: BTreeMap::new(),
             unresolved: BTreeSet::new(),
+            same_debt: BTreeMap::new(),
             refusals: BTreeSet::new(),
         };
         let problem = tokio::select! {
@@ -189,7 +192,15 @@ impl<'a> Trial<'a> {
 
     async fn start_billingd(&mut self) -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (billingd, address) = Billingd::start(listener.local_addr()?.port())?;
+        let key = self.args.worker_metadata_key();
+        if let Some(key) = key {
+            progress(
+                Caller::Worker,
+                0,
+                &format!("runs with --invoice-metadata-key {key}"),
+            );
+        }
+        let (billingd, address) = Billingd::start(listener.local_addr()?.port(), key)?;
         self.billingd = Some(billingd);
         let proxy = proxy::accept(listener, None, self.request_sender.clone());
         self.worker_proxy.spawn(proxy);
@@ -225,6 +236,7 @@ impl<'a> Trial<'a> {
             self.planned,
             PLAN.len()
         );
+        self.check_stable_ids()?;
         // A lock on one invoice can hide the second charge until the lock expires.
         if let Some(invoice) = self.unresolved.first() {
             ensure!(
@@ -232,6 +244,24 @@ impl<'a> Trial<'a> {
                 "the job missed the reply for {invoice} and has not asked again: it waits for a \
                  lock (--patience), or leaves the invoice to an operator (--allow-unresolved)"
             );
+        }
+        Ok(())
+    }
+
+    /// The job has missed the reply for 49 from Ana under the id A, never asks for A again, and
+    /// charges her 49 under B. Counted by id, each invoice was charged once.
+    fn check_stable_ids(&self) -> Result<()> {
+        for (debt, ids) in &self.same_debt {
+            if let Some(missed) = ids.intersection(&self.unresolved).next()
+                && let Some(other) = ids.iter().find(|id| *id != missed)
+            {
+                bail!(
+                    "the job took {debt} as {missed}, missed the reply, and took the same as \
+                     {other}. An id that changes with each run protects nothing: \
+                     --invoice-from customer,amount counts the double charges. If these are two \
+                     debts, test with different amounts"
+                );
+            }
         }
         Ok(())
     }
@@ -433,6 +463,11 @@ impl<'a> Trial<'a> {
             fault = fault.or(self.record(&invoice, payment.charge(), record.clone()));
             if caller == Caller::Job {
                 reply.resolves.extend(payment.charge().map(|_| invoice));
+            } else if payment.charge().is_some() {
+                self.same_debt
+                    .entry(payment.debt())
+                    .or_default()
+                    .insert(invoice);
             }
         }
         match (fault, caller) {

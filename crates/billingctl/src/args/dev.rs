@@ -44,6 +44,10 @@ pub struct Dev {
     /// test key in BILLING_PROVIDER_KEY.
     #[arg(long, value_name = "URL")]
     pub provider_url: Option<String>,
+    /// Pass this setting to the worker: one more metadata key that names an invoice, such as
+    /// order_id.
+    #[arg(long, value_name = "KEY", conflicts_with = "nodes_only")]
+    pub invoice_metadata_key: Option<String>,
     /// Also end when the process that started billingctl ends.
     #[arg(long)]
     pub exit_with_parent: bool,

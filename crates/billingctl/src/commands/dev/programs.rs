@@ -20,6 +20,7 @@ pub struct Programs {
     worker: PathBuf,
     sandbox: PathBuf,
     key: String,
+    metadata_key: Option<String>,
 }
 
 impl Programs {
@@ -39,6 +40,7 @@ impl Programs {
             worker,
             sandbox,
             key,
+            metadata_key: args.invoice_metadata_key.clone(),
         })
     }
 
@@ -96,6 +98,9 @@ impl Programs {
             // The invoices of a killed worker wait until its session ends.
             .args(["--session-ttl", "3s", "--grace", "2s"])
             .env(KEY_VARIABLE, &self.key);
+        if let Some(key) = &self.metadata_key {
+            command.arg(format!("--invoice-metadata-key={key}"));
+        }
         command
     }
 }
