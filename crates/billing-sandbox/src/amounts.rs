@@ -75,13 +75,21 @@ impl Limits {
     pub fn check(self, amount: u64, currency: &str) -> Result<(), ApiError> {
         let found = LISTED.iter().find(|listed| listed.currency == currency);
         let (minimum, maximum) = match self {
-            Limits::AtLeast(minimum) => (minimum.max(1), AMOUNT_MAX),
+            Limits::AtLeast(minimum) => (minimum, AMOUNT_MAX),
             Limits::Stripe => (found.map_or(1, |listed| listed.minimum), STRIPE_MAX),
         };
         let written = |amount| match found {
             Some(listed) => format!("{} {currency}", listed.write(amount)),
             None => format!("{amount} in the smallest unit of {currency}"),
         };
+        if amount == 0 {
+            let code = "parameter_invalid_integer";
+            return Err(ApiError::invalid(
+                code,
+                "amount",
+                "The amount must not be 0.",
+            ));
+        }
         if amount < minimum {
             let message = format!("Amount must be at least {}", written(minimum));
             return Err(ApiError::amount_too_small(message));
@@ -143,7 +151,7 @@ mod tests {
         assert_eq!(refused(Limits::Stripe, 1, "isk"), None);
         assert_eq!(
             refused(Limits::Stripe, 0, "isk").as_deref(),
-            Some("amount_too_small: Amount must be at least 1 in the smallest unit of isk")
+            Some("parameter_invalid_integer: The amount must not be 0.")
         );
         assert_eq!(refused(Limits::Stripe, 999_999_999_999, "idr"), None);
         assert!(refused(Limits::Stripe, 1_000_000_000_000, "idr").is_some());

@@ -11,6 +11,8 @@ pub struct Decline {
     pub advice_code: Option<&'static str>,
     /// The issuer's or the bank's own code.
     pub network_decline_code: Option<&'static str>,
+    /// The card scheme's own advice.
+    pub network_advice_code: Option<&'static str>,
     pub param: Option<&'static str>,
     pub message: &'static str,
 }
@@ -20,6 +22,7 @@ impl Decline {
         ApiError::card(self.code, self.decline_code, self.message)
             .with("advice_code", self.advice_code)
             .with("network_decline_code", self.network_decline_code)
+            .with("network_advice_code", self.network_advice_code)
             .with("param", self.param)
     }
 }
@@ -37,6 +40,10 @@ pub enum Behaviour {
     /// A bank debit: it is `processing` first, and then succeeds, fails, or stays `processing`
     /// forever.
     Processes(Ending),
+    /// The customer gets instructions for a bank transfer, which never expire.
+    AwaitsTransfer,
+    /// The method was removed from its customer, and cannot be used again.
+    Detached,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,13 +69,13 @@ const TRY_AGAIN_LATER: Option<&str> = Some("try_again_later");
 const DO_NOT_TRY_AGAIN: Option<&str> = Some("do_not_try_again");
 const CONFIRM_CARD_DATA: Option<&str> = Some("confirm_card_data");
 
-// Stripe lists these network codes for Visa with the same meaning. No card here has a
-// `network_advice_code`.
+// Stripe lists these network codes for Visa with the same meaning.
 const GENERIC: Decline = Decline {
     code: "card_declined",
     decline_code: Some("generic_decline"),
     advice_code: TRY_AGAIN_LATER,
     network_decline_code: Some("01"),
+    network_advice_code: None,
     param: None,
     message: "Your card was declined.",
 };
@@ -101,6 +108,7 @@ const EXPIRED: Decline = Decline {
     decline_code: Some("expired_card"),
     advice_code: CONFIRM_CARD_DATA,
     network_decline_code: Some("54"),
+    network_advice_code: Some("03"),
     param: Some("exp_month"),
     message: "Your card has expired.",
 };
@@ -111,6 +119,19 @@ const CVC: Decline = Decline {
     network_decline_code: Some("N7"),
     param: Some("cvc"),
     message: "Your card's security code is incorrect.",
+    ..GENERIC
+};
+const ZIP: Decline = Decline {
+    code: "incorrect_zip",
+    param: Some("address_zip"),
+    message: "The postal code does not fit your card.",
+    ..AUTHENTICATION_FAILED
+};
+const FRAUDULENT: Decline = Decline {
+    decline_code: Some("fraudulent"),
+    advice_code: None,
+    network_decline_code: None,
+    ..GENERIC
 };
 const PROCESSING_ERROR: Decline = Decline {
     code: "processing_error",
@@ -127,6 +148,7 @@ pub const BANK_FUNDS: Decline = Decline {
     decline_code: Some("insufficient_funds"),
     advice_code: None,
     network_decline_code: Some("R01"),
+    network_advice_code: None,
     param: None,
     message: "The customer's account has insufficient funds to cover this payment.",
 };
@@ -158,6 +180,7 @@ pub const AUTHENTICATION_REQUIRED: Decline = Decline {
     decline_code: Some("authentication_required"),
     advice_code: None,
     network_decline_code: Some("1A"),
+    network_advice_code: None,
     param: None,
     message: "Your card was declined. This transaction requires authentication.",
 };
@@ -169,10 +192,17 @@ pub const AUTHENTICATION_FAILED: Decline = Decline {
     message: "The provided PaymentMethod has failed authentication.",
     ..AUTHENTICATION_REQUIRED
 };
+/// The decline of a payment with `mandate=mandate_canceled`.
+pub const MANDATE_CANCELED: Decline = Decline {
+    code: "india_recurring_payment_mandate_canceled",
+    message: "The cardholder has canceled this mandate.",
+    ..AUTHENTICATION_FAILED
+};
 /// The decline that `decline_share` causes.
 pub const INJECTED: Decline = GENERIC;
 
-static SUCCEEDS: Behaviour = Behaviour::Succeeds;
+const DEBITS: Behaviour = Behaviour::Processes(Ending::Succeeds);
+const SUCCEEDS: Behaviour = Behaviour::Succeeds;
 static NO_FUNDS: Behaviour = Behaviour::Declines(INSUFFICIENT);
 
 const fn card(brand: &'static str, last4: &'static str, behaviour: Behaviour) -> Traits {
@@ -193,9 +223,13 @@ const fn declining(last4: &'static str, decline: Decline) -> Traits {
 }
 
 const fn bank(ending: Ending) -> Traits {
+    other("us_bank_account", Behaviour::Processes(ending))
+}
+
+const fn other(kind: &'static str, behaviour: Behaviour) -> Traits {
     Traits {
-        kind: "us_bank_account",
-        ..card("STRIPE TEST BANK", "6789", Behaviour::Processes(ending))
+        kind,
+        ..card("STRIPE TEST BANK", "6789", behaviour)
     }
 }
 
@@ -261,6 +295,11 @@ const CARDS: &[(&str, &str, Traits)] = &[
         "pm_card_chargeDeclinedProcessingError",
         declining("0119", PROCESSING_ERROR),
     ),
+    (
+        "4100000000000019",
+        "pm_card_radarBlock",
+        declining("0019", FRAUDULENT),
+    ),
     // Can be attached, and is declined when charged.
     (
         "4000000000000341",
@@ -317,22 +356,21 @@ const CARDS: &[(&str, &str, Traits)] = &[
         bank(Ending::Fails(BANK_NOT_AUTHORIZED)),
     ),
     ("", "pm_usBankAccount_processing", bank(Ending::Never)),
-    // These two names are the sandbox's own.
+    // These names are the sandbox's own.
+    ("", "pm_sandbox_paypal", other("paypal", SUCCEEDS)),
+    ("", "pm_sandbox_acssDebit", other("acss_debit", DEBITS)),
+    ("", "pm_sandbox_sepaDebit", other("sepa_debit", DEBITS)),
+    ("", "pm_sandbox_indianCard", card("visa", "0123", DEBITS)),
+    ("", "pm_sandbox_incorrectZip", declining("0036", ZIP)),
     (
         "",
-        "pm_sandbox_paypal",
-        Traits {
-            kind: "paypal",
-            ..card("", "", Behaviour::Succeeds)
-        },
+        "pm_sandbox_detached",
+        card("visa", "4242", Behaviour::Detached),
     ),
     (
         "",
-        "pm_sandbox_acssDebit",
-        Traits {
-            kind: "acss_debit",
-            ..bank(Ending::Succeeds)
-        },
+        "pm_sandbox_bankTransfer",
+        other("customer_balance", Behaviour::AwaitsTransfer),
     ),
 ];
 

@@ -14,6 +14,8 @@ pub struct Details {
     pub statement_suffix: Option<String>,
     /// Empty: Stripe chooses the types.
     pub method_types: Vec<String>,
+    /// Limits the types that Stripe chooses. Empty: no limit.
+    allowed_types: Vec<String>,
     pub metadata: BTreeMap<String, String>,
 }
 
@@ -25,6 +27,7 @@ impl Details {
             description: params.take("description"),
             statement_suffix: params.take(suffix),
             metadata: params.take_map("metadata")?,
+            allowed_types: params.take_list("allowed_payment_method_types"),
             ..Details::default()
         };
         let too_long = |text: &str| text.chars().count() > SUFFIX_LENGTH_MAX;
@@ -55,6 +58,8 @@ impl Details {
     }
 
     pub fn allows(&self, method_type: &str) -> bool {
-        self.method_types.is_empty() || self.method_types.iter().any(|kind| kind == method_type)
+        let allows =
+            |types: &[String]| types.is_empty() || types.iter().any(|kind| kind == method_type);
+        allows(&self.method_types) && allows(&self.allowed_types)
     }
 }

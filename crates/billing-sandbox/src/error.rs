@@ -54,6 +54,39 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, "invalid_request_error", message)
     }
 
+    /// Stripe's refusal has neither a code nor a parameter. Only its message names the cause.
+    pub fn detached_method() -> Self {
+        let message = "The provided PaymentMethod was previously used with a PaymentIntent without Customer attachment, shared with a connected account without Customer attachment, or was detached from a Customer. It may not be used again.";
+        Self::malformed(message).after_execution()
+    }
+
+    /// The state of the object does not allow the request. The idempotency key stores this response.
+    pub fn not_allowed(code: &str, message: String) -> Self {
+        Self::malformed(message)
+            .after_execution()
+            .with("code", Some(code))
+    }
+
+    /// Another request is changing the object.
+    pub fn lock_timeout() -> Self {
+        let message = "Another request holds the lock on this object.";
+        Self::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "invalid_request_error",
+            message,
+        )
+        .with("code", Some("lock_timeout"))
+    }
+
+    /// Any `status` but 400 and 403 stands for an internal error.
+    pub fn search_refused(status: u64, masked_key: &str) -> Self {
+        match status {
+            400 => Self::malformed("This account cannot search."),
+            403 => Self::not_permitted(masked_key),
+            _ => Self::internal(),
+        }
+    }
+
     pub fn too_large() -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -158,12 +191,11 @@ impl ApiError {
         Self::new(status, "api_error", "An unknown error occurred.").after_execution()
     }
 
-    /// The PaymentIntent's status does not allow the request. The idempotency key stores this
-    /// response.
+    /// The PaymentIntent's status does not allow the request.
     pub fn unexpected_state(message: String, intent: Value) -> Self {
-        let mut error = Self::malformed(message).after_execution();
+        let mut error = Self::not_allowed("payment_intent_unexpected_state", message);
         error.set("payment_intent", intent);
-        error.with("code", Some("payment_intent_unexpected_state"))
+        error
     }
 
     /// The PaymentIntent excludes this type of payment method.
@@ -206,12 +238,14 @@ impl ApiError {
         self
     }
 
-    /// Adds the failed charge, its PaymentIntent and its payment method.
-    pub fn on_charge(self, charge: &str, intent: Value, method: Value) -> Self {
-        let mut error = self.of_charge(charge);
-        error.set("payment_intent", intent);
-        error.set("payment_method", method);
-        error
+    /// Adds the declined PaymentIntent, and the payment method of its last error.
+    pub fn of_intent(mut self, intent: Value) -> Self {
+        self.set(
+            "payment_method",
+            intent["last_payment_error"]["payment_method"].clone(),
+        );
+        self.set("payment_intent", intent);
+        self
     }
 
     /// Applies a change to every field, such as the PaymentIntent of a decline.

@@ -60,10 +60,13 @@ pub struct Faults {
     /// key, and 25 to each endpoint.
     #[arg(long, conflicts_with = "rate")]
     pub stripe_limits: bool,
-    /// Refuse all requests: 401 (expired key), 403 (missing permission) or 429 (rate limit); 0 for
-    /// none.
+    /// Refuse all requests: 401 (expired key), 403 (missing permission), 429 (rate limit) or lock
+    /// (429 for a locked object); 0 for none.
     #[arg(long, default_value = "0", value_name = "STATUS")]
     pub refuse_all: RefuseAll,
+    /// Refuse searches: 400 (the account has none), 403 (missing permission) or 500; 0 for none.
+    #[arg(long, default_value_t = 0, value_name = "STATUS")]
+    pub refuse_search: u64,
     /// The Retry-After header of a 429, in seconds; 0 for no header.
     #[arg(long, default_value_t = 1, value_name = "S")]
     pub retry_after_s: u64,
@@ -81,16 +84,19 @@ pub enum RefuseAll {
     NotPermitted,
     /// 429: too many requests.
     RateLimited,
+    /// 429: another request holds a lock.
+    Locked,
 }
 
 impl RefuseAll {
-    /// The HTTP status of the response, or `0` for none.
+    /// The value of `--refuse-all`.
     pub fn as_str(self) -> &'static str {
         match self {
             RefuseAll::No => "0",
             RefuseAll::KeyExpired => "401",
             RefuseAll::NotPermitted => "403",
             RefuseAll::RateLimited => "429",
+            RefuseAll::Locked => "lock",
         }
     }
 }
@@ -104,7 +110,8 @@ impl FromStr for RefuseAll {
             "401" => Ok(RefuseAll::KeyExpired),
             "403" => Ok(RefuseAll::NotPermitted),
             "429" => Ok(RefuseAll::RateLimited),
-            _ => Err(format!("`{text}` is none of 0, 401, 403 and 429")),
+            "lock" => Ok(RefuseAll::Locked),
+            _ => Err(format!("`{text}` is none of 0, 401, 403, 429 and lock")),
         }
     }
 }
@@ -128,6 +135,7 @@ impl Default for Faults {
             rate: 0,
             stripe_limits: false,
             refuse_all: RefuseAll::No,
+            refuse_search: 0,
             retry_after_s: 1,
         }
     }

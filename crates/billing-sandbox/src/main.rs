@@ -41,7 +41,8 @@ Examples:
 
 Declined cards: 4000000000000002 (always), ...9995 (insufficient funds), ...0341 (when charged, not when attached).
 4000002760003184 needs authentication. pm_usBankAccount succeeds after --processing-ms; pm_usBankAccount_insufficientFunds, \
-_accountClosed, _noAccount and _debitNotAuthorized fail after it. These are Stripe's test cards and accounts.";
+_accountClosed, _noAccount and _debitNotAuthorized fail after it. These are Stripe's test cards and accounts.
+The sandbox adds pm_sandbox_detached (a removed card), _bankTransfer, _sepaDebit, _acssDebit, _paypal, _indianCard and _incorrectZip.";
 
 #[derive(Parser)]
 #[command(

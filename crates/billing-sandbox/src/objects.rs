@@ -7,8 +7,25 @@ use serde_json::{Value, json};
 
 use crate::cards::{Decline, Traits};
 use crate::details::Details;
+use crate::error::ApiError;
+use crate::limits::METADATA_PAIRS_MAX;
 
 pub type Metadata = BTreeMap<String, String>;
+
+/// Returns the metadata after the changes. An empty value removes its key.
+pub fn changed_metadata(
+    old: &Metadata,
+    changes: Vec<(String, String)>,
+) -> Result<Metadata, ApiError> {
+    let mut metadata = old.clone();
+    metadata.extend(changes);
+    metadata.retain(|_, value| !value.is_empty());
+    if metadata.len() > METADATA_PAIRS_MAX {
+        let message = format!("metadata holds {METADATA_PAIRS_MAX} pairs at most.");
+        return Err(ApiError::invalid_value("metadata", message));
+    }
+    Ok(metadata)
+}
 
 pub struct Customer {
     pub id: String,
@@ -17,6 +34,8 @@ pub struct Customer {
     pub name: Option<String>,
     pub description: Option<String>,
     pub default_method: Option<String>,
+    /// A card that was saved through the older APIs.
+    pub default_source: Option<String>,
     /// The attached payment methods, the oldest first.
     pub methods: Vec<String>,
     pub metadata: Metadata,
@@ -31,6 +50,7 @@ impl Customer {
             name: None,
             description: None,
             default_method: None,
+            default_source: None,
             methods: Vec::new(),
             metadata: Metadata::new(),
         }
@@ -40,7 +60,7 @@ impl Customer {
         json!({
             "id": self.id, "object": "customer", "created": self.created, "livemode": false, "email": self.email,
             "name": self.name, "description": self.description, "metadata": self.metadata,
-            "invoice_settings": { "default_payment_method": self.default_method },
+            "invoice_settings": { "default_payment_method": self.default_method }, "default_source": self.default_source,
         })
     }
 }
@@ -60,7 +80,7 @@ impl Method {
         } = self.traits;
         let details = match kind {
             "card" => json!({ "brand": brand, "last4": last4, "exp_month": 12, "exp_year": 2040 }),
-            "paypal" => json!({}),
+            "paypal" | "customer_balance" => json!({}),
             _ => json!({ "bank_name": brand, "last4": last4 }),
         };
         json!({
@@ -75,6 +95,7 @@ pub enum IntentStatus {
     RequiresPaymentMethod,
     RequiresConfirmation,
     RequiresAction,
+    RequiresCapture,
     Processing,
     Succeeded,
     Canceled,
@@ -86,10 +107,36 @@ impl IntentStatus {
             IntentStatus::RequiresPaymentMethod => "requires_payment_method",
             IntentStatus::RequiresConfirmation => "requires_confirmation",
             IntentStatus::RequiresAction => "requires_action",
+            IntentStatus::RequiresCapture => "requires_capture",
             IntentStatus::Processing => "processing",
             IntentStatus::Succeeded => "succeeded",
             IntentStatus::Canceled => "canceled",
         }
+    }
+}
+
+/// The customer's next step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    Challenge,
+    Redirect,
+    Transfer { remaining: u64 },
+}
+
+impl Action {
+    fn to_json(self, currency: &str) -> Value {
+        let (kind, details) = match self {
+            Action::Challenge => (
+                "use_stripe_sdk",
+                json!({ "type": "three_d_secure_redirect" }),
+            ),
+            Action::Redirect => ("redirect_to_url", json!({ "url": "https://example.com/" })),
+            Action::Transfer { remaining } => (
+                "display_bank_transfer_instructions",
+                json!({ "amount_remaining": remaining, "currency": currency, "type": "us_bank_transfer" }),
+            ),
+        };
+        json!({ "type": kind, kind: details })
     }
 }
 
@@ -104,7 +151,10 @@ pub struct Intent {
     pub method: Option<String>,
     pub details: Details,
     pub allows_redirects: bool,
+    pub manual_capture: bool,
     pub status: IntentStatus,
+    /// Counts only in the status `requires_action`.
+    pub action: Action,
     pub latest_charge: Option<String>,
     pub last_error: Option<Value>,
     pub cancellation_reason: Option<String>,
@@ -119,13 +169,15 @@ impl Intent {
     }
 
     pub fn to_json(&self) -> Value {
-        let received = if self.status == IntentStatus::Succeeded {
-            self.amount
-        } else {
-            0
+        let amount_if = |status| {
+            if self.status == status {
+                self.amount
+            } else {
+                0
+            }
         };
         let action = (self.status == IntentStatus::RequiresAction)
-            .then(|| json!({ "type": "use_stripe_sdk", "use_stripe_sdk": { "type": "three_d_secure_redirect" } }));
+            .then(|| self.action.to_json(&self.currency));
         let redirects = if self.allows_redirects {
             "always"
         } else {
@@ -141,8 +193,9 @@ impl Intent {
         };
         json!({
             "id": self.id, "object": "payment_intent", "created": self.created, "livemode": false,
-            "amount": self.amount, "amount_received": received, "amount_capturable": 0, "currency": self.currency,
-            "capture_method": "automatic", "confirmation_method": "automatic",
+            "amount": self.amount, "currency": self.currency,
+            "amount_received": amount_if(IntentStatus::Succeeded), "amount_capturable": amount_if(IntentStatus::RequiresCapture),
+            "capture_method": if self.manual_capture { "manual" } else { "automatic" }, "confirmation_method": "automatic",
             "automatic_payment_methods": automatic, "payment_method_types": method_types,
             "client_secret": self.client_secret(),
             "customer": self.customer, "payment_method": self.method, "description": details.description,
@@ -159,6 +212,10 @@ pub enum ChargeStatus {
     Pending,
     Succeeded,
     Failed,
+    /// Not captured yet.
+    Authorized,
+    /// Cancelled before its capture.
+    Released,
 }
 
 impl ChargeStatus {
@@ -167,6 +224,16 @@ impl ChargeStatus {
             ChargeStatus::Pending => "pending",
             ChargeStatus::Succeeded => "succeeded",
             ChargeStatus::Failed => "failed",
+            ChargeStatus::Authorized => "authorized",
+            ChargeStatus::Released => "released",
+        }
+    }
+
+    /// The API shows an authorization as a success that is not captured.
+    pub fn in_api(self) -> ChargeStatus {
+        match self {
+            ChargeStatus::Authorized | ChargeStatus::Released => ChargeStatus::Succeeded,
+            other => other,
         }
     }
 }
@@ -207,13 +274,14 @@ impl Charge {
     }
 
     pub fn to_json(&self) -> Value {
-        let captured = self.status != ChargeStatus::Failed;
+        let captured = matches!(self.status, ChargeStatus::Pending | ChargeStatus::Succeeded);
+        let status = self.status.in_api();
         json!({
             "id": self.id, "object": "charge", "created": self.created, "livemode": false, "amount": self.amount,
             "amount_captured": if captured { self.amount } else { 0 }, "amount_refunded": self.refunded, "refunded": self.is_refunded(),
-            "captured": captured, "paid": self.status == ChargeStatus::Succeeded, "currency": self.currency,
+            "captured": captured, "paid": status == ChargeStatus::Succeeded, "currency": self.currency,
             "customer": self.customer, "payment_intent": self.intent, "payment_method": self.method,
-            "description": self.details.description, "metadata": self.details.metadata, "status": self.status.as_str(),
+            "description": self.details.description, "metadata": self.details.metadata, "status": status.as_str(),
             "receipt_email": self.details.receipt_email, "statement_descriptor_suffix": self.details.statement_suffix,
             "payment_method_details": { "type": self.method_kind },
             "failure_code": self.failure.map(|decline| decline.code),
@@ -233,7 +301,7 @@ impl Charge {
             "reason": decline.and_then(|decline| decline.decline_code),
             "advice_code": decline.and_then(|decline| decline.advice_code),
             "network_decline_code": decline.and_then(|decline| decline.network_decline_code),
-            "network_advice_code": null,
+            "network_advice_code": decline.and_then(|decline| decline.network_advice_code),
         })
     }
 }

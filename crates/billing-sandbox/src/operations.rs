@@ -23,8 +23,9 @@ use crate::provider::{
 use crate::query::Query;
 
 /// Parameters of charges and PaymentIntents that do not change what the customer pays.
-const IGNORED_PAYMENT_DETAILS: [&str; 6] = [
+const IGNORED_PAYMENT_DETAILS: [&str; 7] = [
     "application_fee_amount",
+    "level3",
     "on_behalf_of",
     "shipping",
     "statement_descriptor",
@@ -113,6 +114,11 @@ pub fn attach_method(context: &mut Context<'_>, id: &str, mut params: Params) ->
     context.provider.attach(id, &customer, fresh, context.now)
 }
 
+pub fn detach_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+    params.finish()?;
+    context.provider.detach(id)
+}
+
 pub fn list_intents(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
     let customer = params.take("customer");
     let page = page(&mut params)?;
@@ -151,6 +157,18 @@ fn check_client_secret(
         Some(secret) => context.provider.check_client_secret(id, &secret),
         None => Ok(()),
     }
+}
+
+pub fn update_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+    let description = params.take("description");
+    let metadata = params.take_map_changes("metadata")?;
+    params.finish()?;
+    context.provider.update_intent(id, description, metadata)
+}
+
+pub fn capture_intent(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+    params.finish()?;
+    context.provider.capture(id)
 }
 
 pub fn cancel_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
@@ -220,6 +238,15 @@ pub fn authenticate(context: &mut Context<'_>, id: &str, mut params: Params) -> 
         .authenticate(id, passes, charge, context.now)
 }
 
+pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+    let amount = params.take_integer("amount")?.unwrap_or(u64::MAX);
+    params.finish()?;
+    let charge = context.id("ch");
+    context
+        .provider
+        .receive_transfer(id, amount, charge, context.now)
+}
+
 pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let (status, amount) = (params.take("status"), params.take_integer("amount")?);
     params.finish()?;
@@ -274,13 +301,19 @@ pub fn books(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
 }
 
 fn new_customer(id: String, mut params: Params, context: &mut Context<'_>) -> Answer {
-    let method = params.take("payment_method");
+    let source = params.take("source");
+    let is_source = source.is_some();
+    let method = source.or_else(|| params.take("payment_method"));
     let change = customer_change(&mut params)?;
     params.finish()?;
     let method = method.map(|name| (name, context.id("pm")));
-    context
-        .provider
-        .create_customer(NewCustomer { id, method, change }, context.now)
+    let new = NewCustomer {
+        id,
+        method,
+        is_source,
+        change,
+    };
+    context.provider.create_customer(new, context.now)
 }
 
 /// Takes an id that can be part of a path, as all Stripe ids can.
@@ -300,6 +333,7 @@ fn customer_change(params: &mut Params) -> Result<CustomerChange, ApiError> {
         name: params.take_change("name"),
         description: params.take_change("description"),
         default_method: params.take_change("invoice_settings[default_payment_method]"),
+        default_source: None,
         metadata: params.take_map_changes("metadata")?,
     };
     params.ignore("invoice_settings");
@@ -413,16 +447,15 @@ pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -
 
 pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
-    if params
-        .take("capture_method")
-        .is_some_and(|method| !method.starts_with("automatic"))
-    {
-        let message = "The sandbox captures automatically.";
-        return Err(ApiError::invalid_value("capture_method", message));
-    }
+    let manual_capture = match params.take("capture_method").as_deref() {
+        None | Some("automatic" | "automatic_async") => false,
+        Some("manual") => true,
+        Some(_) => return Err(ApiError::invalid_value("capture_method", "Unknown method.")),
+    };
     let redirects = params.take("automatic_payment_methods[allow_redirects]");
     let new = NewIntent {
         allows_redirects: redirects.as_deref() != Some("never"),
+        manual_capture,
         amount,
         currency,
         customer: params.take("customer"),
@@ -438,7 +471,7 @@ pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> 
             message,
         ));
     }
-    for ignored in ["automatic_payment_methods", "allowed_payment_method_types"]
+    for ignored in ["automatic_payment_methods", "confirmation_method"]
         .into_iter()
         .chain(IGNORED_PAYMENT_DETAILS)
     {
@@ -460,7 +493,6 @@ pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> 
 
 fn confirm(params: &mut Params, context: &mut Context<'_>) -> Result<Confirm, ApiError> {
     for ignored in [
-        "return_url",
         "use_stripe_sdk",
         "mandate_data",
         "payment_method_options",
@@ -471,6 +503,7 @@ fn confirm(params: &mut Params, context: &mut Context<'_>) -> Result<Confirm, Ap
     Ok(Confirm {
         method: params.take("payment_method"),
         mandate: params.take("mandate"),
+        has_return_url: params.take("return_url").is_some(),
         off_session: params.take_bool("off_session")?,
         error_on_requires_action: params.take_bool("error_on_requires_action")?,
         injected_decline: context.generator.happens(context.decline_share),
@@ -554,6 +587,7 @@ pub fn change_faults(faults: &mut Faults, mut params: Params) -> Result<(), ApiE
     for (name, number) in [
         ("lose_reply_every", &mut changed.lose_reply_every),
         ("complete_late_ms", &mut changed.complete_late_ms),
+        ("refuse_search", &mut changed.refuse_search),
         ("rate", &mut changed.rate),
         ("retry_after_s", &mut changed.retry_after_s),
     ] {
@@ -604,5 +638,6 @@ pub fn faults_json(faults: &Faults) -> Value {
         "ignore_keys": faults.ignore_keys, "forget_declines": faults.forget_declines,
         "confirm_delay_ms": range(&faults.confirm_delay_ms), "stripe_limits": faults.stripe_limits,
         "rate": faults.rate, "refuse_all": faults.refuse_all.as_str(), "retry_after_s": faults.retry_after_s,
+        "refuse_search": faults.refuse_search,
     })
 }

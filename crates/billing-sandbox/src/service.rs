@@ -78,6 +78,8 @@ struct ResponseHeaders {
     request_id: String,
     key: Option<String>,
     replay_of: Option<String>,
+    /// The response is that of an executed POST, so its key would replay it.
+    is_final: bool,
 }
 
 impl Service {
@@ -274,13 +276,11 @@ impl Service {
                 }
             };
             let answer = answer_to(&result);
+            let executed = result.as_ref().err().is_none_or(|error| error.executed);
+            response_headers.is_final = executed && !faults_of_post.garble;
             if let Some(key) = &key {
-                let forget_declines = state.faults.forget_declines;
-                let remembered = result.err().is_none_or(|error| {
-                    let declined = error.status == StatusCode::PAYMENT_REQUIRED;
-                    error.executed && !(declined && forget_declines)
-                });
-                if remembered {
+                let declined = answer.0 == StatusCode::PAYMENT_REQUIRED;
+                if executed && !(declined && state.faults.forget_declines) {
                     let (status, body) = answer.clone();
                     let response = StoredResponse {
                         status,
@@ -427,6 +427,10 @@ impl Service {
             if retry_after_s > 0 {
                 headers.insert(RETRY_AFTER, HeaderValue::from(retry_after_s));
             }
+        } else if response.status() == StatusCode::TOO_MANY_REQUESTS {
+            response
+                .headers_mut()
+                .insert(SHOULD_RETRY, HeaderValue::from_static("true"));
         }
         response
     }
@@ -452,6 +456,13 @@ impl Service {
             RefuseAll::KeyExpired => return Err(ApiError::key_expired(&key.masked())),
             RefuseAll::NotPermitted => return Err(ApiError::not_permitted(&key.masked())),
             RefuseAll::RateLimited => return Err(ApiError::rate_exceeded()),
+            RefuseAll::Locked => return Err(ApiError::lock_timeout()),
+        }
+        if state.faults.refuse_search > 0 && request.path.ends_with("/search") {
+            return Err(ApiError::search_refused(
+                state.faults.refuse_search,
+                &key.masked(),
+            ));
         }
         let limits = match state.faults.stripe_limits {
             true => RateLimits::stripe(key.live),
@@ -556,7 +567,7 @@ fn reply(answer: &(StatusCode, Bytes), response_headers: &ResponseHeaders) -> Re
     *response.status_mut() = answer.0;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if answer.0 == StatusCode::INTERNAL_SERVER_ERROR {
+    if answer.0 == StatusCode::INTERNAL_SERVER_ERROR || response_headers.is_final {
         // A retry with the same key would only get the same response. The header does not say
         // whether the request was executed.
         headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));

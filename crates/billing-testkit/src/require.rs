@@ -13,16 +13,21 @@ use std::{env, fs::File, io::Write, process::Command};
 #[must_use]
 #[track_caller]
 pub fn require(tool: &str, present: bool) -> bool {
-    if present {
-        return true;
+    assert!(
+        present || env::var_os("CI").is_none_or(|value| value.is_empty()),
+        "this test needs {tool}. No test is skipped while the variable CI is set"
+    );
+    if !present {
+        report_skipped(tool);
     }
+    present
+}
+
+/// Lists the test as skipped, also in CI. Only for data that cannot be installed.
+pub fn report_skipped(needed: &str) {
     let thread = std::thread::current();
     let test = thread.name().unwrap_or("a test");
-    assert!(
-        env::var_os("CI").is_none_or(|value| value.is_empty()),
-        "{test} needs {tool}. No test is skipped while the variable CI is set"
-    );
-    let line = format!("skipped {test}: needs {tool}\n");
+    let line = format!("skipped {test}: needs {needed}\n");
     let written = match env::var_os("SKIPPED_TESTS") {
         Some(path) => File::options()
             .create(true)
@@ -33,7 +38,6 @@ pub fn require(tool: &str, present: bool) -> bool {
         None => std::io::stderr().write_all(line.as_bytes()),
     };
     written.expect("a skipped test can be reported");
-    false
 }
 
 /// [`require`] for a tool that is present if this command succeeds.

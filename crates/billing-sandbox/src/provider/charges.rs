@@ -53,6 +53,8 @@ impl Provider {
             Behaviour::Succeeds => (ChargeStatus::Succeeded, None),
             Behaviour::Processes(_) => (ChargeStatus::Pending, None),
             Behaviour::Declines(decline) => (ChargeStatus::Failed, Some(decline)),
+            Behaviour::Detached => return Err(ApiError::detached_method()),
+            Behaviour::AwaitsTransfer => return Err(ApiError::missing("source")),
             // Without a PaymentIntent, the customer cannot authenticate.
             Behaviour::RequiresAction { .. } => {
                 (ChargeStatus::Failed, Some(AUTHENTICATION_REQUIRED))

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use super::{Moment, Page, Provider, missing_customer, missing_method};
 use crate::cards::{Behaviour, Traits};
 use crate::error::ApiError;
-use crate::limits::METADATA_PAIRS_MAX;
-use crate::objects::{Customer, Metadata, Method};
+use crate::objects::{Customer, Metadata, Method, changed_metadata};
 
 /// The parameters of a new customer.
 pub struct NewCustomer {
@@ -16,6 +15,8 @@ pub struct NewCustomer {
     /// A payment method to attach: its id or the name of a test method, and the id of the method
     /// that a name creates.
     pub method: Option<(String, String)>,
+    /// The method becomes the `default_source`.
+    pub is_source: bool,
     pub change: CustomerChange,
 }
 
@@ -26,6 +27,7 @@ pub struct CustomerChange {
     pub name: Option<String>,
     pub description: Option<String>,
     pub default_method: Option<String>,
+    pub default_source: Option<String>,
     pub metadata: Vec<(String, String)>,
 }
 
@@ -35,6 +37,7 @@ impl Provider {
         let NewCustomer {
             id,
             method,
+            is_source,
             mut change,
         } = new;
         if self.customer(&id).is_ok() {
@@ -46,6 +49,9 @@ impl Provider {
         let created = match method {
             None => self.update_customer(&id, change),
             Some((name, fresh_id)) => self.attach(&name, &id, fresh_id, now).and_then(|method| {
+                if is_source {
+                    change.default_source = method["id"].as_str().map(str::to_owned);
+                }
                 // The same name as the default method means this new method.
                 if change.default_method.as_ref() == Some(&name) {
                     change.default_method = method["id"].as_str().map(str::to_owned);
@@ -80,23 +86,13 @@ impl Provider {
                 return Err(ApiError::invalid("resource_missing", param, message));
             }
         }
-        let mut metadata = customer.metadata.clone();
-        for (key, value) in change.metadata {
-            match value.is_empty() {
-                true => metadata.remove(&key),
-                false => metadata.insert(key, value),
-            };
-        }
-        if metadata.len() > METADATA_PAIRS_MAX {
-            let message = format!("metadata holds {METADATA_PAIRS_MAX} pairs at most.");
-            return Err(ApiError::invalid_value("metadata", message));
-        }
-        customer.metadata = metadata;
+        customer.metadata = changed_metadata(&customer.metadata, change.metadata)?;
         let fields = [
             (&mut customer.email, change.email),
             (&mut customer.name, change.name),
             (&mut customer.description, change.description),
             (&mut customer.default_method, change.default_method),
+            (&mut customer.default_source, change.default_source),
         ];
         for (field, change) in fields {
             if let Some(text) = change {
@@ -126,7 +122,11 @@ impl Provider {
     }
 
     pub fn default_method(&self, customer: &str) -> Option<String> {
-        self.customers.get(customer)?.default_method.clone()
+        let customer = self.customers.get(customer)?;
+        customer
+            .default_source
+            .clone()
+            .or(customer.default_method.clone())
     }
 
     /// Lists the payment methods of a customer, the newest first. Stripe's libraries request the
@@ -177,6 +177,22 @@ impl Provider {
             .get(id)
             .map(Method::to_json)
             .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))
+    }
+
+    /// Removes a payment method from its customer, also as the default one.
+    pub fn detach(&mut self, id: &str) -> Result<Value, ApiError> {
+        let method = self.methods.get_mut(id);
+        let method = method.ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
+        let Some(owner) = method.customer.take() else {
+            return Err(ApiError::malformed("The payment method has no customer."));
+        };
+        method.traits.behaviour = Behaviour::Detached;
+        if let Some(customer) = self.customers.get_mut(&owner) {
+            customer.methods.retain(|method| method != id);
+            customer.default_method.take_if(|method| method == id);
+            customer.default_source.take_if(|method| method == id);
+        }
+        Ok(method.to_json())
     }
 
     pub fn attach(

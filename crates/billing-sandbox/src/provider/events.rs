@@ -25,6 +25,7 @@ impl Provider {
             let kind = match intent.status {
                 IntentStatus::Succeeded => "payment_intent.succeeded",
                 IntentStatus::Canceled => "payment_intent.canceled",
+                IntentStatus::RequiresCapture => "payment_intent.amount_capturable_updated",
                 IntentStatus::Processing => "payment_intent.processing",
                 IntentStatus::RequiresAction => "payment_intent.requires_action",
                 IntentStatus::RequiresPaymentMethod if intent.last_error.is_some() => {
@@ -38,7 +39,7 @@ impl Provider {
             report(kind, cause, &|| intent.to_json());
         }
         for charge in &self.charges {
-            let kind = format!("charge.{}", charge.status.as_str());
+            let kind = format!("charge.{}", charge.status.in_api().as_str());
             report(&kind, &charge.id, &|| charge.to_json());
         }
         for (position, refund) in self.refunds.all.iter().enumerate() {
@@ -47,13 +48,13 @@ impl Provider {
             let charge = &self.charges[refund.charge];
             report("charge.refunded", &refund.id, &|| charge.to_json());
             if refund.status == "failed" {
-                report("charge.refund.updated", &refund.id, &object);
+                report("refund.updated", &refund.id, &object);
             }
         }
         for (position, dispute) in self.disputes.all.iter().enumerate() {
             let object = || json_of(ReturnKind::Dispute, position);
             let kind = match dispute.status {
-                "under_review" => "charge.dispute.created",
+                "needs_response" | "under_review" => "charge.dispute.created",
                 _ => "charge.dispute.closed",
             };
             report(kind, &format!("{} {}", dispute.id, dispute.status), &object);

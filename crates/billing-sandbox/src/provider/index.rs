@@ -27,6 +27,11 @@ impl Index {
             let positions = self.by_customer.entry(customer.clone()).or_default();
             positions.push(position);
         }
+        self.add_metadata(position, metadata);
+    }
+
+    /// The former pairs of the object stay in the index. A search checks each candidate.
+    pub fn add_metadata(&mut self, position: usize, metadata: &Metadata) {
         for (key, value) in metadata {
             let pair = (key.clone(), value.clone());
             self.by_metadata.entry(pair).or_default().push(position);

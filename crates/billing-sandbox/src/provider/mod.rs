@@ -18,11 +18,14 @@ use serde_json::{Value, json};
 
 use crate::cards::{
     self, AUTHENTICATION_FAILED, AUTHENTICATION_REQUIRED, BANK_FUNDS, Behaviour, Decline, Ending,
-    INJECTED, Traits,
+    INJECTED, MANDATE_CANCELED, Traits,
 };
 use crate::details::Details;
 use crate::error::ApiError;
-use crate::objects::{Charge, ChargeStatus, Customer, Intent, IntentStatus, Metadata, Method};
+use crate::objects::{
+    Action, Charge, ChargeStatus, Customer, Intent, IntentStatus, Metadata, Method,
+    changed_metadata,
+};
 
 pub use charges::DirectCharge;
 use charges::PendingDebit;
@@ -48,16 +51,19 @@ pub struct NewIntent {
     pub details: Details,
     /// False excludes wallets, even saved ones.
     pub allows_redirects: bool,
+    pub manual_capture: bool,
 }
 
 /// The parameters of a confirmation.
 #[derive(Clone, Debug, Default)]
 pub struct Confirm {
     pub method: Option<String>,
-    /// A Canadian bank debit needs one. Any id is accepted.
+    /// A Canadian bank debit needs one. Any id but `mandate_canceled` is accepted.
     pub mandate: Option<String>,
     /// The customer is absent, so a payment that needs authentication is declined.
     pub off_session: bool,
+    /// The customer authenticates on a page of the bank, and then returns to the shop.
+    pub has_return_url: bool,
     /// Declines such a payment, too, although the customer is present.
     pub error_on_requires_action: bool,
     /// Declines the payment with any card.
@@ -203,6 +209,8 @@ impl Provider {
             method,
             details: new.details,
             allows_redirects: new.allows_redirects,
+            manual_capture: new.manual_capture,
+            action: Action::Challenge,
             status,
             latest_charge: None,
             last_error: None,
@@ -269,7 +277,7 @@ impl Provider {
                     intent.to_json(),
                 ));
             }
-            IntentStatus::Processing | IntentStatus::Canceled => {
+            IntentStatus::RequiresCapture | IntentStatus::Processing | IntentStatus::Canceled => {
                 let message = format!(
                     "This PaymentIntent's status is {}: it could not be confirmed in this state.",
                     intent.status.as_str()
@@ -304,7 +312,15 @@ impl Provider {
         match intent.status {
             IntentStatus::RequiresPaymentMethod
             | IntentStatus::RequiresConfirmation
-            | IntentStatus::RequiresAction => {
+            | IntentStatus::RequiresAction
+            | IntentStatus::RequiresCapture => {
+                if let (IntentStatus::RequiresCapture, Some(&charge)) =
+                    (intent.status, intent.charges.last())
+                {
+                    self.charges[charge].status = ChargeStatus::Released;
+                    self.charges[charge].refunded = intent.amount;
+                    self.changed_charges.push(charge);
+                }
                 intent.status = IntentStatus::Canceled;
                 intent.canceled = Some(now.unix_s);
                 intent.cancellation_reason = reason;
@@ -320,6 +336,50 @@ impl Provider {
         }
     }
 
+    /// As at Stripe, any update clears `last_payment_error`. The charges keep their metadata.
+    pub fn update_intent(
+        &mut self,
+        id: &str,
+        description: Option<String>,
+        metadata: Vec<(String, String)>,
+    ) -> Result<Value, ApiError> {
+        let position = self.position(id)?;
+        let intent = &mut self.intents[position];
+        let details = &mut intent.details;
+        details.metadata = changed_metadata(&details.metadata, metadata)?;
+        details.description = description.or(details.description.take());
+        self.intent_index.add_metadata(position, &details.metadata);
+        intent.last_error = None;
+        Ok(intent.to_json())
+    }
+
+    pub fn capture(&mut self, id: &str) -> Result<Value, ApiError> {
+        let position = self.position_with(id, IntentStatus::RequiresCapture)?;
+        self.end_intent(position, Ending::Succeeds);
+        Ok(self.intents[position].to_json())
+    }
+
+    /// A bank transfer arrives. After 30 of 80, the PaymentIntent waits for the other 50.
+    pub fn receive_transfer(
+        &mut self,
+        id: &str,
+        amount: u64,
+        charge_id: String,
+        now: Moment,
+    ) -> Result<Value, ApiError> {
+        let position = self.position_with(id, IntentStatus::RequiresAction)?;
+        match &mut self.intents[position].action {
+            Action::Transfer { remaining } if amount < *remaining => *remaining -= amount,
+            Action::Transfer { .. } => self.succeed(position, charge_id, now),
+            Action::Challenge | Action::Redirect => {
+                return Err(ApiError::malformed(
+                    "This PaymentIntent awaits no transfer.",
+                ));
+            }
+        }
+        Ok(self.intents[position].to_json())
+    }
+
     /// The customer authenticates, or fails to. For a real customer, a browser does this.
     pub fn authenticate(
         &mut self,
@@ -328,26 +388,12 @@ impl Provider {
         charge_id: String,
         now: Moment,
     ) -> Result<Value, ApiError> {
-        let position = self.position(id)?;
-        if self.intents[position].status != IntentStatus::RequiresAction {
-            let message = "This PaymentIntent does not wait for its customer.".to_owned();
-            return Err(ApiError::unexpected_state(
-                message,
-                self.intents[position].to_json(),
-            ));
-        }
+        let position = self.position_with(id, IntentStatus::RequiresAction)?;
         let then = self.traits_of(position).map(|traits| traits.behaviour);
         match then {
             Some(Behaviour::RequiresAction { then }) if passes => match then {
                 Behaviour::Declines(decline) => {
-                    self.charge(
-                        position,
-                        ChargeStatus::Failed,
-                        Some(decline),
-                        charge_id,
-                        now,
-                    );
-                    self.decline_intent(position, decline);
+                    drop(self.refuse(position, decline, charge_id, now))
                 }
                 _ => self.succeed(position, charge_id, now),
             },
@@ -377,6 +423,17 @@ impl Provider {
         self.intent_index
             .position(id)
             .ok_or_else(|| ApiError::no_such("payment_intent", id, "intent", StatusCode::NOT_FOUND))
+    }
+
+    /// Fails unless the PaymentIntent has this status.
+    fn position_with(&self, id: &str, status: IntentStatus) -> Result<usize, ApiError> {
+        let position = self.position(id)?;
+        let intent = &self.intents[position];
+        if intent.status != status {
+            let message = format!("This PaymentIntent's status is not {}.", status.as_str());
+            return Err(ApiError::unexpected_state(message, intent.to_json()));
+        }
+        Ok(position)
     }
 
     fn traits_of(&self, position: usize) -> Option<Traits> {
@@ -410,11 +467,9 @@ impl Provider {
         let id = self
             .find_or_create_method(name, fresh_id, now)
             .ok_or_else(|| missing_method(name, StatusCode::BAD_REQUEST))?;
-        let owner = self
-            .methods
-            .get(&id)
-            .and_then(|method| method.customer.as_deref());
-        match owner {
+        let method = &self.methods[&id];
+        match method.customer.as_deref() {
+            _ if method.traits.behaviour == Behaviour::Detached => Err(ApiError::detached_method()),
             Some(owner) if Some(owner) != customer => Err(ApiError::malformed(
                 "The payment method belongs to another Customer: name that customer on the PaymentIntent.",
             )),
@@ -441,6 +496,12 @@ impl Provider {
         if traits.kind == "acss_debit" && confirm.mandate.is_none() {
             return Err(ApiError::missing("mandate"));
         }
+        if confirm.mandate.as_deref() == Some("mandate_canceled") {
+            self.decline_intent(position, &MANDATE_CANCELED);
+            return Err(MANDATE_CANCELED
+                .error()
+                .of_intent(self.intents[position].to_json()));
+        }
         let behaviour = if confirm.injected_decline {
             Behaviour::Declines(INJECTED)
         } else {
@@ -457,9 +518,18 @@ impl Provider {
             {
                 return Err(self.refuse(position, &AUTHENTICATION_REQUIRED, charge_id, now));
             }
-            Behaviour::RequiresAction { .. } => {
-                self.intents[position].status = IntentStatus::RequiresAction
+            Behaviour::RequiresAction { .. } | Behaviour::AwaitsTransfer => {
+                let intent = &mut self.intents[position];
+                intent.status = IntentStatus::RequiresAction;
+                intent.action = match behaviour {
+                    Behaviour::AwaitsTransfer => Action::Transfer {
+                        remaining: intent.amount,
+                    },
+                    _ if confirm.has_return_url => Action::Redirect,
+                    _ => Action::Challenge,
+                };
             }
+            Behaviour::Detached => return Err(ApiError::detached_method()),
             Behaviour::Processes(ending) => {
                 self.charge(position, ChargeStatus::Pending, None, charge_id, now);
                 self.intents[position].status = IntentStatus::Processing;
@@ -480,8 +550,12 @@ impl Provider {
             self.intents[position].status != IntentStatus::Succeeded,
             "a PaymentIntent succeeds at most once"
         );
-        self.charge(position, ChargeStatus::Succeeded, None, charge_id, now);
-        self.intents[position].status = IntentStatus::Succeeded;
+        let (of_charge, of_intent) = match self.intents[position].manual_capture {
+            true => (ChargeStatus::Authorized, IntentStatus::RequiresCapture),
+            false => (ChargeStatus::Succeeded, IntentStatus::Succeeded),
+        };
+        self.charge(position, of_charge, None, charge_id, now);
+        self.intents[position].status = of_intent;
     }
 
     fn refuse(
@@ -491,24 +565,16 @@ impl Provider {
         charge_id: String,
         now: Moment,
     ) -> ApiError {
-        let method = self.intents[position]
-            .method
-            .as_ref()
-            .and_then(|id| self.methods.get(id))
-            .map(Method::to_json);
+        let error = decline.error().of_charge(&charge_id);
         self.charge(
             position,
             ChargeStatus::Failed,
             Some(decline),
-            charge_id.clone(),
+            charge_id,
             now,
         );
         self.decline_intent(position, decline);
-        decline.error().on_charge(
-            &charge_id,
-            self.intents[position].to_json(),
-            method.unwrap_or(Value::Null),
-        )
+        error.of_intent(self.intents[position].to_json())
     }
 
     /// Lets another payment method be tried.
@@ -563,7 +629,9 @@ const INVOICE_KEY: &str = "invoice_id";
 const NO_INVOICE: &str = "?";
 
 fn missing_customer(id: &str, status: StatusCode) -> ApiError {
-    ApiError::no_such("customer", id, "customer", status)
+    let in_path = status == StatusCode::NOT_FOUND;
+    let param = if in_path { "id" } else { "customer" };
+    ApiError::no_such("customer", id, param, status)
 }
 
 fn missing_method(id: &str, status: StatusCode) -> ApiError {

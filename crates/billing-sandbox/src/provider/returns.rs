@@ -59,14 +59,14 @@ impl Provider {
         let kept = (charge.amount - charge.refunded).saturating_sub(charge.lost);
         if charge.refunded == charge.amount {
             let message = format!("Charge {} has already been refunded.", charge.id);
-            let code = "charge_already_refunded";
-            return Err(ApiError::invalid(code, "charge", message));
+            return Err(ApiError::not_allowed("charge_already_refunded", message));
         }
         let disputes = self.disputes.index.select(Some(&charge.id));
-        let is_open = |dispute: &usize| self.disputes.all[*dispute].status == "under_review";
+        let is_open =
+            |dispute: &usize| !matches!(self.disputes.all[*dispute].status, "lost" | "won");
         if kept == 0 || disputes.iter().any(is_open) {
             let message = format!("Charge {} has been charged back.", charge.id);
-            return Err(ApiError::invalid("charge_disputed", "charge", message));
+            return Err(ApiError::not_allowed("charge_disputed", message));
         }
         let amount = part_of(kept, new.amount)?;
         charge.refunded += amount;
@@ -105,10 +105,12 @@ impl Provider {
         amount: Option<u64>,
         now: Moment,
     ) -> Result<Value, ApiError> {
-        let status = ["lost", "under_review", "won"]
+        let status = ["lost", "needs_response", "under_review", "won"]
             .into_iter()
             .find(|known| *known == status)
-            .ok_or_else(|| ApiError::malformed("status must be lost, under_review or won."))?;
+            .ok_or_else(|| {
+                ApiError::malformed("status must be lost, needs_response, under_review or won.")
+            })?;
         let position = self.paid_charge(payment)?;
         let charge = &mut self.charges[position];
         let earlier = self.disputes.index.select(Some(&charge.id));
@@ -179,9 +181,10 @@ impl Provider {
             "payment_intent": charge.intent, "reason": returned.reason,
             "metadata": returned.metadata, "status": returned.status,
         });
-        // Stripe's refunds have no such field.
+        // Stripe's refunds have no such fields.
         if let ReturnKind::Dispute = kind {
             json["livemode"] = json!(false);
+            json["payment_method_details"] = json!({ "type": charge.method_kind });
         }
         json
     }

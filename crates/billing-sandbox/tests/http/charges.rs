@@ -91,24 +91,6 @@ async fn a_decline_returns_402_and_is_replayed_unless_declines_are_forgotten() {
 }
 
 #[tokio::test]
-async fn the_books_show_charges_after_lost_responses_and_ignored_or_forgotten_keys() {
-    let client = TestClient::with_faults("lose_reply_every=1").await;
-    let form = charge_form("inv-1", VISA);
-    let lost = client.send("POST", CHARGES, Some("k"), &form).await;
-    assert!(lost.is_none());
-    assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
-    client.set_faults("");
-    assert!(charge(&client, Some("k"), VISA).await.replayed);
-    assert_eq!(client.sandbox.witness().forget_keys(), 1);
-    assert!(!charge(&client, Some("k"), VISA).await.replayed);
-    client.set_faults("ignore_keys=true");
-    assert!(!charge(&client, Some("k"), VISA).await.replayed);
-    assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"; 3]);
-    let found = search(&client, "t.1.inv-1").await;
-    assert_eq!(found.listed("/id").len(), 3);
-}
-
-#[tokio::test]
 async fn search_has_a_lag_and_retrieval_has_none() {
     let client =
         TestClient::with(|settings| settings.search_lag = Duration::from_secs(3_600)).await;

@@ -190,10 +190,6 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
         let events = events.as_array().expect("a list").iter();
         events.filter(|event| event["type"] == kind).count()
     };
-    let kinds = [
-        "charge.refunded",
-        "charge.refund.updated",
-        "charge.dispute.closed",
-    ];
+    let kinds = ["charge.refunded", "refund.updated", "charge.dispute.closed"];
     assert_eq!(kinds.map(count), [3, 1, 2]);
 }

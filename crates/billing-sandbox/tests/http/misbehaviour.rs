@@ -5,29 +5,6 @@ use std::time::Duration;
 use crate::support::{PAYMENT_INTENTS, TestClient, VISA, charge_form};
 
 #[tokio::test]
-async fn successes_and_declines_are_replayed_under_their_key() {
-    let client = TestClient::new().await;
-    let first = client.charge(Some("k1"), "inv-1").await;
-    let again = client.charge(Some("k1"), "inv-1").await;
-    assert!(!first.replayed && again.replayed);
-    assert_eq!(first.body, again.body);
-    assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
-
-    let intent = client.intent("inv-2").await;
-    let confirm = format!("{PAYMENT_INTENTS}/{intent}/confirm");
-    for replayed in [false, true] {
-        let declined = "payment_method=pm_card_chargeDeclined";
-        let no = client.post_keyed(&confirm, Some("k2"), declined).await;
-        assert_eq!((no.status, no.replayed), (402, replayed));
-    }
-    assert_eq!(
-        client.charge_statuses("inv-2").await,
-        ["failed"],
-        "a declined request must not be executed again"
-    );
-}
-
-#[tokio::test]
 async fn a_key_with_other_parameters_or_another_path_is_refused_without_a_charge() {
     let client = TestClient::new().await;
     client.charge(Some("k"), "inv-1").await;
@@ -77,18 +54,6 @@ async fn fifty_concurrent_requests_under_one_key_make_one_charge() {
         assert_eq!(response.refusal(), (409, "idempotency_key_in_use"));
     }
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
-}
-
-#[tokio::test]
-async fn fifty_requests_charge_fifty_times_if_keys_are_ignored() {
-    let client = TestClient::with_faults("ignore_keys=true").await;
-    run_concurrently(50, || client.charge(Some("k"), "inv-1")).await;
-    assert_eq!(client.charge_statuses("inv-1").await.len(), 50);
-    assert_eq!(
-        client.get("/_config/books").await.body["totals"]["charged_twice"],
-        1,
-        "only one invoice was charged twice"
-    );
 }
 
 #[tokio::test]

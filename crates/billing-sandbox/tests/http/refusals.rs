@@ -19,7 +19,7 @@ async fn a_rate_limited_request_is_not_executed_and_its_key_can_be_used_again() 
     for invoice in ["inv-1", "inv-2"] {
         let paid = client.charge(Some(invoice), invoice).await;
         assert_eq!(paid.status, 200);
-        assert_eq!(limit_headers(&paid), [None; 3]);
+        assert_eq!(limit_headers(&paid), [None, Some("false"), None]);
     }
     let refused = client.charge(Some("inv-3"), "inv-3").await;
     assert_eq!(refused.refusal(), (429, "rate_limit"));
