@@ -106,7 +106,7 @@ async fn expect_failures(sandbox: &str, check: &str, names: &str) -> Result<()> 
 #[tokio::test]
 async fn every_assumption_holds_at_the_sandbox_and_nothing_is_left_behind() -> Result<()> {
     let sandbox = Sandbox::start("--amount-min stripe").await?;
-    let all_hold = ["17 ok, 0 fail, 0 unknown, 0 skipped"];
+    let all_hold = ["18 ok, 0 fail, 0 unknown, 0 skipped"];
     for flags in ["", "--currency ISK"] {
         let table = run(&mut sandbox.check(flags)?)?.expect(0, &all_hold)?;
         assert!(!table.contains("left behind"), "{table}");
@@ -133,6 +133,7 @@ async fn each_broken_promise_fails_its_row() -> Result<()> {
         ("--defect stale-reads", "look-up"),
         ("--defect stale-lists", "list"),
         ("--defect hide-refunds", "refund"),
+        ("--refuse-search 400", "search"),
         ("--forget-declines", "key-decline"),
         (
             "--ignore-keys",
@@ -151,7 +152,7 @@ async fn a_profile_without_objects_is_checked_for_what_it_assumes() -> Result<()
     let methods = format!("{acme} --good-method tok_visa --declined-method tok_chargeDeclined");
     let sandbox = Sandbox::start("").await?;
     for (flags, code, words) in [
-        ("--provider stripe-charges", 0, "7 ok, 0 fail, 0 unknown"),
+        ("--provider stripe-charges", 0, "8 ok, 0 fail, 0 unknown"),
         (&methods, 0, "7 ok, 0 fail, 0 unknown"),
         (acme, 2, "pass --good-method"),
         ("--good-method tok_visa", 2, "Stripe has its own test cards"),
@@ -191,6 +192,7 @@ async fn a_provider_that_does_not_answer_neither_passes_nor_fails() -> Result<()
     run(&mut check_at(&nobody, "")?)?.expect(2, &["no connection"])?;
     for (flags, words) in [
         ("--refuse-all 403", "required permissions"),
+        ("--refuse-search 403", "1 unknown"),
         ("--lose-reply-every 2", "0 fail"),
     ] {
         run(&mut Sandbox::start(flags).await?.check("")?)?.expect(2, &[words])?;

@@ -75,6 +75,29 @@ async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState
     }
 }
 
+/// Sends the gate's largest query. Expects no hit, because Stripe's search lags by up to an hour.
+pub async fn search(probe: &Probe) -> Tested {
+    needs(probe.is_stripe(), "the gate searches only at Stripe")?;
+    let attempt = probe.begin(Card::Good)?;
+    // The quote and the backslash must be escaped.
+    let ids = (0..10).map(|nth| format!("{}\"\\{nth}", attempt.bill.invoice).parse());
+    let invoices = ids.collect::<Result<Vec<_>, _>>()?;
+    let mut searches = vec![SafeCall::FindPayments(&invoices, 100)];
+    if probe.profile().single_use_object {
+        searches.push(SafeCall::FindDirectCharges(&invoices, 100));
+    }
+    for search in searches {
+        let reply = probe.ask(&attempt, search).await?;
+        if !matches!(reply.answer, ProviderAnswer::Payments(_)) {
+            let error = probe.failed(&reply.response);
+            return Err(Shortfall::Broken(format!(
+                "the worker would miss the payments of guests: {error}"
+            )));
+        }
+    }
+    Ok(())
+}
+
 pub async fn refund(probe: &Probe) -> Tested {
     needs(probe.is_stripe(), "the gate reads refunds only at Stripe")?;
     let (attempt, charged) = probe.paid().await?;

@@ -52,6 +52,8 @@ const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
         |probe| Box::pin(answers::look_up(probe))),
     ("list", "a customer's list shows a new payment at once, with its invoice",
         |probe| Box::pin(answers::list(probe))),
+    ("search", "the account can search for the payments of ten invoices at once",
+        |probe| Box::pin(answers::search(probe))),
     ("refund", "a payment shows its refund at once",
         |probe| Box::pin(answers::refund(probe))),
     ("decline", "a decline says why, and whether to try again",

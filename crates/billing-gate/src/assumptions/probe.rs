@@ -499,7 +499,7 @@ impl Probe {
         }
     }
 
-    fn failed(&self, response: &HttpResponse) -> Shortfall {
+    pub fn failed(&self, response: &HttpResponse) -> Shortfall {
         let error = self.provider.error_text(response);
         Shortfall::Unknown(error.replace(char::is_control, " "))
     }
