@@ -1,6 +1,6 @@
-//! Measures how long a caller of the worker's HTTP API waits for a charge, beside the same requests
-//! sent directly, and beside one request that creates and confirms. The worker has default settings
-//! and a live key, and the sandbox has Stripe's rate limits.
+//! Measures the worker's HTTP API: how long a caller waits for a charge, beside one request that
+//! creates and confirms, and how fast three workers answer a burst of calls. The workers have default
+//! settings and a live key, and the sandbox has Stripe's rate limits.
 
 use std::{
     process::Command,
@@ -22,7 +22,8 @@ use tokio::net::TcpStream;
 use crate::{
     cluster::BenchCluster,
     common::Common,
-    direct::{Connection, Search},
+    direct::Connection,
+    pace,
     provider::Shop,
     report::{Report, number},
     stats::{Latencies, Percentiles},
@@ -33,6 +34,9 @@ const SANDBOX_FLAGS: [&str; 3] = ["--live", "--stripe-limits", "--delay-ms=250"]
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Calls before each row that do not count. They open the worker's connections.
 const WARM_UP_CALLS: u32 = 2;
+const BURST_WORKERS: u8 = 3;
+/// One more failure of the same call ends the measurement.
+const REPEATS_MAX: u32 = 10;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -47,32 +51,37 @@ pub struct Args {
     queued: u32,
 }
 
+#[derive(Debug, clap::Args)]
+pub struct BurstArgs {
+    /// Calls that arrive at once, in equal parts at three workers
+    #[arg(long, default_value_t = 750, value_name = "N", value_parser = clap::value_parser!(u32).range(3..=768))]
+    calls: u32,
+}
+
 /// A way to charge one invoice.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     Api,
-    SameRequests,
     OneRequest,
 }
 
 #[derive(Debug, Serialize)]
 struct Figure {
     api: Percentiles,
-    same_requests: Percentiles,
     one_request: Percentiles,
 }
 
 /// The application, with the worker's API and the sandbox.
-struct Caller {
-    shop: Shop,
+struct Caller<'a> {
+    shop: &'a Shop,
     api: String,
     token: String,
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
-    let (caller, mut worker) = Caller::start(&cluster).await?;
-    caller.check_same_requests().await?;
+    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let (caller, mut worker) = Caller::start(&cluster, &shop, 0).await?;
     eprintln!("{} calls to the idle worker", args.idle_calls);
     let idle = caller.measure("idle", args.idle_calls).await?;
 
@@ -96,16 +105,47 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report(args, &idle, &busy, queue_per_second)
 }
 
+pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
+    let cluster = BenchCluster::start(common).await?;
+    let shop = Shop::with_flags(cluster.folder(), &pace::SANDBOX_FLAGS).await?;
+    let workers = (0..BURST_WORKERS).map(|nth| Caller::start(&cluster, &shop, nth));
+    let workers = try_join_all(workers).await?;
+    let began = Instant::now();
+    let first_failure = std::sync::Once::new();
+    let calls = (0..args.calls).zip(workers.iter().cycle());
+    let calls = calls.map(async |(call, (caller, _))| {
+        let mut repeats = 0;
+        while let Err(error) = caller.charge(Way::Api, "burst", call).await {
+            repeats += 1;
+            first_failure.call_once(|| eprintln!("after {:.1?}: {error:#}", began.elapsed()));
+            ensure!(repeats <= REPEATS_MAX, "call {call}: {error:#}");
+            tokio::time::sleep(INTERVAL).await;
+        }
+        anyhow::Ok((began.elapsed(), repeats))
+    });
+    let (ends, repeats): (Vec<_>, Vec<u32>) = try_join_all(calls).await?.into_iter().unzip();
+    let (took, repeats) = (began.elapsed(), repeats.iter().sum::<u32>());
+    let figure = pace::Figure::new(&shop, BURST_WORKERS, args.calls, &ends).await?;
+    drop(workers);
+    cluster.stop().await?;
+    let mut report = pace::report(args.calls, &[figure])?;
+    report.line(format!(
+        "all calls came at once, and were answered in {took:.1?}; {repeats} failed and were repeated"
+    ));
+    report.fact("seconds", took.as_secs_f64());
+    report.fact("calls_repeated", repeats);
+    Ok(report)
+}
+
 /// The sandbox creates customers whose ids have Stripe's form.
 fn customer(group: &str, number: u32) -> String {
     format!("cus_{group}{number:014}")
 }
 
-impl Caller {
+impl<'a> Caller<'a> {
     /// Returns the worker too, once it is ready.
-    async fn start(cluster: &BenchCluster) -> Result<(Caller, Process)> {
-        let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
-        let hashes = cluster.folder().join("tokens");
+    async fn start(cluster: &BenchCluster, shop: &'a Shop, nth: u8) -> Result<(Self, Process)> {
+        let hashes = cluster.folder().join(format!("tokens-{nth}"));
         let mut create = Command::new(binary("billingctl")?);
         create.args([
             "token",
@@ -124,7 +164,7 @@ impl Caller {
             .args(["--api-listen", &api, "--api-token-hashes"])
             .arg(&hashes)
             .env("BILLING_PROVIDER_KEY", "sk_live_bench");
-        let output = Output::File(cluster.folder().join("worker.log"));
+        let output = Output::File(cluster.folder().join(format!("worker-{nth}.log")));
         let mut worker = Process::start("worker", command, &output)?;
         let token = token.trim().to_owned();
         let caller = Caller { shop, api, token };
@@ -150,30 +190,7 @@ impl Caller {
         Connection::over(stream).await
     }
 
-    /// Fails when the gate has changed the number of its requests, and `direct.rs` has not.
-    async fn check_same_requests(&self) -> Result<()> {
-        let admitted = async || {
-            let requests = self.shop.direct.get("/_config/requests").await?;
-            requests["admitted"]
-                .as_u64()
-                .context("no count of requests")
-        };
-        let mut counts = Vec::new();
-        for way in [Way::Api, Way::SameRequests] {
-            let before = admitted().await?;
-            self.charge(way, "count", 0).await?;
-            counts.push(admitted().await? - before);
-        }
-        ensure!(
-            counts[0] == counts[1],
-            "a charge takes {} requests through the API, and {} directly",
-            counts[0],
-            counts[1]
-        );
-        Ok(())
-    }
-
-    /// Charges in all three ways at the same time, so that they meet the same load of the machine.
+    /// Charges in both ways at the same time, so that they meet the same load of the machine.
     async fn measure(&self, group: &str, calls: u32) -> Result<Figure> {
         let measure = async |way| {
             let timed = try_join_all((0..WARM_UP_CALLS + calls).map(|call| async move {
@@ -186,16 +203,8 @@ impl Caller {
             }
             anyhow::Ok(latencies.figures())
         };
-        let (api, same_requests, one_request) = tokio::try_join!(
-            measure(Way::Api),
-            measure(Way::SameRequests),
-            measure(Way::OneRequest)
-        )?;
-        Ok(Figure {
-            api,
-            same_requests,
-            one_request,
-        })
+        let (api, one_request) = tokio::try_join!(measure(Way::Api), measure(Way::OneRequest))?;
+        Ok(Figure { api, one_request })
     }
 
     /// Charges a new customer, and returns how long that took on an open connection.
@@ -203,12 +212,11 @@ impl Caller {
         let customer = customer(&format!("{group}{way:?}"), call);
         let mut connection = match way {
             Way::Api => self.connect().await?,
-            Way::SameRequests | Way::OneRequest => self.shop.direct.connect().await?,
+            Way::OneRequest => self.shop.direct.connect().await?,
         };
         let began = Instant::now();
         match way {
             Way::Api => self.call_api(&mut connection, &customer).await?,
-            Way::SameRequests => connection.charge(&customer, Search::Own).await?,
             Way::OneRequest => connection.charge_at_once(&customer).await?,
         }
         Ok(began.elapsed())
@@ -241,13 +249,11 @@ fn report(args: &Args, idle: &Figure, busy: &Figure, queue_per_second: f64) -> R
     let mut report = Report::default();
     report.line("one charge a second through the HTTP API, and directly; each request to the provider takes 250 ms");
     let row = |name: String, figure: &Figure, pick: fn(&Percentiles) -> f64| {
-        let [api, same, one] = [&figure.api, &figure.same_requests, &figure.one_request].map(pick);
+        let [api, one] = [&figure.api, &figure.one_request].map(pick);
         vec![
             name,
             figure.api.count.to_string(),
             number(api),
-            number(same),
-            format!("{:.3}", api / same),
             number(one),
             format!("{:.2}", api / one),
         ]
@@ -258,15 +264,7 @@ fn report(args: &Args, idle: &Figure, busy: &Figure, queue_per_second: f64) -> R
         row(format!("{queued} queued, median"), busy, |it| it.p50_ms),
         row(format!("{queued} queued, p99"), busy, |it| it.p99_ms),
     ];
-    let head = [
-        "worker",
-        "calls",
-        "API ms",
-        "same requests ms",
-        "ratio",
-        "one request ms",
-        "ratio",
-    ];
+    let head = ["worker", "calls", "API ms", "one request ms", "ratio"];
     report.table(&head, &rows);
     let per_second = number(queue_per_second);
     report.line(format!(

@@ -31,15 +31,6 @@ pub struct Direct {
     connector: TlsConnector,
 }
 
-/// Whether a charge searches the account for other payments of its invoice.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Search {
-    /// As for a call of the HTTP API, which also reads the customer first.
-    Own,
-    /// The lower bound for a charge run, in which up to ten charges share a search.
-    None,
-}
-
 /// A kept-alive connection with one request at a time.
 pub struct Connection(SendRequest<Full<Bytes>>);
 
@@ -73,18 +64,6 @@ impl Direct {
             .await?
             .send(Method::GET, path, "", None)
             .await
-    }
-
-    /// Charges each customer once, with `in_flight` charges at a time.
-    pub async fn charge_all(&self, customers: &[String], in_flight: usize) -> Result<()> {
-        let shares = (0..in_flight).map(|share| async move {
-            let mut connection = self.connect().await?;
-            for customer in customers.iter().skip(share).step_by(in_flight) {
-                connection.charge(customer, Search::None).await?;
-            }
-            anyhow::Ok(())
-        });
-        try_join_all(shares).await.map(drop)
     }
 
     /// Creates `count` customers, and returns their ids.
@@ -146,7 +125,7 @@ impl Caller for DirectCaller {
         let Some(customer) = customer else {
             return Ok(Operation::NothingLeft);
         };
-        self.connection.charge(&customer, Search::None).await?;
+        self.connection.charge(&customer).await?;
         Ok(Operation::Done(1))
     }
 }
@@ -174,12 +153,8 @@ impl Connection {
     }
 
     /// Sends the gate's requests in the gate's order: creates a PaymentIntent, lists the customer's
-    /// earlier ones, searches for those of the invoice, and confirms.
-    pub async fn charge(&mut self, customer: &str, search: Search) -> Result<()> {
-        if search == Search::Own {
-            let path = format!("/v1/customers/{customer}");
-            self.send(Method::GET, &path, "", None).await?;
-        }
+    /// earlier ones, and confirms. Leaves out the searches, which ten charges may share.
+    pub async fn charge(&mut self, customer: &str) -> Result<()> {
         let create = format!(
             "amount=1999&currency=eur&automatic_payment_methods%5Benabled%5D=true&automatic_payment_methods%5Ballow_redirects%5D=never&metadata%5Binvoice_id%5D={customer}&metadata%5Bcustomer_id%5D={customer}&customer={customer}&metadata%5Bidempotency_key%5D={customer}-1"
         );
@@ -196,12 +171,6 @@ impl Connection {
             "/v1/payment_intents?customer={customer}&created%5Bgte%5D=1700000000&limit=100"
         );
         self.send(Method::GET, &earlier, "", None).await?;
-        if search == Search::Own {
-            let path = format!(
-                "/v1/payment_intents/search?limit=100&query=metadata%5B%22invoice_id%22%5D%3A%22{customer}%22"
-            );
-            self.send(Method::GET, &path, "", None).await?;
-        }
         let confirm = format!("/v1/payment_intents/{intent}/confirm");
         let body = "payment_method=pm_card_visa&off_session=true";
         let confirmed = self

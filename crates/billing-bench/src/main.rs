@@ -65,11 +65,13 @@ enum Bench {
     Peers(pairs::ArgsWithPeers),
     /// Live workers with default settings at a sandbox with Stripe's rate limits; one round
     Pace(pace::Args),
-    /// A charge through the HTTP API, idle and beside a long queue, and the same requests sent directly
+    /// A charge through the HTTP API, idle and beside a long queue, and as one request sent directly
     Api(api::Args),
+    /// Many calls at once to the HTTP APIs of three workers, at a sandbox with Stripe's rate limits
+    Burst(api::BurstArgs),
     /// Charges over TLS through worker, gate and ledger, beside the same requests sent directly
     Provider(provider::Args),
-    /// Invoices from PostgreSQL through the sandbox and back, beside the same requests sent directly
+    /// A large table of PostgreSQL at Stripe's rate limits, beside invoices from a file
     Source(source::Args),
     /// A leader killed, stopped or cut off: how long no client can acquire, beside etcd
     Failover(failover::Args),
@@ -82,13 +84,14 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 7] = [
+const ALL: [&str; 8] = [
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
+    "burst --calls 750",
     "failover --kind kill,stop --runs 5",
     "peers --callers 1,16,256",
     "provider --in-flight 1,64",
-    "source --invoices 3000",
+    "source --invoices 20000,200000",
     "large --paid 500000 --open 100000",
 ];
 
@@ -166,6 +169,7 @@ async fn measure(common: &Common, bench: &Bench) -> Result<Report> {
         Bench::Peers(args) => pairs::run(common, &args.load, &args.peers).await,
         Bench::Pace(args) => pace::run(common, args).await,
         Bench::Api(args) => api::run(common, args).await,
+        Bench::Burst(args) => api::run_burst(common, args).await,
         Bench::Provider(args) => provider::run(common, args).await,
         Bench::Source(args) => source::run(common, args).await,
         Bench::Failover(args) => failover::run(common, args).await,

@@ -1,6 +1,7 @@
 //! Measures how much of Stripe's rate limit live workers use with default settings. The sandbox
-//! enforces the limits and answers slowly. Each charge takes four requests.
+//! enforces the limits and answers slowly.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -17,7 +18,7 @@ use crate::{
 /// Stripe allows this many confirmations a second.
 const CHARGES_PER_SECOND_MAX: f64 = 25.0;
 /// On average a confirmation takes 1.2 s, and any other request 0.25 s.
-const SANDBOX_FLAGS: [&str; 4] = [
+pub const SANDBOX_FLAGS: [&str; 4] = [
     "--live",
     "--stripe-limits",
     "--delay-ms=175..325",
@@ -32,10 +33,13 @@ pub struct Args {
     /// Invoices of each row
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     invoices: u32,
+    /// Name the payment methods in a payers file, which saves the request for each customer
+    #[arg(long)]
+    named_methods: bool,
 }
 
 #[derive(Debug, Serialize)]
-struct Figure {
+pub struct Figure {
     workers: u8,
     /// From the first charge to the last.
     per_second: f64,
@@ -47,12 +51,15 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut figures = Vec::new();
     for &workers in &args.workers {
         eprintln!("charging {} invoices; workers: {workers}", args.invoices);
-        figures.push(measure(common, workers, args.invoices).await?);
+        figures.push(measure(common, workers, args).await?);
     }
+    report(args.invoices, &figures)
+}
+
+pub fn report(invoices: u32, figures: &[Figure]) -> Result<Report> {
     let mut report = Report::default();
     report.line(format!(
-        "{} invoices at Stripe's live limits, each charged once; a confirmation takes 1.2 s, other requests 0.25 s",
-        args.invoices
+        "{invoices} invoices at Stripe's live limits, each charged once; a confirmation takes 1.2 s, other requests 0.25 s"
     ));
     let row = |figure: &Figure| {
         vec![
@@ -77,22 +84,31 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         "refused",
     ];
     report.table(&head, &figures.iter().map(row).collect::<Vec<_>>());
-    report.fact("figures", serde_json::to_value(&figures)?);
+    report.fact("figures", serde_json::to_value(figures)?);
     Ok(report)
 }
 
-async fn measure(common: &Common, workers: u8, invoices: u32) -> Result<Figure> {
+async fn measure(common: &Common, workers: u8, args: &Args) -> Result<Figure> {
+    let invoices = args.invoices;
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
     // The sandbox creates customers whose ids have Stripe's form.
     let due = (0..invoices)
         .map(|number| invoice(format!("inv-{number}"), &format!("cus_{number:014}"), 1_999));
     cluster.nodes.submit(due).await?;
+    let mut payers = PathBuf::from("stripe");
+    if args.named_methods {
+        let mut file = "customer_id,provider_customer,payment_method\n".to_owned();
+        file.extend((0..invoices).map(|n| format!("cus_{n:014},cus_{n:014},pm_card_visa\n")));
+        payers = cluster.folder().join("named.csv");
+        std::fs::write(&payers, file)?;
+    }
     let mut running = Vec::new();
     for number in 0..workers {
         let mut command = shop.default_worker(&cluster)?;
         command
-            .args(["--live", "--payers", "stripe", "--until-empty"])
+            .args(["--live", "--until-empty", "--payers"])
+            .arg(&payers)
             .args(["--log", "warn,billing_worker=debug"])
             .env("BILLING_PROVIDER_KEY", "sk_live_bench");
         let output = Output::File(cluster.folder().join(format!("worker-{number}.log")));
@@ -110,23 +126,30 @@ async fn measure(common: &Common, workers: u8, invoices: u32) -> Result<Figure> 
                 .map(|(end, _)| end),
         );
     }
-    let totals = &shop.direct.get("/_config/books").await?["totals"];
-    ensure!(
-        totals["succeeded"] == invoices && totals["charged_twice"] == 0,
-        "the sandbox has not charged each of {invoices} invoices once: {totals}"
-    );
-    let requests = shop.direct.get("/_config/requests").await?;
-    let count = |name: &str| requests[name].as_u64().context("no count of requests");
-    let (first, last) = ends
-        .iter()
-        .min()
-        .zip(ends.iter().max())
-        .context("no charge was logged")?;
     cluster.stop().await?;
-    Ok(Figure {
-        workers,
-        per_second: f64::from(invoices - 1) / (*last - *first).as_secs_f64(),
-        requests: count("admitted")? + count("rate_limited")?,
-        refused: count("rate_limited")?,
-    })
+    Figure::new(&shop, workers, invoices, &ends).await
+}
+
+impl Figure {
+    /// `ends`: when each charge ended. Fails unless the sandbox has charged each invoice once.
+    pub async fn new(shop: &Shop, workers: u8, invoices: u32, ends: &[Duration]) -> Result<Figure> {
+        let totals = &shop.direct.get("/_config/books").await?["totals"];
+        ensure!(
+            totals["succeeded"] == invoices && totals["charged_twice"] == 0,
+            "the sandbox has not charged each of {invoices} invoices once: {totals}"
+        );
+        let requests = shop.direct.get("/_config/requests").await?;
+        let count = |name: &str| requests[name].as_u64().context("no count of requests");
+        let (first, last) = ends
+            .iter()
+            .min()
+            .zip(ends.iter().max())
+            .context("no charge was logged")?;
+        Ok(Figure {
+            workers,
+            per_second: f64::from(invoices - 1) / (*last - *first).as_secs_f64(),
+            requests: count("admitted")? + count("rate_limited")?,
+            refused: count("rate_limited")?,
+        })
+    }
 }

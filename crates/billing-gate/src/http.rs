@@ -172,9 +172,16 @@ impl Connections {
         })
     }
 
-    /// Requests that are connecting or wait for their response.
+    /// Requests of the caller's urgency that are connecting or wait for their response.
     pub fn in_use(&self) -> usize {
-        CONNECTIONS_MAX - self.slots.available_permits()
+        CONNECTIONS_MAX - self.slots().available_permits()
+    }
+
+    fn slots(&self) -> &Arc<Semaphore> {
+        match is_urgent() {
+            true => &self.urgent_slots,
+            false => &self.slots,
+        }
     }
 
     /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
@@ -187,12 +194,8 @@ impl Connections {
     }
 
     async fn connect_unbounded(&self) -> Result<ReadyConnection<'_>, NotConnected> {
-        let slots = if is_urgent() {
-            &self.urgent_slots
-        } else {
-            &self.slots
-        };
-        let slot = slots
+        let slot = self
+            .slots()
             .clone()
             .acquire_owned()
             .await

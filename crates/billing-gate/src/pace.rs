@@ -1,18 +1,19 @@
 //! Delays requests to the provider, so that they stay below its rate limits and stop while it asks
 //! for a pause. All charges of one gate share the limits. A request waits; it is never refused.
 
+mod limit;
 mod share;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use billing_env::{Env, MonoTime, doubled};
-use futures::future::join_all;
 use parking_lot::Mutex;
 
 use crate::urgent::is_urgent;
+pub use limit::WINDOW;
+use limit::{Limit, earlier};
 use share::Share;
 
 /// The longest pause after a 429 without `Retry-After`. The pauses begin with `PAUSE_MIN` and
@@ -24,10 +25,10 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// A wait that is long enough to report in `slowed`. Concurrent requests always wait a little.
 const WAIT_NOTICED: Duration = Duration::from_millis(100);
-/// The period over which the provider counts requests.
-pub const WINDOW: Duration = Duration::from_secs(1);
-/// A request that leaves this late does not delay the next one. Timers always fire a little late.
-const LATENESS_MADE_UP: Duration = Duration::from_millis(5);
+/// An urgent request may take each turn this much earlier than the others, and so gets it.
+const HEAD_START: Duration = Duration::from_millis(2);
+/// How often `let_others_go` looks at the queues.
+const QUEUES_CHECKED_EVERY: Duration = Duration::from_millis(50);
 
 /// The provider's limits as requests per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,24 +54,29 @@ pub const OPERATIONS: usize = 8;
 pub const SEARCH: usize = 6;
 /// Stripe allows 20 searches a second, and 25 requests to each other operation.
 const SEARCH_SHARE: f64 = 0.8;
+const CHARGES_PER_SEARCH: f64 = 10.0;
 
 /// Decides when the next request may be sent.
 pub struct RequestPace {
     env: Env,
     /// `each_operation` is at most `all`.
     rates: Rates,
-    /// Tokio's mutex is fair, so requests leave each of these queues in the order of their arrival.
-    operation_queues: [tokio::sync::Mutex<()>; OPERATIONS],
-    common_queue: tokio::sync::Mutex<()>,
+    ordinary: Queues,
+    urgent: Queues,
     state: Mutex<State>,
+}
+
+/// Tokio's mutex is fair, so requests leave each queue in the order of their arrival.
+#[derive(Default)]
+struct Queues {
+    of_operation: [tokio::sync::Mutex<()>; OPERATIONS],
+    common: tokio::sync::Mutex<()>,
 }
 
 struct State {
     share: Share,
-    next: MonoTime,
-    next_of_operation: [MonoTime; OPERATIONS],
-    /// When the requests of the last `WINDOW` were sent, except those that the provider refused.
-    sent: [VecDeque<MonoTime>; OPERATIONS],
+    all: Limit,
+    of_operation: [Limit; OPERATIONS],
     paused_until: MonoTime,
     why: String,
     /// Consecutive pauses. An ordinary response resets the count.
@@ -85,14 +91,8 @@ pub struct PacedRequest {
     at: MonoTime,
     /// The share of the limits that the gate allowed itself.
     allowed: f64,
-    /// The share that it used in the last `WINDOW`, with this request.
-    used: f64,
-}
-
-/// When the next request is due, after one that was `due` has left `now`.
-fn next_turn(due: MonoTime, now: MonoTime, rate: f64) -> MonoTime {
-    let spacing = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::ZERO);
-    due + now.since(due).saturating_sub(LATENESS_MADE_UP) + spacing
+    /// The share of its busiest limit that it used in each of the last two `WINDOW`s.
+    used: [f64; 2],
 }
 
 impl RequestPace {
@@ -101,13 +101,15 @@ impl RequestPace {
         rates.each_operation = rates.each_operation.min(rates.all);
         RequestPace {
             rates,
-            operation_queues: Default::default(),
-            common_queue: Default::default(),
+            ordinary: Queues::default(),
+            urgent: Queues::default(),
             state: Mutex::new(State {
                 share: Share::whole(now, rates.each_operation),
-                next: now,
-                next_of_operation: [now; OPERATIONS],
-                sent: Default::default(),
+                all: Limit::new(rates.all),
+                of_operation: std::array::from_fn(|operation| match operation {
+                    SEARCH => Limit::new(rates.each_operation * SEARCH_SHARE),
+                    _ => Limit::new(rates.each_operation),
+                }),
                 paused_until: now,
                 why: String::new(),
                 pauses: 0,
@@ -120,98 +122,67 @@ impl RequestPace {
     /// Returns when a request to this operation may be sent. The request joins the common queue
     /// only when its operation allows it, so that it delays no other operation.
     pub async fn wait(&self, operation: usize) -> PacedRequest {
-        self.sleep_until(|state| state.paused_until).await;
-        if is_urgent() {
-            return self.wait_urgently(operation).await;
-        }
+        let (queues, head_start) = self.queues();
+        self.sleep_until(|state, _| state.paused_until).await;
         let queued_at = self.env.clock.monotonic();
-        let _first_of_operation = self.operation_queues[operation].lock().await;
-        self.sleep_until(|state| state.next_of_operation[operation])
-            .await;
-        let _first_of_all = self.common_queue.lock().await;
-        self.sleep_until(|state| state.next.max(state.paused_until))
-            .await;
-
-        let now = self.env.clock.monotonic();
-        let mut state = self.state.lock();
-        if now.since(queued_at) > WAIT_NOTICED {
-            state.waited = Some(now);
-        }
-        let allowed = state.share.at(now);
-        state.next = next_turn(state.next, now, self.rates.all * allowed);
-        let next = &mut state.next_of_operation[operation];
-        *next = next_turn(*next, now, self.rate_of(operation) * allowed);
-        self.count_request(&mut state, operation, now, allowed)
-    }
-
-    /// Books the next free turns without queueing. The requests in the queues then find a later time
-    /// when they wake up, so the limits still hold. It may leave up to one turn early, as soon as the last
-    /// `WINDOW` has fewer requests of its operation than evenly spaced ones would put there.
-    async fn wait_urgently(&self, operation: usize) -> PacedRequest {
-        let clock = &self.env.clock;
-        let (allowed, own_turn, common_turn) = {
-            let (mut state, now) = (self.state.lock(), clock.monotonic());
-            let allowed = state.share.at(now);
-            let book = |next: &mut MonoTime, rate: f64| {
-                let turn = now.max(*next);
-                *next = next_turn(turn, turn, rate * allowed);
-                turn
-            };
-            let own_turn = book(
-                &mut state.next_of_operation[operation],
-                self.rate_of(operation),
-            );
-            (allowed, own_turn, book(&mut state.next, self.rates.all))
+        let own_turn =
+            |state: &State, share| earlier(state.of_operation[operation].turn(share), head_start);
+        let common_turn = |state: &State, share| {
+            earlier(state.all.turn(share), head_start).max(state.paused_until)
         };
-        // Nothing waits between this look at the window and the entry in it.
-        self.sleep_until(|state| {
-            let early = state.early_turn(operation, own_turn, self.rate_of(operation) * allowed);
-            early.max(common_turn).max(state.paused_until)
-        })
-        .await;
-        self.count_request(
-            &mut self.state.lock(),
-            operation,
-            clock.monotonic(),
-            allowed,
-        )
-    }
-
-    fn rate_of(&self, operation: usize) -> f64 {
-        match operation {
-            SEARCH => self.rates.each_operation * SEARCH_SHARE,
-            _ => self.rates.each_operation,
-        }
-    }
-
-    fn count_request(
-        &self,
-        state: &mut State,
-        operation: usize,
-        now: MonoTime,
-        allowed: f64,
-    ) -> PacedRequest {
-        state.sent[operation].push_back(now);
-        let of_all = state.count_sent(now) as f64 / self.rates.all;
-        let of_operation = state.sent[operation].len() as f64 / self.rate_of(operation);
-        PacedRequest {
-            operation,
-            at: now,
-            allowed,
-            used: of_all.max(of_operation),
-        }
-    }
-
-    /// Returns when the requests that wait now have left their queues: at once if none waits.
-    pub async fn let_others_go(&self) {
-        let queues = self.operation_queues.iter();
-        join_all(queues.map(|queue| async move { drop(queue.lock().await) })).await;
-    }
-
-    /// Reads the time again after each sleep, because a 429 may have moved it.
-    async fn sleep_until(&self, time: impl Fn(&State) -> MonoTime) {
+        let _first_of_operation = queues.of_operation[operation].lock().await;
         loop {
-            let left = time(&self.state.lock()).since(self.env.clock.monotonic());
+            self.sleep_until(own_turn).await;
+            let _first_of_all = queues.common.lock().await;
+            self.sleep_until(common_turn).await;
+
+            let (mut state, now) = (self.state.lock(), self.env.clock.monotonic());
+            let allowed = state.share.at(now);
+            // A request of the other queues, or a 429, may have taken the turn meanwhile.
+            if own_turn(&state, allowed).max(common_turn(&state, allowed)) > now {
+                continue;
+            }
+            if now.since(queued_at) > WAIT_NOTICED {
+                state.waited = Some(now);
+            }
+            state.of_operation[operation].count(now, allowed);
+            state.all.count(now, allowed);
+            let used = [WINDOW, Duration::ZERO].map(|ago| {
+                let each = state.of_operation.iter().map(|limit| limit.used(ago, now));
+                each.fold(state.all.used(ago, now), f64::max)
+            });
+            return PacedRequest {
+                operation,
+                at: now,
+                allowed,
+                used,
+            };
+        }
+    }
+
+    /// The queues of the current task, and their head start.
+    fn queues(&self) -> (&Queues, Duration) {
+        match is_urgent() {
+            true => (&self.urgent, HEAD_START),
+            false => (&self.ordinary, Duration::ZERO),
+        }
+    }
+
+    /// Returns when no request of the same urgency waits. The caller must limit the time.
+    pub async fn let_others_go(&self) {
+        let queues = &self.queues().0.of_operation;
+        while queues.iter().any(|queue| queue.try_lock().is_err()) {
+            self.env.clock.sleep(QUEUES_CHECKED_EVERY).await;
+        }
+    }
+
+    /// `time` gets the gate's share. Asks it again after each sleep, because a 429 may have moved it.
+    async fn sleep_until(&self, time: impl Fn(&State, f64) -> MonoTime) {
+        loop {
+            let left = {
+                let (state, now) = (self.state.lock(), self.env.clock.monotonic());
+                time(&state, state.share.at(now)).since(now)
+            };
             if left.is_zero() {
                 return;
             }
@@ -228,23 +199,19 @@ impl RequestPace {
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
         state.share.lower(now, refused.allowed, refused.used);
-        let sent = &mut state.sent[refused.operation];
-        if let Ok(position) = sent.binary_search(&refused.at) {
-            sent.remove(position);
-        }
-        // There is room again when the oldest of our requests leaves the provider's window.
-        if let Some(&oldest) = sent.front() {
-            let next = &mut state.next_of_operation[refused.operation];
-            *next = (oldest + WINDOW).max(*next);
-        }
-        state.count_sent(now) > 0
+        let of_operation = &mut state.of_operation[refused.operation];
+        of_operation.forget(refused.at);
+        of_operation.wait_for_room(now);
+        state.all.forget(refused.at);
+        state.all.used(Duration::ZERO, now) > 0.0
     }
 
-    /// How many waiting requests keep the provider busy: those that one operation may send in a
-    /// second. `usize::MAX` without a limit.
+    /// How many waiting charges keep the provider busy: those that one operation may send in a
+    /// second, and those that wait for a shared search. `usize::MAX` without a limit.
     pub fn backlog_wanted(&self) -> usize {
         let share = self.state.lock().share.at(self.env.clock.monotonic());
-        ((self.rates.each_operation * share).ceil() as usize).max(1)
+        let per_second = self.rates.each_operation * share;
+        ((per_second + per_second.min(CHARGES_PER_SEARCH)).ceil() as usize).max(1)
     }
 
     /// Holds back all requests and returns for how long: for `retry_after` if the provider named a
@@ -281,24 +248,5 @@ impl RequestPace {
         }
         let waited = state.waited?;
         (now.since(waited) < Duration::from_secs(1)).then_some(Slowed::ByRate)
-    }
-}
-
-impl State {
-    /// The earliest time for a request that has booked `turn`.
-    fn early_turn(&self, operation: usize, turn: MonoTime, rate: f64) -> MonoTime {
-        let spacing = next_turn(turn, turn, rate).since(turn);
-        let earliest = MonoTime(turn.0.saturating_sub(spacing.as_nanos() as u64));
-        let mut newest_first = self.sent[operation].iter().rev();
-        let crowding = newest_first.nth((rate.ceil() as usize).saturating_sub(1));
-        crowding.map_or(earliest, |at| (*at + WINDOW).max(earliest).min(turn))
-    }
-
-    /// Forgets the requests before the last `WINDOW`, and counts the others.
-    fn count_sent(&mut self, now: MonoTime) -> usize {
-        for sent in &mut self.sent {
-            sent.drain(..sent.partition_point(|at| now.since(*at) >= WINDOW));
-        }
-        self.sent.iter().map(VecDeque::len).sum()
     }
 }

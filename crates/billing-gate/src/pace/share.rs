@@ -4,10 +4,10 @@
 
 use billing_env::MonoTime;
 
-/// Leaves 20 ms of each second for requests that the network delays unevenly.
-const SHARE_MAX: f64 = 0.98;
 /// One refusal leaves at least this part of the share, before `STEP_DOWN`.
-const KEPT_MIN: f64 = 0.3;
+const KEPT_MIN: f64 = 1.0 / 3.0;
+/// A gate that was almost idle a second ago, and uses less than this, is still speeding up.
+const FULL_SPEED_MIN: f64 = 0.8;
 const STEP_DOWN: f64 = 0.025;
 /// The slow growth soon after a refusal, while the account is probably still near its limit.
 const GROWTH_PER_S: f64 = 0.001;
@@ -26,7 +26,7 @@ impl Share {
     /// The share never falls below one request a second of `rate`.
     pub fn whole(now: MonoTime, rate: f64) -> Share {
         Share {
-            lowered_to: SHARE_MAX,
+            lowered_to: 1.0,
             lowered_at: now,
             min: rate.recip(),
         }
@@ -35,13 +35,20 @@ impl Share {
     pub fn at(&self, now: MonoTime) -> f64 {
         let seconds = now.since(self.lowered_at).as_secs_f64();
         let growth = GROWTH_PER_S * seconds + (seconds / RECOVERY_S).powi(4);
-        (self.lowered_to + self.lowered_to.sqrt() * growth).min(SHARE_MAX)
+        (self.lowered_to + self.lowered_to.sqrt() * growth).min(1.0)
     }
 
-    /// The account was at its limit when the gate had `used` this much of its `allowed` share, so
-    /// that is what the others leave. Requests that are refused together lower the share once.
-    pub fn lower(&mut self, now: MonoTime, allowed: f64, used: f64) {
-        let left = used.max(allowed * KEPT_MIN).min(allowed);
+    /// The account was at its limit when the gate used this much in the last two seconds, so that
+    /// is what the others leave. Requests that are refused together lower the share once.
+    pub fn lower(&mut self, now: MonoTime, allowed: f64, [before, last]: [f64; 2]) {
+        // A stall lowers the count of one second, and also makes requests arrive together.
+        let used = before.max(last);
+        let left = match allowed >= 1.0 && before < KEPT_MIN && last < FULL_SPEED_MIN {
+            // In a burst, `used` shows only which gate began first. Unequal shares would last, and
+            // the callers of the slowest gate would wait long after the others.
+            true => KEPT_MIN,
+            false => used.max(allowed * KEPT_MIN).min(allowed),
+        };
         let lowered = left - STEP_DOWN * left.sqrt();
         self.lowered_to = lowered.min(self.at(now)).max(self.min);
         self.lowered_at = now;
