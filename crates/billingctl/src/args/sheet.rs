@@ -51,6 +51,9 @@ pub struct InvoiceSheet {
     /// The currency (ISO 4217) of rows that have none.
     #[arg(long, value_name = "CODE", value_parser = Currency::new, help_heading = HEADING)]
     pub currency: Option<Currency>,
+    /// The currency of your own books. Needed for amounts in it, such as Odoo's Amount Due Signed.
+    #[arg(long, value_name = "CODE", value_parser = Currency::new, help_heading = HEADING)]
+    pub company_currency: Option<Currency>,
     /// What the amounts mean in a file with one line per item.
     #[arg(long, value_enum, value_name = "HOW", help_heading = HEADING)]
     pub items: Option<ItemAmounts>,

@@ -2,7 +2,6 @@
 //! so the cluster has the same bounds.
 
 use std::{
-    collections::BTreeSet,
     io::{self, Read},
     iter, slice, vec,
 };
@@ -104,8 +103,9 @@ pub struct InvoiceLines<R> {
     unread: UnreadColumns,
     /// None: the operator has said that the file has no totals.
     total_rows: Option<TotalRows>,
-    /// The currencies of the lines whose amount is right only if that is the company's currency.
-    assumed_currencies: BTreeSet<Currency>,
+    company_currency: Option<Currency>,
+    /// A line's amount is in the company's currency, which the operator has not named.
+    lacks_company_currency: bool,
 }
 
 impl<R: Read> InvoiceLines<R> {
@@ -145,7 +145,8 @@ impl<R: Read> InvoiceLines<R> {
             previous_id: String::new(),
             previous_customer: String::new(),
             total_rows: (!sheet.no_total_rows).then(TotalRows::default),
-            assumed_currencies: BTreeSet::new(),
+            company_currency: sheet.company_currency,
+            lacks_company_currency: false,
         };
         Ok((lines, proposal))
     }
@@ -204,21 +205,14 @@ impl<R: Read> InvoiceLines<R> {
         if let Some(question) = self.unread.question().or_else(total) {
             return Err(Unreadable::Refused(question));
         }
-        let mut notes = Vec::from_iter(self.unread.notes());
-        let heading = quoted(self.table.header().heading(AMOUNT).unwrap_or_default());
-        match Vec::from_iter(&self.assumed_currencies)[..] {
-            [] => {}
-            [only] => notes.push(format!(
-                "{heading} is in the company's currency, and is read as {only}"
-            )),
-            [one, other, ..] => {
-                return Err(Unreadable::Refused(format!(
-                    "{heading} is in the company's currency, but invoices are in {one} and {other}: \
-                     export the open amount in the invoice's currency, and name it in --columns"
-                )));
-            }
+        if self.lacks_company_currency {
+            return Err(Unreadable::Refused(format!(
+                "{} is in the company's currency, which may not be that of the invoices. In which \
+                 currency are your books? Pass --company-currency CODE",
+                quoted(self.table.header().heading(AMOUNT).unwrap_or_default())
+            )));
         }
-        Ok(notes)
+        Ok(Vec::from_iter(self.unread.notes()))
     }
 
     /// None: the file has ended.
@@ -393,12 +387,19 @@ impl<R: Read> InvoiceLines<R> {
             priority: self::priority(priority)?,
             invoice_amount: owed.invoice_amount,
         };
+        if owed.is_currency_assumed {
+            self.lacks_company_currency = self.company_currency.is_none();
+            // An invoice of 100 USD shows as 90 in the company's EUR. 90 USD are not owed.
+            if let Some(company) = self.company_currency.filter(|it| *it != currency) {
+                return Err(NotOwed::Unclear(format!(
+                    "the amount is in {company}, but the invoice is in {currency}: export the open \
+                     amount in the invoice's currency, and name it in --columns"
+                )));
+            }
+        }
         let is_repeated = id == self.previous_id && !self.settlement.per_item;
         self.unread
             .add(all, if is_repeated { 0 } else { owed.amount }, currency);
-        if owed.is_currency_assumed {
-            self.assumed_currencies.insert(currency);
-        }
         Ok(Content::Item {
             id,
             terms,
