@@ -10,7 +10,7 @@ use super::call::{Call, due_invoice};
 use super::error::{ApiError, Reason};
 use super::exact;
 use super::next_step::{
-    ChargeCall, Charged, Debt, Progress, Step, ended_attempts, next_step, submitted,
+    ChargeCall, Charged, Debt, Progress, Step, ended_attempts, next_step, status, submitted,
 };
 use crate::charger::{Handled, end_lease};
 
@@ -154,7 +154,14 @@ impl Call {
                 }
                 // A step that has changed nothing must not be repeated without a pause.
                 Step::Request | Step::Charge | Step::Wait => {
-                    turn = turn.filter(|_| !matches!(step, Step::Wait));
+                    // A run may have claimed this call's order. That charge still uses the rate
+                    // limit, so it keeps the turn. A wait for a later attempt does not.
+                    let is_claimed = requests > 0
+                        && matches!(
+                            status(state),
+                            v1::InvoiceStatus::Processing | v1::InvoiceStatus::Charging
+                        );
+                    turn = turn.filter(|_| is_claimed || !matches!(step, Step::Wait));
                     self.pause().await?;
                     has_acted = false;
                 }
