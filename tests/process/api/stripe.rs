@@ -33,7 +33,7 @@ async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
             assert_eq!(test.books(&id).await?, (vec![4900], 0), "{id}");
         }
     }
-    assert_eq!(test.provider.charged().await?, 7);
+    assert_eq!(test.provider.charged().await?, 8);
     Ok(())
 }
 
@@ -57,6 +57,7 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
         let paid = ask("4900").await?.is(200, json!({"amount": 4900}));
         ask("4900").await?.is(200, paid);
         assert_names(&ask("5900").await?, 400, &["paid another way", deposit]);
+        assert_names(&ask("1000").await?, 400, &["is paid", "5900"]);
         assert_eq!(test.books(id).await?, (vec![1000, 4900], 0));
     }
     Ok(())
@@ -74,6 +75,18 @@ async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() 
     let form =
         CHARGE.replace("eur", "cad") + "&payment_method=pm_sandbox_acssDebit&mandate=mandate_1";
     test.send(Request::new(CREATE).form(&form)).await?.ok()?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_mandate_does_not_lift_the_decline_of_a_card() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    for mandate in ["", "mandate_1"] {
+        let form = format!("{CHARGE}&payment_method={POOR}&mandate={mandate}");
+        let declined = test.send(Request::new(CREATE).form(&form)).await?;
+        declined.is(402, json!({}));
+    }
+    assert_eq!(test.books("inv-1").await?, (vec![], 1));
     Ok(())
 }
 

@@ -60,9 +60,12 @@ pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiErro
     Err(ApiError::new(reason, why))
 }
 
-/// The newest PaymentIntent that has paid this amount.
+/// The newest PaymentIntent that has paid this amount. Another program's payment counts only if it
+/// is for the whole debt: the shop's deposit of 30 on an invoice of 80 is no job's payment of 30.
 pub fn payment_of(state: &v1::InvoiceBalance, amount: AmountMinor) -> Option<&str> {
+    let debt_minor = submitted(state)?.amount_minor;
     entries(state)
+        .filter(|it| it.own || it.amount_minor == debt_minor)
         .filter(|it| it.kind() == EntryKind::Payment && it.entry_id.starts_with("pi_"))
         .rfind(|it| it.amount_minor == amount.get().cast_signed())
         .map(|it| it.entry_id.as_str())

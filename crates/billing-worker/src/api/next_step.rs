@@ -11,6 +11,18 @@ use super::error::{ApiError, NextStep, Reason, from_table, processing};
 /// A call waits for an attempt that begins within this time. Otherwise it answers at once.
 const WAIT_FOR_ATTEMPT_MS_MAX: u64 = 15_000;
 
+/// Declines for a missing or withdrawn consent of the customer, which a new mandate can give.
+const LIFTED_BY_MANDATE: [&str; 8] = [
+    "authentication_required",
+    "authorization_revoked",
+    "debit_authorization_not_match",
+    "debit_not_authorized",
+    "india_recurring_payment_mandate_canceled",
+    "recurring_authorization_revoked",
+    "revocation_of_authorization",
+    "transaction_not_approved",
+];
+
 /// What a customer owes under one invoice id, before payments, transfers and credit notes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -170,6 +182,33 @@ impl Progress {
             .iter()
             .find(|it| it.payment_method == method)
     }
+
+    /// The ledger takes each mandate for a method of its own. But a card that was declined for 80
+    /// as stolen is stolen under every mandate.
+    fn decline_under_other_mandate<'a>(
+        &self,
+        order: Option<&'a v1::Order>,
+    ) -> Option<&'a v1::MethodDecline> {
+        let (method, mandate) = split_mandate(self.method.as_ref()?.as_str());
+        order?.declines.iter().rfind(|it| {
+            let (declined, declined_mandate) = split_mandate(&it.payment_method);
+            let is_lifted = !mandate.is_empty() && LIFTED_BY_MANDATE.contains(&it.code.as_str());
+            declined == method
+                && declined_mandate != mandate
+                && refusal_kind(&it.code, it.counted) == RefusalKind::Bank
+                && stands(it)
+                && !is_lifted
+        })
+    }
+}
+
+/// Undoes [`ChargeCall::with_mandate`]. The mandate is empty if there is none.
+fn split_mandate(method: &str) -> (&str, &str) {
+    method.split_once('+').unwrap_or((method, ""))
+}
+
+fn stands(decline: &v1::MethodDecline) -> bool {
+    decline.counted && (decline.is_final || decline.retry_in_ms > 0)
 }
 
 #[derive(Debug)]
@@ -334,13 +373,12 @@ pub fn check_mode(
 
 /// No attempt is unresolved or requested.
 fn after_attempts(order: Option<&v1::Order>, progress: &Progress) -> Result<Step, ApiError> {
-    let Some(decline) = progress.decline(order) else {
+    let own = progress
+        .decline(order)
+        .filter(|it| it.attempt > progress.ended_before || (stands(it) && progress.got_no_attempt));
+    let Some(decline) = progress.decline_under_other_mandate(order).or(own) else {
         return Ok(Step::Request);
     };
-    let stands = decline.counted && (decline.is_final || decline.retry_in_ms > 0);
-    if decline.attempt <= progress.ended_before && !(stands && progress.got_no_attempt) {
-        return Ok(Step::Request);
-    }
     let detail = Some(&decline.reason).filter(|reason| !reason.is_empty());
     let detail = detail.unwrap_or(&decline.code);
     let kind = refusal_kind(&decline.code, decline.counted);
@@ -396,6 +434,10 @@ mod tests {
                 "rate limit" => decline.code = "rate_limited".into(),
                 "too small" => decline.code = "amount_too_small".into(),
                 "inactive" => decline.code = "testmode_charges_only".into(),
+                "revoked" => decline.code = "authorization_revoked".into(),
+                "final" => (decline.counted, decline.is_final) = (true, true),
+                "had mandate" => decline.payment_method = "pm+mandate_1".into(),
+                "new mandate" => progress.method = MethodId::new("pm+mandate_2").ok(),
                 "just now" => decline.attempt = 2,
                 "1 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (1_000, 1_000),
                 "60 s" => (read.next_attempt_in_ms, decline.retry_in_ms) = (60_000, 60_000),
@@ -441,6 +483,18 @@ mod tests {
                 Failed,
                 "declined, too small, just now",
                 "PaymentRejected: FixRequest",
+            ),
+            (Failed, "final, new mandate", "Declined: UseOtherMethod"),
+            (Failed, "declined, new mandate", "Request"),
+            (
+                Failed,
+                "final, revoked, had mandate, new mandate",
+                "Request",
+            ),
+            (
+                Failed,
+                "final, revoked, had mandate",
+                "Declined: UseOtherMethod",
             ),
             (Pending, "inactive, just now", "Unavailable: RepeatCall"),
             (Failed, "just now", "PaymentRejected: FixRequest"),

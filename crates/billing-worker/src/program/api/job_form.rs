@@ -153,7 +153,8 @@ impl Form {
         let is_named = self.has(INVOICE_ID);
         let named = self.take(INVOICE_ID, InvoiceId::new);
         match key {
-            _ if is_named => named,
+            Some(key) if is_named => named.inspect(|id| self.check_same_invoice(key, id)),
+            None if is_named => named,
             Some(key) => {
                 let name = format!("metadata[{}]", key.as_str());
                 let invoice = self.need(&name, InvoiceId::new)?;
@@ -165,6 +166,19 @@ impl Form {
                 self.fault(INVOICE_ID, why);
                 None
             }
+        }
+    }
+
+    /// Two calls for 80 have one `order_id` and two values of `invoice_id`. They may be two runs
+    /// for one debt of 80, or two instalments of 160.
+    fn check_same_invoice(&mut self, key: &MetadataKey, id: &InvoiceId) {
+        let name = format!("metadata[{}]", key.as_str());
+        let differs = |value: &str| !value.is_empty() && value != id.as_str();
+        if self.pairs.iter().any(|it| it.0 == name && differs(&it.1)) {
+            let why = format!(
+                "and {name} name different invoices (keep the key that names this invoice in every run, and rename the other)"
+            );
+            self.fault(INVOICE_ID, why);
         }
     }
 
