@@ -151,7 +151,7 @@ impl Invoice {
         let (entries, row) = (self.entries(), self.extension.row.as_deref());
         let mut balance = Balance::default();
         let (closed_by, is_given_up) = (self.closed_by(), self.is_given_up());
-        let (mut kept, mut counted, mut counted_at_close) = (0, 0, 0);
+        let (mut kept, mut counted, mut counted_at_close, mut counted_excess) = (0, 0, 0, 0);
         let (mut perhaps_owed, mut perhaps_closed_with, mut is_debt_unsure) = (0, 0, false);
         for entry in entries.iter() {
             let amount = self.amount_of(entry);
@@ -185,6 +185,7 @@ impl Invoice {
                 && rule!(CountedPaymentNotSubtractedAgain)
             {
                 counted += paid.saturating_sub(excess);
+                counted_excess += paid.min(excess);
             }
             if entry.struck {
                 continue;
@@ -215,13 +216,18 @@ impl Invoice {
         let whole = (open + counted).saturating_sub(balance.credited);
         // 30 of 80 were paid when the rest was given up, so 30 were owed. That is never more than
         // the debt, and never more than the money that has stayed.
-        let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
-        balance.owed = match self.decision() {
-            Some(Decision::Accepted { owed }) => owed,
-            Some(Decision::Cancelled { kept, .. }) => given_up(kept.max(counted)),
-            None if closed_by.is_some() => given_up(0),
-            None => whole,
+        let owed_with = |counted: u64| {
+            let whole = (open + counted).saturating_sub(balance.credited);
+            let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
+            match self.decision() {
+                Some(Decision::Accepted { owed }) => owed,
+                Some(Decision::Cancelled { kept, .. }) => given_up(kept.max(counted)),
+                None if closed_by.is_some() => given_up(0),
+                None => whole,
+            }
         };
+        let owed_most = owed_with(counted + counted_excess);
+        balance.owed = owed_with(counted);
         // An accepted sum never makes more due than the invoice or its row does.
         let at_most = if closed_by.is_some() { 0 } else { whole };
         let uncovered = balance.owed.min(at_most).saturating_sub(kept);
@@ -230,6 +236,11 @@ impl Invoice {
         if is_given_up {
             // Only the sum by which the row has fallen can be a payment that it took.
             perhaps_owed = perhaps_owed.min(sum.amount.get().saturating_sub(open + counted));
+            // A row was open with 15 after a payment of 28, and 53 more have closed it. A refund of
+            // 2 from the 28 leaves 36 to refund, not 38.
+            if !self.is_of_release_3() {
+                perhaps_owed += owed_most - balance.owed;
+            }
         }
         let not_to_refund = balance.refunded + balance.owed + perhaps_owed + perhaps_closed_with;
         if !is_debt_unsure {

@@ -57,7 +57,11 @@ impl Invoice {
         };
         let is_remainder = row.remainder || row.open.is_some();
         let is_part = self.amount_of(entry) < self.balance().due;
-        !self.is_counted(&entry.id) && (is_part || is_remainder) && rule!(UncountedPaymentReviewed)
+        // A row of 20 may be what a deposit of 60 has left.
+        let is_above = Some(self.amount_of(entry)) > self.row_open().map(AmountMinor::get);
+        !self.is_counted(&entry.id)
+            && (is_part || is_remainder || (is_above && !self.is_of_release_3()))
+            && rule!(UncountedPaymentReviewed)
     }
 
     /// The amount of an entry that names none: the amount due, or else the gap.

@@ -366,3 +366,35 @@ fn a_later_date_does_not_prove_that_a_paid_row_lacks_the_payment() {
     ",
     );
 }
+
+#[test]
+fn a_refund_from_a_counted_payment_lowers_what_a_closed_row_has_to_refund() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 15 remainder counting pi_a     => submitted
+         1s  hook records payment pi_a of 28 on inv           => PENDING
+         2s  hook records payment pi_b of 53 on inv           => REVIEW
+             alarm: inv pi_b: charged with another sum than invoiced
+         3s  db reports inv of 15 closed counting pi_a/pi_b   => corrected
+         3s  balance of inv                                   => REVIEW, owed 43, paid 81, to refund 38
+         4s  hook records refund re_1 of 2 from pi_a on inv   => REVIEW
+         5s  hook records refund re_2 of 36 from pi_b on inv  => PAID
+    ",
+    );
+}
+
+#[test]
+fn a_payment_above_the_row_may_be_its_deposit() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 20                             => submitted
+         1s  hook records payment pi_a of 60 on inv           => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         1s  balance of inv                                   => REVIEW, owed 20, paid 60
+         2s  db reports inv of 20 counting pi_a               => corrected
+         2s  balance of inv                                   => PENDING, owed 80, paid 60, due 20
+    ",
+    );
+}
