@@ -20,7 +20,7 @@ impl Client {
             return refuse("invoice_id", "that of an open row, in an upgraded cluster");
         }
         let mut entries = found.balance.unwrap_or_default().entries;
-        let is_asked = |it: &v1::Entry| it.doubtful && !it.own && it.payment_id.is_empty();
+        let is_asked = |it: &v1::Entry| it.doubtful && it.payment_id.is_empty();
         entries.retain(|it| it.counted_by_source || (it.entry_id == entry_id && is_asked(it)));
         if entries.iter().all(|it| it.entry_id != entry_id) {
             return refuse("reference", "that of a payment which the REVIEW asks about");

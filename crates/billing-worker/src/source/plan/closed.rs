@@ -42,10 +42,15 @@ impl Pair<'_> {
             }
         }
         let has_payment = !invoice.payments().is_empty();
+        // A restore has lost our 80, and the bank has taken 30 back. The other 50 come first.
+        let has_lost_ours = row.fence.is_none()
+            && !invoice.row_closed
+            && invoice.sum(|it| it.own && !self.has_ours(it)) > 0;
+        let has_open_loss = invoice.balance.due_minor > 0 && invoice.has_loss();
         Step::Ask(match self.overpayment() {
             Some(question) => question,
-            _ if status == InvoiceStatus::Cancelled => return Step::Nothing,
-            _ if invoice.balance.due_minor > 0 && invoice.has_loss() => Question::LossNotInRow,
+            _ if status == InvoiceStatus::Cancelled && !has_lost_ours => return Step::Nothing,
+            _ if has_open_loss && !has_lost_ours => Question::LossNotInRow,
             _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
             _ if row.has_no_trace() => Question::RowGone,
             _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,

@@ -132,7 +132,13 @@ impl Pair<'_> {
             }
             _ if setup.lists_payments || invoice.row_closed => false,
             // An operator has said so, with `billingctl source counted`.
-            _ => was_counted && !entry.own && !entry.struck,
+            _ if !entry.own => was_counted && !entry.struck,
+            // The bank took 30 of our 80 back, and the shop has booked the other 50 by hand.
+            _ => {
+                let has_risen = row.debt.iter().any(|it| it.minor() > invoice.row_open);
+                let is_disputed = invoice.taken_from(entry, EntryKind::Dispute) > 0;
+                was_counted && !entry.struck && is_disputed && !has_risen
+            }
         }
     }
 

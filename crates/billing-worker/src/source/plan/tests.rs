@@ -76,6 +76,7 @@ const TABLE: &str = "
     failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
     failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherPaidDebt
     pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
+    pending 80 row=30, ours 80 counted, lost 30 | open 30                    | Charge(30)
     failed 80, page 80 struck               | paid                           | paid page
     failed 80, page 80 struck               | gone                           | paid page
     failed 80, ours 80 struck               | paid undone=ours               | paid
@@ -87,6 +88,7 @@ const TABLE: &str = "
     paid 80, ours 80                        | open 80 unfenced written date=2 | PaymentLost
     paid 80, ours 80                        | paid unfenced                  | ClosedWithoutPayment
     paid 80, ours 80                        | gone unfenced                  | PaidRowGone
+    failed 80, ours 80, lost 30             | gone unfenced                  | PaidRowGone
 
     # The ledger is restored.
     unknown                                 | paid names=ours                | LedgerLacksPayment
