@@ -125,10 +125,12 @@ impl Desk<'_, '_> {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
-            NextStep::CancelInvoice | NextStep::ReopenRow if is_given_up => {
+            NextStep::CancelInvoice | NextStep::ReopenRow | NextStep::IdentifyRow
+                if is_given_up =>
+            {
                 self.ask(Request::CancelAsAdvised)
             }
-            NextStep::ReopenRow => {
+            NextStep::ReopenRow | NextStep::IdentifyRow => {
                 if !self.book_losses()? {
                     self.record_transfers();
                 }

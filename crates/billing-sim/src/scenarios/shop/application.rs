@@ -1,7 +1,7 @@
 //! The shop's own application. It calls the API of any worker, takes the next step that each
 //! refusal names, and sometimes hangs up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,11 +26,18 @@ const REPEAT_AFTER: Duration = Duration::from_millis(700);
 /// A customer reloads the page this often. A job repeats its charge until it has an answer.
 const FORM_TRIES_MAX: usize = 3;
 
+/// The amount of a charge call.
+#[derive(Debug)]
+struct Asked {
+    amount: u64,
+    /// The caller takes a success for one payment of this amount.
+    is_exact: bool,
+}
+
 /// What a call has brought in the end.
 #[derive(Debug)]
 enum Answer {
-    /// For a charge of this amount.
-    Charge(u64, Result<InvoiceStatus, ApiError>),
+    Charge(Asked, Result<InvoiceStatus, ApiError>),
     Stated(Result<(), ApiError>),
     /// With the number of its attempt, or of a later one.
     Form(Result<(PaymentForm, u32), ApiError>),
@@ -65,7 +72,8 @@ struct RunningCall {
 pub struct Application {
     /// It retries by itself, as a job that uses Stripe's library does.
     pub caller_retries: bool,
-
+    /// Such a job asks for exact amounts. For these debts it was refused, and names the whole invoice.
+    partly_paid: BTreeSet<usize>,
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
     calls: u64,
@@ -133,6 +141,8 @@ impl Application {
         call.method = Some(MethodId::new(&debt.payer.payment_method)?);
         call.after_attempt = after_attempt;
         call.caller_retries = self.caller_retries;
+        let is_exact = self.caller_retries && too_much == 0 && !self.partly_paid.contains(&nth);
+        call.exact_amount = is_exact;
         // As with a timestamp, no two calls have the same details.
         call.set_metadata("call", &self.calls.to_string())?;
         let charge = move |api: Api| {
@@ -143,7 +153,7 @@ impl Application {
             }
         };
         self.start(world, nth, usize::MAX, charge, move |it| {
-            Answer::Charge(amount, it)
+            Answer::Charge(Asked { amount, is_exact }, it)
         })
     }
 
@@ -274,6 +284,14 @@ impl Application {
                 self.charge(world, nth, debt, 0, None)?;
             }
             (_, None | Some(NextStep::UseOtherMethod)) => debt.needs_call = false,
+            (_, Some(NextStep::CheckAmount)) => {
+                self.partly_paid.insert(nth);
+                self.charge(world, nth, debt, 0, None)?;
+            }
+            (_, Some(NextStep::PayNow)) => {
+                debt.needs_call = false;
+                self.pay_now(world, nth, debt)?;
+            }
             (_, Some(NextStep::CorrectDebt | NextStep::StateDebt)) => {
                 let shown = answer.error().and_then(|it| it.invoice.as_ref());
                 let revision = shown.map_or(0, |it| it.revision);
@@ -313,8 +331,15 @@ fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bo
         .map(|it| it.amount)
         .chain(papers.copied())
         .sum::<u64>();
+    // The amount of a payment that still runs is compared by the HTTP route, which is not simulated.
+    let is_right = |asked: &Asked, status| {
+        let is_booked = asked.is_exact && status == InvoiceStatus::Paid;
+        let mut confirmed = payments.of(&debt.id).filter(|it| it.was_confirmed);
+        debt.statements.iter().any(|it| it.amount == asked.amount)
+            && (!is_booked || confirmed.any(|it| it.amount == asked.amount))
+    };
     match answer {
-        Answer::Charge(amount, Ok(_)) if debt.statements.iter().all(|it| it.amount != *amount) => {
+        Answer::Charge(asked, Ok(status)) if !is_right(asked, *status) => {
             ("answer to a wrong amount", false)
         }
         Answer::Charge(_, Ok(InvoiceStatus::Paid)) => ("answer paid", covered >= debt.total),

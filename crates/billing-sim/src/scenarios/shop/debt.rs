@@ -277,9 +277,19 @@ impl Debt {
     /// The last statement in these records, less the transfers and credit notes that still count.
     pub fn rest_after(&self, records: &[SeenRecord]) -> u64 {
         let (mut recorded, _) = self.requests_in(records);
+        let mut given_back = 0;
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
-            if let What::PaymentStruck { reference, .. } = &seen.record.what {
-                recorded.remove(reference.as_str());
+            match &seen.record.what {
+                What::PaymentStruck { reference, .. } => {
+                    recorded.remove(reference.as_str());
+                }
+                // The operator refunds a transfer only if it was not owed.
+                What::EntryRecorded {
+                    kind: EntryKind::Refund { payment },
+                    amount,
+                    ..
+                } if self.transfers.contains_key(payment.as_str()) => given_back += amount,
+                _ => {}
             }
         }
         let papers = self.transfers.iter().chain(&self.credit_notes);
@@ -293,7 +303,7 @@ impl Debt {
         stated
             .unwrap_or(&self.statements[0])
             .amount
-            .saturating_sub(amounts.sum())
+            .saturating_sub(amounts.sum::<u64>().saturating_sub(given_back))
     }
 
     /// The most that could be charged at some moment since `since`.

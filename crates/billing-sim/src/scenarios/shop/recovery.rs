@@ -86,14 +86,21 @@ pub fn restore_cluster(
 
 /// States the debts that were corrected, and those that a split needs. The others can wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
+    let mut has_open_attempt = false;
     for (nth, said) in shop.read_invoices()?.into_iter().enumerate() {
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
+            let invoice = said.as_ref().and_then(|it| it.invoice.as_ref());
+            has_open_attempt |= invoice.is_some_and(|it| it.open_attempt.is_some());
             shop.restate(nth, said.map_or(0, |it| it.revision))?;
         }
     }
-    shop.wait_until("the debts are stated", |it| !it.application.is_stating())
+    // A correction may wait for a restored attempt, which ends only once charges are allowed.
+    let until = shop.world.elapsed() + Duration::from_secs(30);
+    shop.wait_until("the debts are stated", |it| {
+        !it.application.is_stating() || (has_open_attempt && it.world.elapsed() > until)
+    })
 }
 
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
