@@ -271,8 +271,9 @@ pub async fn file(
     progress.finish();
     let mut invoices = invoices.map_err(refused)?;
     let differences = compare(&mut invoices, expected, &now).map_err(|it| refused(it.into()))?;
+    let question = invoices.currency_question.take();
     // The report of a dry run names the broken and skipped lines, which may explain a difference.
-    let dry_run = dry_run || !differences.is_empty();
+    let dry_run = dry_run || !differences.is_empty() || question.is_some();
     let last_line = invoices.last_line;
     let mut progress = Progress::new(streams.stderr, terminal, clock, Some(last_line));
     for note in [ignored_columns, zone_note]
@@ -315,6 +316,10 @@ pub async fn file(
     reporter.progress.finish();
     let verdict = report.verdict();
     Printer::new(streams.stdout, format, streams.stdout_columns).card(report.card())?;
+    if let Some(question) = question {
+        let next = "nothing was submitted; name the currency of your books with --company-currency";
+        return Err(Problem::refused(question, next));
+    }
     if !differences.is_empty() {
         let next = "nothing was submitted; look for the difference in the lines and columns above";
         return Err(Problem::refused(differences.join("\n"), next));

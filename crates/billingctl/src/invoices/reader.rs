@@ -205,14 +205,15 @@ impl<R: Read> InvoiceLines<R> {
         if let Some(question) = self.unread.question().or_else(total) {
             return Err(Unreadable::Refused(question));
         }
-        if self.lacks_company_currency {
-            return Err(Unreadable::Refused(format!(
-                "{} is in the company's currency, which may not be that of the invoices. In which \
-                 currency are your books? Pass --company-currency CODE",
-                quoted(self.table.header().heading(AMOUNT).unwrap_or_default())
-            )));
-        }
         Ok(Vec::from_iter(self.unread.notes()))
+    }
+
+    /// Says why the amounts of the good lines may be in another currency than their invoices.
+    pub(super) fn currency_question(&self) -> Option<String> {
+        let heading = quoted(self.table.header().heading(AMOUNT)?);
+        self.lacks_company_currency.then(|| {
+            format!("{heading} is in the company's currency, which may not be that of the invoices")
+        })
     }
 
     /// None: the file has ended.

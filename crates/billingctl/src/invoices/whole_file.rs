@@ -61,6 +61,8 @@ pub struct Invoices {
     pub last_line: u64,
     /// What the operator should know about the file as a whole.
     pub notes: Vec<String>,
+    /// Until the operator answers it, the totals may be shown, but nothing may be submitted.
+    pub currency_question: Option<String>,
 }
 
 impl Invoices {
@@ -109,6 +111,7 @@ impl Invoices {
         let mut items = groups.values().filter_map(|group| group.items.as_ref());
         let rule = lines.rule(items.any(|items| items.amounts_differ));
         Ok(Invoices {
+            currency_question: lines.currency_question(),
             spool,
             groups,
             rule,

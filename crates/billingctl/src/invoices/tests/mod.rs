@@ -43,6 +43,9 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
         Ok(lines) => lines,
         Err(error) => return vec![error.to_string()],
     };
+    if let Some(question) = lines.currency_question {
+        return vec![question];
+    }
     let texts = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
         Outcome::Invoice(Line { number, invoice }) => {
             let v1::Invoice {
