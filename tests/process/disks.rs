@@ -253,8 +253,14 @@ async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
     copy_folder(&data, &older)?;
     test.cluster.start_node(restored)?;
     test.acquire(20).await?;
-    test.cluster.wait_until_caught_up(restored).await?;
     let leader = test.cluster.wait_for_leader().await?;
+    // A node applies entries before the leader has heard that it has them.
+    let newest = test.cluster.view(leader).await?.applied_index;
+    wait_until("the leader has its acknowledgement", TIMEOUT, async || {
+        let mut members = test.cluster.view(leader).await?.members.into_iter();
+        Ok(members.any(|it| it.node_id == restored as u64 && it.matched_index >= newest))
+    })
+    .await?;
     test.cluster.kill(restored)?;
     fs::remove_dir_all(&data)?;
     copy_folder(&older, &data)?;

@@ -99,7 +99,9 @@ async fn a_snapshot_without_room_is_postponed_and_the_node_goes_on() -> Result<(
     let one_more = invoice("one-more", "cus-1", 100);
     test.cluster.submit([one_more]).await?;
     test.cluster.all_running()?;
-    test.free()?;
+    // Removing the other files is not always enough: the size of sled's file differs from run to run.
+    let disk = test.disks[0].to_str().context("a path in UTF-8")?;
+    mount(&["-o", "remount,size=64m", disk])?;
     billingctl(&test.cluster, "cluster snapshot", 0, &[]).await?;
     test.cluster.stop().await
 }

@@ -154,11 +154,13 @@ impl Upgrade {
         self.cluster.client.transfer_leader(Some(id as u64)).await?;
         let client = self.client_of(id, PATIENCE)?;
         wait_until(
-            "the call's outcome is known",
+            &format!("the call is refused with {words:?}"),
             TIMEOUT,
             async || match call(&client).await {
                 Err(Failure::Unknown(_)) => Ok(false),
                 Err(Failure::NotApplied(why)) if why.message().contains(words) => Ok(true),
+                // Just after the transfer, the node may not serve yet.
+                Err(Failure::NotApplied(_)) => Ok(false),
                 other => bail!("not refused with {words:?}: {other:?}"),
             },
         )

@@ -153,6 +153,7 @@ async fn a_worker_whose_key_is_refused_is_not_ready_until_a_charge_succeeds() ->
         .is(503, json!({"code": "unavailable"}));
     refuse("refuse_all=0").await?;
     test.send(call).await?.ok()?;
-    ready.send(address).await?.ok()?;
+    let is_ready = async || Ok(ready.send(address).await?.ok().is_ok());
+    wait_until("the worker is ready", TIMEOUT, is_ready).await?;
     test.workers[0].check_running()
 }

@@ -42,15 +42,15 @@ def add_missing_parameters():
     def cancel_today(id, cancellation_reason=None, **parameters):
         return cancel(id, **parameters)
 
-    def list_today(url, customer=None, created=None, limit=None, starting_after=None):
+    def list_today(kind, url, customer=None, created=None, limit=None, starting_after=None):
         since = int((created or {}).get("gte", 0))
         page = resources.List(url, limit=limit, starting_after=starting_after)
         page._list = [
-            intent
-            for intent in reversed(list(resources.store.values()))
-            if isinstance(intent, Intent)
-            and customer in (None, intent.customer)
-            and intent.created >= since
+            payment
+            for payment in reversed(list(resources.store.values()))
+            if isinstance(payment, kind)
+            and customer in (None, payment.customer)
+            and payment.created >= since
         ]
         return page
 
@@ -62,7 +62,7 @@ def add_missing_parameters():
             raise
 
     Intent._api_create = create_today
-    Intent._api_list_all = list_today
+    Intent._api_list_all = resources.Charge._api_list_all = classmethod(list_today)
     Intent.amount_received = property(
         lambda intent: intent.amount if intent.status == "succeeded" else 0
     )

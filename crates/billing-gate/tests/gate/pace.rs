@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{AmountMinor, Command, Currency, InvoiceStatus, SubmitInvoice};
-use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net};
+use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net, RandomSource};
 use billing_gate::{CONNECTIONS_MAX, Gate, Payer, Payers, urgently};
 use billing_sandbox::{CreatePayers, Settings, Witness};
 use futures::future::join_all;
@@ -47,6 +47,15 @@ impl Clock for PausedClock {
     }
 }
 
+/// Gives each run the same pauses between retries.
+struct Seeded(Mutex<StdRng>);
+
+impl RandomSource for Seeded {
+    fn fill(&self, bytes: &mut [u8]) {
+        self.0.lock().fill(bytes);
+    }
+}
+
 /// Delays each request unevenly, and gives it a live key, which a gate would send only over TLS.
 #[derive(Clone)]
 struct MemoryNet(Witness, Arc<Mutex<StdRng>>);
@@ -83,6 +92,7 @@ impl Net for MemoryNet {
 async fn charge_all(gates: usize) -> (f64, f64) {
     let (world, mut env) = (World::new().await, Env::real());
     env.clock = Arc::new(PausedClock(Instant::now(), env.clock.boottime()));
+    env.random = Arc::new(Seeded(Mutex::new(StdRng::seed_from_u64(0))));
     let settings = Settings {
         live: true,
         create_payers: CreatePayers::All,
