@@ -40,7 +40,7 @@ type Job = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>;
 /// clone.
 #[derive(Clone)]
 pub struct Api {
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     jobs: mpsc::Sender<Job>,
     /// By [`CallKind`].
     call_permits: [Arc<Semaphore>; 3],

@@ -1,9 +1,10 @@
 //! Counts the API's calls. No label comes from a request's text, so their number is bounded.
 
-use std::time::Instant;
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::Method;
+use billing_env::{Clock, MonoTime};
 use billing_observe::Scrape;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -24,7 +25,8 @@ pub struct ApiMetrics {
 pub struct CountedCall {
     metrics: ApiMetrics,
     route: Label,
-    began: Instant,
+    clock: Arc<dyn Clock>,
+    began: MonoTime,
     result: &'static str,
 }
 
@@ -37,7 +39,7 @@ impl ApiMetrics {
         }
     }
 
-    pub fn begin(&self, request: &Request) -> CountedCall {
+    pub fn begin(&self, request: &Request, clock: Arc<dyn Clock>) -> CountedCall {
         let route = ("route", route_of(request));
         // Prometheus sees the first increase only of a series that has been 0.
         for result in ["unavailable", "abandoned"] {
@@ -48,7 +50,8 @@ impl ApiMetrics {
         CountedCall {
             metrics: self.clone(),
             route,
-            began: Instant::now(),
+            began: clock.monotonic(),
+            clock,
             result: "abandoned",
         }
     }
@@ -88,7 +91,8 @@ impl CountedCall {
 impl Drop for CountedCall {
     fn drop(&mut self) {
         let ApiMetrics { calls, seconds } = &self.metrics;
-        let (labels, took) = ([self.route, ("result", self.result)], self.began.elapsed());
+        let labels = [self.route, ("result", self.result)];
+        let took = self.clock.monotonic().since(self.began);
         calls.get_or_create(&labels).inc();
         seconds
             .get_or_create(&[self.route])

@@ -99,7 +99,8 @@ impl ApiArgs {
         let routes = routes::router(api.clone())?;
         let gate = worker.gate.clone();
         let admit = move |request: Request, next: Next| {
-            let (counted, admitted) = (metrics.begin(&request), guard.admit(&request));
+            let counted = metrics.begin(&request, api.clock.clone());
+            let admitted = guard.admit(&request);
             let (api, key) = (api.clone(), gate.looks().invoice_key.clone());
             async move {
                 let response = match (guard::is_for_stripe(&request), admitted) {
