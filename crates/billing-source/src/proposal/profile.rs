@@ -295,7 +295,7 @@ pub fn day(text: &str) -> Option<String> {
         (Ok(seconds @ 1_000_000_000..5_000_000_000), _) => seconds,
         (Ok(ms @ 1_000_000_000_000..5_000_000_000_000), _) => ms / 1000,
         (_, [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, rest @ ..])
-            if matches!(rest, [] | [b' ' | b'T', ..]) =>
+            if rest.first().is_none_or(|next| b" T".contains(next)) =>
         {
             return text.get(..10).map(str::to_owned);
         }
