@@ -20,7 +20,12 @@ impl Client {
             return refuse("invoice_id", "that of an open row, in an upgraded cluster");
         }
         let mut entries = found.balance.unwrap_or_default().entries;
-        let is_asked = |it: &v1::Entry| it.doubtful && it.payment_id.is_empty();
+        // Workers book our own payments. Only after a dispute does the shop book the rest of one.
+        let is_disputed = entries.iter().any(|it| {
+            it.kind() == v1::EntryKind::Dispute && it.payment_id == entry_id && !it.struck
+        });
+        let is_asked =
+            |it: &v1::Entry| it.doubtful && (!it.own || is_disputed) && it.payment_id.is_empty();
         entries.retain(|it| it.counted_by_source || (it.entry_id == entry_id && is_asked(it)));
         if entries.iter().all(|it| it.entry_id != entry_id) {
             return refuse("reference", "that of a payment which the REVIEW asks about");

@@ -83,8 +83,9 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::ListPayment => format!(
             "book {entry} in the table unless its open amount counts it already, and let the query \
-             `payments` in billing.toml list it; without that query, then: billingctl source counted \
-             {id} --reference {reference}; if it pays something else: {strike}"
+             `payments` in billing.toml list it; without that query, and only if the customer still \
+             owes the row's whole amount: billingctl source counted {id} --reference {reference}; \
+             if it pays something else: {strike}"
         ),
         NextStepKind::CheckDispute => format!(
             "if the row's amount includes the dispute {entry}: {requeue}; if not, book it in the \

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::state::{Attempt, Invoice, ProviderObject};
-use crate::entry::{Balance, Closing, Decision, Entry, EntryKind, EntryView, Question};
+use crate::entry::{Balance, Closing, Decision, Entry, EntryKind, EntryView, Question, Row};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::reply::{AttemptState, ReviewReason};
 use crate::rule;
@@ -97,8 +97,12 @@ impl Invoice {
         let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
         let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
         let row = self.extension.row.as_ref();
-        row.is_some_and(|row| row.remainder && row.closed_by.is_some())
-            && !payment.own
+        // After a dispute, the shop may have booked the rest of our payment by hand.
+        let may_be_unlisted = |row: &Row| match payment.own {
+            true => !self.is_of_release_3() && self.taken_from(&self.entries(), payment).1 > 0,
+            false => row.remainder,
+        };
+        row.is_some_and(|row| may_be_unlisted(row) && row.closed_by.is_some())
             && self
                 .closing()
                 .is_some_and(|it| is_before(it) || is_paid(it))

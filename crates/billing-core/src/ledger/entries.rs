@@ -662,9 +662,9 @@ impl Ledger {
             changed.end_entry_questions();
             changed.owe_again();
             let Sums { kept, whole, .. } = changed.sums();
-            // Without a decision, the invoice still follows its row.
+            // Without a decision, the invoice still follows its row. A closed row would ask again.
             changed.extension.decision =
-                (kept != whole).then_some(Decision::Accepted { owed: kept });
+                (kept != whole || is_asked).then_some(Decision::Accepted { owed: kept });
         });
     }
 }

@@ -398,3 +398,21 @@ fn a_payment_above_the_row_may_be_its_deposit() {
     ",
     );
 }
+
+#[test]
+fn a_paid_row_may_count_the_rest_of_our_disputed_payment() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 59                             => submitted
+         1s  ana records payment pi_1 of 59 on inv attempt 1  => PAID
+         2s  hook records dispute du_1 of 21 from pi_1 on inv => FAILED
+         3s  db reports inv of 38                             => corrected
+             alarm: inv pi_1: charged with another sum than invoiced
+         4s  db reports inv of 38 closed                      => corrected
+         4s  balance of inv                                   => REVIEW, paid 38, disputed 21
+         5s  op resolves inv/1 charged pi_1                   => PAID
+         6s  db reports inv of 38 closed                      => unchanged
+    ",
+    );
+}
