@@ -49,7 +49,8 @@ pub fn restore_cluster(
     shop.run_for(VISIT)?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
-    let is_ready = recover(shop)?;
+    let has_splits = (requests.iter()).any(|(_, it)| matches!(it, Request::Split { .. }));
+    let is_ready = recover(shop)? && !has_splits;
     repeat_corrections(shop)?;
     ensure!(is_ready || recover(shop)?, "recover does not get ready");
     let is_collected = |id: &str| {
