@@ -56,6 +56,8 @@ pub struct Attempt {
     pub closing: bool,
     /// An operator withdrew the invoice. No request may be sent under this attempt.
     pub withdrawn: bool,
+    /// The provider has said that its payment is under way.
+    pub was_pending: bool,
 }
 
 /// One invoice, according to the records.
@@ -157,6 +159,7 @@ impl Replay {
             key_is_new: !self.restored,
             closing: false,
             withdrawn: false,
+            was_pending: false,
         });
         let invoice = self.invoices.entry(id.clone()).or_default();
         let own = record.key.is_some()
@@ -239,6 +242,11 @@ impl Replay {
             | What::InvoiceCancelled { .. } => {
                 invoice.closed = true;
             }
+            What::Pending { .. } => {
+                if let Some(attempt) = &mut invoice.attempt {
+                    attempt.was_pending = true;
+                }
+            }
             What::AttemptOutdated => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.withdrawn = true;
@@ -249,7 +257,6 @@ impl Replay {
             }
             What::CustomerAttemptOpened => (invoice.attempt, invoice.closed) = (begun, false),
             What::LookedUpNone { counts: false }
-            | What::Pending { .. }
             | What::Unknown { .. }
             | What::WaitingEnded
             | What::Postponed { .. }

@@ -14,11 +14,12 @@ impl Property for StaleTokenRefused {
     }
 
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
-        let is_withdrawn = step.before.attempt.iter().any(|it| it.withdrawn);
+        let mut attempt = step.before.attempt.iter();
+        let may_decline_late = attempt.any(|it| it.withdrawn || it.was_pending);
         let holders_only = match &step.record.what {
-            // No request is sent under a withdrawn attempt, and this decline does not end it.
+            // This decline ends no attempt, and can only delay the next one.
             What::NotCharged { proven: false, .. }
-                if is_withdrawn && step.record.token == FencingToken::NONE =>
+                if may_decline_late && step.record.token == FencingToken::NONE =>
             {
                 false
             }

@@ -279,6 +279,8 @@ impl Application {
     ) -> Result<()> {
         match (answer, answer.error().map(|it| it.next_step)) {
             (Answer::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
+            // The running payment may be for an older amount. Then a job is told to call later.
+            (Answer::Charge(asked, Ok(InvoiceStatus::Waiting)), _) if asked.is_exact => {}
             (Answer::Stated(_), None) => {
                 debt.needs_call = true;
                 self.charge(world, nth, debt, 0, None)?;

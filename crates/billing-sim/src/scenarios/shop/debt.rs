@@ -277,7 +277,7 @@ impl Debt {
     /// The last statement in these records, less the transfers and credit notes that still count.
     pub fn rest_after(&self, records: &[SeenRecord]) -> u64 {
         let (mut recorded, _) = self.requests_in(records);
-        let mut given_back = 0;
+        let mut refunds = Vec::new();
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
             match &seen.record.what {
                 What::PaymentStruck { reference, .. } => {
@@ -285,13 +285,18 @@ impl Debt {
                 }
                 // The operator refunds a transfer only if it was not owed.
                 What::EntryRecorded {
+                    id,
                     kind: EntryKind::Refund { payment },
                     amount,
                     ..
-                } if self.transfers.contains_key(payment.as_str()) => given_back += amount,
+                } if self.transfers.contains_key(payment.as_str()) => {
+                    refunds.push(([id, payment], amount))
+                }
                 _ => {}
             }
         }
+        refunds.retain(|(ids, _)| ids.iter().all(|id| recorded.contains(id.as_str())));
+        let given_back: u64 = refunds.iter().map(|(_, amount)| *amount).sum();
         let papers = self.transfers.iter().chain(&self.credit_notes);
         let amounts = papers.filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
         let stated = records
