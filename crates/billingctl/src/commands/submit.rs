@@ -168,6 +168,9 @@ fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
         Ok(invoices) => invoices,
         Err(error) => return Some(format!("it is then refused: {error}")),
     };
+    if let Some(question) = &invoices.currency_question {
+        return Some(format!("it then needs --company-currency: {question}"));
+    }
     for outcome in invoices.map_while(Result::ok) {
         match outcome {
             Outcome::Invoice(line) => return described(line),
