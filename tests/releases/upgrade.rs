@@ -129,7 +129,7 @@ impl Upgrade {
     /// Node 1 is new and node 3 is old. Each leads in turn, and the other one forwards to it.
     async fn correct_archived_invoices(&mut self, old_billingctl: &Path) -> Result<()> {
         for (leader, follower) in [(3, 1), (1, 3)] {
-            self.cluster.client.transfer_leader(Some(leader)).await?;
+            self.make_leader(leader).await?;
             for program in [old_billingctl, &binary("billingctl")?] {
                 self.paid_by_transfer += 1;
                 let id = settled(self.paid_by_transfer);
@@ -142,6 +142,15 @@ impl Upgrade {
         Ok(())
     }
 
+    /// The leader refuses to hand over while node `id` is far behind.
+    async fn make_leader(&self, id: u64) -> Result<()> {
+        let transfer = async || match self.cluster.client.transfer_leader(Some(id)).await {
+            Err(refused) if refused.to_string().contains("try again") => Ok(false),
+            result => Ok(result.map(|_| true)?),
+        };
+        wait_until(&format!("node {id} takes the lead"), TIMEOUT, transfer).await
+    }
+
     /// Node `id` leads, and must refuse the call with these words. On a stalled machine, the
     /// client's deadline may cut its last attempt short. Then the outcome is unknown, and the call
     /// is repeated.
@@ -151,7 +160,7 @@ impl Upgrade {
         words: &str,
         call: impl AsyncFn(&Client) -> Result<T, Failure>,
     ) -> Result<()> {
-        self.cluster.client.transfer_leader(Some(id as u64)).await?;
+        self.make_leader(id as u64).await?;
         let client = self.client_of(id, PATIENCE)?;
         wait_until(
             &format!("the call is refused with {words:?}"),
@@ -171,7 +180,7 @@ impl Upgrade {
     /// forwards a credit note to it.
     async fn record_credit_notes(&self) -> Result<()> {
         for (leader, follower, due_minor) in [(1, 3, 7_000), (3, 1, 6_000)] {
-            self.cluster.client.transfer_leader(Some(leader)).await?;
+            self.make_leader(leader).await?;
             let id = format!("note-{leader}");
             let mut note = RecordEntryRequest::new(NOT_DUE, &id, EntryKind::CreditNote);
             note.amount_minor = 1_000;
