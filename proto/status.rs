@@ -28,6 +28,13 @@ pub const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 pub const LEADER_ID: &str = "billing-leader-id";
 /// Metadata of each response and error while a leader is known: its address for clients.
 pub const LEADER_ADDRESS: &str = "billing-leader-address";
+/// Metadata of each response and error: the answering node's id with the random id of its data folder.
+pub const FOLDER_ID: &str = "billing-folder-id";
+/// A call to `/cluster-of/FOLDER_ID/SERVICE/METHOD` is served only by the cluster that has this
+/// folder. A node that knows another folder under that node id answers FAILED_PRECONDITION. One that
+/// cannot tell answers UNIMPLEMENTED, as do nodes before version 0.4, which would ignore a condition
+/// in the metadata.
+pub const CLUSTER_OF: &str = "/cluster-of/";
 
 const REJECTION_TYPE: &str = "type.googleapis.com/billing.v1.Rejection";
 const ERROR_INFO_TYPE: &str = "type.googleapis.com/google.rpc.ErrorInfo";

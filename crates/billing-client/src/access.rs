@@ -3,10 +3,13 @@
 
 use std::task::{Context, Poll};
 
+use billing_env::BoxFuture;
 use billing_proto::Failure;
 use billing_tls::Token;
-use tonic::{Code, body::Body, transport};
+use tonic::{Code, Status, body::Body, transport};
 use tower::Service;
+
+use crate::same_cluster::{ClusterFolder, Target};
 
 /// Whether the call failed because of a certificate, a token or a missing role. Nothing was
 /// applied, and a retry fails too until an operator acts.
@@ -19,30 +22,45 @@ pub(crate) fn denies(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// A connection to one node that adds the token and the trace to each call.
+/// A connection to one node that adds the cluster, the token and the trace to each call.
 #[derive(Clone)]
 pub(crate) struct Channel {
     pub connection: transport::Channel,
+    pub target: Target,
+    pub folder: ClusterFolder,
     pub token: Option<Token>,
     pub trace_parent: fn() -> Option<String>,
 }
 
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Body>;
-    type Error = transport::Error;
-    type Future = transport::channel::ResponseFuture;
+    type Error = Status;
+    type Future = BoxFuture<'static, Result<Self::Response, Status>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.connection.poll_ready(cx)
+        self.connection.poll_ready(cx).map_err(transport_failed)
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let (target, folder) = (self.target, self.folder.clone());
+        if let Err(status) = folder.address_call(target, request.uri_mut()) {
+            return Box::pin(async { Err(status) });
+        }
         if let Some(token) = &self.token {
             token.authorize(request.headers_mut());
         }
         if let Some(Ok(parent)) = (self.trace_parent)().map(http::HeaderValue::try_from) {
             request.headers_mut().insert("traceparent", parent);
         }
-        self.connection.call(request)
+        let sent = self.connection.call(request);
+        Box::pin(async move {
+            let response = sent.await.map_err(transport_failed)?;
+            folder.check_response(target, response.headers())?;
+            Ok(response)
+        })
     }
+}
+
+fn transport_failed(error: transport::Error) -> Status {
+    Status::from_error(Box::new(error))
 }

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use billing_proto::{Failure, v1};
+use tonic::Code;
 
 use crate::{
     calls::{Repeat, TimeLimits},
     client::Client,
+    same_cluster::Target,
     unary::{self, Unary},
     wait::received_within,
 };
@@ -49,7 +51,7 @@ impl Client {
     }
 
     /// The cluster as the node at `address` (`host:port`) sees it. Asks once, for one attempt's
-    /// time.
+    /// time. Fails if the address is no endpoint, and its node knows that it is of another cluster.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, Failure> {
         let status = self.call_node(address, self.inner.attempt, v1::GetStatusRequest {});
         status.await.map_err(Failure::of_read)
@@ -73,8 +75,19 @@ impl Client {
         timeout: Duration,
         request: R,
     ) -> Result<R::Response, Failure> {
-        let node = self.inner.nodes.at(address);
-        let sent = unary::call(node.channel.clone(), &request);
+        let mut channel = self.inner.nodes.at(address);
+        let sent = async {
+            match unary::call(channel.clone(), &request).await {
+                // The node joins, or is older than version 0.4. An operator must still see it.
+                Err(status)
+                    if status.code() == Code::Unimplemented && channel.target == Target::Member =>
+                {
+                    channel.target = Target::UncheckedMember;
+                    unary::call(channel, &request).await
+                }
+                result => result,
+            }
+        };
         let missed = format!("no response from {address}");
         let clock = &*self.inner.env.clock;
         let response = received_within(clock, timeout, &missed, sent).await?;

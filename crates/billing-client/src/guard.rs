@@ -1,24 +1,31 @@
 //! The handle on a lease, with or without a session. Dropping it gives the lease back in the
 //! background.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use billing_core::{FencingToken, RequestId, SessionId, limits};
+use billing_core::{FencingToken, InvoiceId, Rejection, RequestId, SessionId, limits, rule};
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, task::AbortHandle};
 use tonic::Status;
 
 use crate::{
     client::Client,
     deadline::{Deadline, Loss},
-    keeper::{GiveBack, SessionHandle},
+    keeper::{GiveBack, SessionHandle, SessionState},
+    lease_check::LeaseCheck,
     leases::millis,
     unary::missing,
 };
 
 /// The only request of a lease without a session: the cluster counts it as a session of its own.
 const ONLY_SEQ: u64 = 1;
+/// How often a request is made anew when its lease, claim or place in the queue ended before the
+/// response arrived.
+pub(crate) const REISSUES_MAX: u32 = 3;
 
 /// How a lease is asked for. By default: refused at once if another session holds it, and held as
 /// long as the session.
@@ -73,7 +80,12 @@ pub struct LeaseGuard {
     session_id: SessionId,
     open_attempt: Option<Box<v1::ChargeAttempt>>,
     /// The deadline of this lease alone. Its session has another one.
-    deadline: Deadline,
+    deadline: Arc<Deadline>,
+    /// At the grant: the TTL of the lease or of its session, whichever is shorter.
+    ttl: Duration,
+    requested_at: BootTime,
+    /// The [`LeaseCheck`], from the first call of [`LeaseGuard::lost`] on.
+    check: OnceLock<AbortHandle>,
     /// The cluster may still count the lease as held.
     held: bool,
 }
@@ -86,6 +98,29 @@ impl Client {
     /// After `Unknown`, or when this future is dropped, the request is withdrawn in the background.
     /// Await [`Client::given_back`] before the process exits.
     pub async fn acquire(
+        &self,
+        invoice_id: &str,
+        holder: &str,
+        options: AcquireOptions,
+    ) -> Result<LeaseGuard, Failure> {
+        let clock = &self.inner.env.clock;
+        let begun_at = clock.monotonic();
+        let (mut wait, mut reissues) = (options.wait, 0);
+        loop {
+            let rest = AcquireOptions { wait, ..options };
+            match self.acquire_once(invoice_id, holder, rest).await {
+                Err(Failure::Rejected(Rejection::LeaseEnded { .. })) if reissues < REISSUES_MAX => {
+                    reissues += 1;
+                }
+                result => return result,
+            }
+            wait = options
+                .wait
+                .saturating_sub(clock.monotonic().since(begun_at));
+        }
+    }
+
+    async fn acquire_once(
         &self,
         invoice_id: &str,
         holder: &str,
@@ -182,12 +217,17 @@ impl LeaseGuard {
             Some(ttl) => Deadline::new(clock, margin, sent_at, ttl),
             None => Deadline::unbounded(clock, margin),
         };
+        let ttl = ttl.unwrap_or(Duration::MAX);
+        let ttl = owner.session().map_or(ttl, |session| session.ttl.min(ttl));
         Ok(LeaseGuard {
             owner,
             lease,
             session_id,
             open_attempt: granted.open_attempt,
-            deadline,
+            deadline: Arc::new(deadline),
+            ttl,
+            requested_at: sent_at,
+            check: OnceLock::new(),
             held: true,
         })
     }
@@ -208,7 +248,7 @@ impl LeaseGuard {
         let renewed = Box::pin(client.renew(&self.lease.invoice_id, self.token(), ttl)).await?;
         let inner = &client.inner;
         let (clock, margin) = (inner.env.clock.clone(), inner.margin);
-        self.deadline = Deadline::new(clock, margin, renewed.sent_at, ttl);
+        self.deadline = Arc::new(Deadline::new(clock, margin, renewed.sent_at, ttl));
         Ok(self)
     }
 
@@ -275,9 +315,14 @@ impl LeaseGuard {
             .or_else(|| self.session_deadline().and_then(Deadline::loss))
     }
 
-    /// Completes when the lease is lost. Needs no network, and counts the time of a suspended
-    /// machine.
+    /// Completes when the lease is lost. Needs no network to notice an expiry, and counts the time of
+    /// a suspended machine.
+    ///
+    /// From the first call on, the client also reads the lease four times in each TTL. So after a
+    /// forced release this returns [`Loss::Ended`] within a third of the TTL, and
+    /// [`is_valid`](LeaseGuard::is_valid) turns false.
     pub async fn lost(&self) -> Loss {
+        self.start_check();
         match self.session_deadline() {
             None => self.deadline.lost().await,
             Some(session) => tokio::select! {
@@ -285,6 +330,26 @@ impl LeaseGuard {
                 loss = self.deadline.lost() => loss,
                 loss = session.lost() => loss,
             },
+        }
+    }
+
+    fn start_check(&self) {
+        if self.check.get().is_none()
+            && rule!(HolderChecksLease)
+            && let Ok(runtime) = Handle::try_current()
+            && let Ok(invoice) = InvoiceId::new(self.invoice_id())
+        {
+            let check = LeaseCheck {
+                client: self.client().clone(),
+                session: self.owner.session().cloned(),
+                deadline: self.deadline.clone(),
+                invoice,
+                token: self.token(),
+                ttl: self.ttl,
+                requested_at: self.requested_at,
+            };
+            let start = || runtime.spawn(check.run()).abort_handle();
+            self.check.get_or_init(start);
         }
     }
 
@@ -352,14 +417,18 @@ impl LeaseGuard {
     }
 
     fn session_deadline(&self) -> Option<&Deadline> {
-        match &self.owner {
-            Owner::Session(session) => Some(&session.state.deadline),
-            Owner::Client(..) => None,
-        }
+        self.owner.session().map(|session| &session.deadline)
     }
 }
 
 impl Owner {
+    fn session(&self) -> Option<&Arc<SessionState>> {
+        match self {
+            Owner::Session(session) => Some(&session.state),
+            Owner::Client(..) => None,
+        }
+    }
+
     fn client(&self) -> &Client {
         match self {
             Owner::Session(session) => &session.state.client,
@@ -370,6 +439,9 @@ impl Owner {
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
+        if let Some(check) = self.check.get() {
+            check.abort();
+        }
         if !self.held {
             return;
         }

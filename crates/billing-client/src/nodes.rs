@@ -15,7 +15,11 @@ use tonic::{
     transport::{Endpoint, Uri},
 };
 
-use crate::{access::Channel, pipe::Pipe};
+use crate::{
+    access::Channel,
+    pipe::Pipe,
+    same_cluster::{ClusterFolder, Target},
+};
 
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
 /// configured endpoints never are.
@@ -38,6 +42,7 @@ pub(crate) struct Nodes {
     pub credentials: Credentials,
     connect_timeout: Duration,
     options: ConnectionOptions,
+    folder: ClusterFolder,
     state: Mutex<State>,
 }
 
@@ -177,6 +182,7 @@ impl Nodes {
             credentials,
             connect_timeout,
             options,
+            folder: ClusterFolder::default(),
             state: Mutex::new(state),
         }
     }
@@ -226,9 +232,14 @@ impl Nodes {
         self.connection(&mut state, address, pipelined)
     }
 
-    /// The node at this address, whether it leads or not.
-    pub fn at(&self, address: &str) -> Arc<Node> {
-        self.connection(&mut self.state.lock(), Arc::from(address), false)
+    /// The connection to the node at this address, whether it leads or not.
+    pub fn at(&self, address: &str) -> Channel {
+        let node = self.connection(&mut self.state.lock(), Arc::from(address), false);
+        let mut channel = node.channel.clone();
+        if channel.target == Target::Leader {
+            channel.target = Target::Member;
+        }
+        channel
     }
 
     fn connection(&self, state: &mut State, address: Arc<str>, pipelined: bool) -> Arc<Node> {
@@ -246,10 +257,14 @@ impl Nodes {
             .entry(address)
             .or_insert_with_key(|address| {
                 *generations += 1;
+                let target = match state.configured.contains(address) {
+                    true => Target::Endpoint,
+                    false => Target::Leader,
+                };
                 let connection = || Connection {
                     plain: Arc::new(Node {
                         address: address.clone(),
-                        channel: self.channel(address),
+                        channel: self.channel(address, target),
                         pipe: None,
                         generation: *generations,
                     }),
@@ -288,7 +303,7 @@ impl Nodes {
 
     /// Connects with the first call. Must be called inside a tokio runtime, on which the connection
     /// then runs.
-    fn channel(&self, address: &str) -> Channel {
+    fn channel(&self, address: &str, target: Target) -> Channel {
         let (env, credentials) = (self.env.clone(), self.credentials.clone());
         let timeout = self.connect_timeout;
         let host_port: Arc<str> = Arc::from(address);
@@ -310,13 +325,15 @@ impl Nodes {
             .connect_with_connector_lazy(connector);
         Channel {
             connection,
+            target,
+            folder: self.folder.clone(),
             token: self.credentials.token.clone(),
             trace_parent: self.options.trace_parent,
         }
     }
 
-    /// Follows the leader that a response names in its metadata, unless that node has just failed.
-    /// Returns whether calls now go to another leader.
+    /// Follows the leader that a response names in its metadata, unless that node has just failed
+    /// or its cluster cannot be checked. Returns whether calls now go to another leader.
     pub fn learn_leader(&self, metadata: &MetadataMap) -> bool {
         let address = metadata
             .get(LEADER_ADDRESS)
@@ -333,9 +350,11 @@ impl Nodes {
         let mut state = self.state.lock();
         let known = state.leader.as_deref() == Some(address);
         let avoided = state.is_avoided(address, now);
+        let is_endpoint = || state.configured.iter().any(|it| **it == *address);
         // With an invalid address every call would first fail to connect.
         if known
             || avoided
+            || !(self.folder.is_known() || is_endpoint())
             || !self.credentials.may_call(address)
             || format!("http://{address}").parse::<Uri>().is_err()
         {

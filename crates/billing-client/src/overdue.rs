@@ -50,8 +50,7 @@ impl Client {
     /// Each response names the leader. GetIdentity needs no role, and an overloaded node serves it.
     async fn ask_who_leads(&self, address: &str) {
         let nodes = &self.inner.nodes;
-        let channel = nodes.at(address).channel.clone();
-        let response = unary::call(channel, &v1::GetIdentityRequest {}).await;
+        let response = unary::call(nodes.at(address), &v1::GetIdentityRequest {}).await;
         let metadata = match &response {
             Ok(response) => response.metadata(),
             Err(status) => status.metadata(),

@@ -20,7 +20,7 @@ use crate::{
     calls::Repeat,
     client::Client,
     deadline::{Deadline, Loss},
-    guard::{AcquireOptions, LeaseGuard, Owner},
+    guard::{AcquireOptions, LeaseGuard, Owner, REISSUES_MAX},
     keeper::{GiveBack, SessionHandle, SessionState},
     leases::{millis, one_for_each},
     seqs::{Issued, Seqs},
@@ -30,9 +30,6 @@ use crate::{
 /// The TTL of [`Client::session`]. A worker that stops responding holds up its invoices for so
 /// long, and a cluster that is unavailable for longer ends the session.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
-/// How often a request is made anew when its lease, claim or place in the queue ended before the
-/// response arrived.
-const REISSUES_MAX: u32 = 3;
 
 /// How a session is opened.
 #[derive(Clone, Debug)]
@@ -198,7 +195,8 @@ impl Session {
                     pending.done();
                     return guard.renewed_after_wait(options.ttl).await;
                 }
-                // The connection broke, and the node withdrew the request before it was repeated.
+                // The lease ended before its response arrived. Or the connection broke, and a node
+                // before version 0.4 withdrew the request.
                 Err(Failure::Rejected(Rejection::LeaseEnded { .. })) if reissues < REISSUES_MAX => {
                     pending.done();
                     reissues += 1;

@@ -70,7 +70,7 @@ pub(crate) fn send(channel: Channel, path: &'static str, request: Bytes) -> Call
     Box::pin(async move {
         let mut calls = Grpc::new(channel);
         let not_ready =
-            |error: tonic::transport::Error| Status::unknown(format!("not ready: {error}"));
+            |status: Status| Status::unknown(format!("not ready: {}", status.message()));
         calls.ready().await.map_err(not_ready)?;
         let path = PathAndQuery::from_static(path);
         calls.unary(Request::new(request), path, Encoded).await

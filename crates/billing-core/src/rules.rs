@@ -120,6 +120,10 @@ mod switch {
         RepeatedClaimGetsSameReply,
         /// Waiters for a lease get it in the order in which they came.
         FirstWaiterServedFirst,
+        /// A wait that is repeated after its connection broke returns to its place in the queue.
+        RepeatedWaitGoesOn,
+        /// A waiter without a session leaves the queue when its request is not repeated for a TTL.
+        GoneWaitersLeaveQueue,
         /// A snapshot contains the waiters.
         SnapshotKeepsWaiters,
         /// Every grant of a lease is written to the audit log. Switched off on node 2 only, so that
@@ -142,10 +146,20 @@ mod switch {
         /// The client counts a lease's TTL from when it sent the request, not from when the reply
         /// arrived.
         TtlCountedFromRequest,
+        /// A read counts the time left of a lease from now, not from the last log entry.
+        TimeLeftCountedFromNow,
+        /// A node checks that a lease still stands before it reports a grant after a wait.
+        LateGrantChecked,
+        /// The client asks the cluster whether a lease that its holder watches still stands.
+        HolderChecksLease,
 
         // Consensus and disk.
         /// A leader confirms with a quorum that it still leads before it answers a read.
         LeadershipConfirmedBeforeRead,
+        /// A node that hears no majority ends its waits and open calls.
+        CutOffNodeEndsCalls,
+        /// Only a node of the endpoints' cluster accepts a call to an address that a client learned.
+        ClientStaysWithCluster,
         /// A vote is written to disk before it is sent.
         VotePersisted,
         /// A log entry is acknowledged after it is durable.

@@ -118,6 +118,13 @@ impl LeaderClock {
         })
     }
 
+    /// The cluster time that an entry would get now, or `None` as for [`LeaderClock::stamp`].
+    pub fn time(&self, leadership: LeaderId) -> Option<ClusterTime> {
+        let base = (*self.base()).filter(|base| base.leadership == leadership)?;
+        let elapsed_ms = self.clock.monotonic().since(base.at).as_millis();
+        Some(base.time.plus(elapsed_ms.try_into().unwrap_or(u64::MAX)))
+    }
+
     /// How far `wall` is ahead of the time that the last comparison predicts for now.
     fn wall_jumped_ms(&self, wall: WallTime, now: MonoTime) -> i64 {
         let mut anchor = self.anchor();

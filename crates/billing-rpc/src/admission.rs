@@ -1,5 +1,5 @@
-//! Checks the caller's role, bounds the calls in flight, and adds the leader's id and address to
-//! the response.
+//! Checks that a call is meant for this cluster, checks the caller's role, bounds the calls in
+//! flight, and names the leader and this node's data folder in the response.
 //!
 //! A call counts until its whole response is sent, also when that is a stream. Health checks do not
 //! count, so that an overloaded node can still answer them. They need no role either.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use billing_access::Access;
-use billing_proto::status::{LEADER_ADDRESS, LEADER_ID, queue_full};
+use billing_proto::status::{CLUSTER_OF, FOLDER_ID, LEADER_ADDRESS, LEADER_ID, queue_full};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
 use http_body_util::BodyExt;
@@ -31,6 +31,10 @@ const GET_IDENTITY: &str = "/billing.v1.ClusterService/GetIdentity";
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
 
+/// Returns whether the data folder with this id belongs to a node of this cluster. `None`: this
+/// node cannot tell.
+pub type IsClusterFolder = Arc<dyn Fn(&str) -> Option<bool> + Send + Sync>;
+
 /// Opens the span of a call, with an empty field `rpc.grpc.status_code`.
 pub type CallSpan = fn(&http::Uri, &http::HeaderMap) -> tracing::Span;
 
@@ -44,17 +48,26 @@ pub struct Admission {
     free: Arc<Semaphore>,
     max: usize,
     leader: LeaderHint,
+    folder_id: HeaderValue,
+    is_cluster_folder: IsClusterFolder,
     access: Option<Arc<Access>>,
     spans: Option<CallSpan>,
 }
 
 impl Admission {
     /// At most `calls_max` calls at the same time; one more gets RESOURCE_EXHAUSTED at once.
-    pub fn new(calls_max: usize, leader: LeaderHint) -> Admission {
+    pub fn new(
+        calls_max: usize,
+        leader: LeaderHint,
+        folder_id: HeaderValue,
+        is_cluster_folder: IsClusterFolder,
+    ) -> Admission {
         Admission {
             free: Arc::new(Semaphore::new(calls_max)),
             max: calls_max,
             leader,
+            folder_id,
+            is_cluster_folder,
             access: None,
             spans: None,
         }
@@ -75,7 +88,28 @@ impl Admission {
         BoxCloneSyncService::new(self.layer(routes))
     }
 
+    /// Removes [`CLUSTER_OF`] and its folder id from the path, if the folder is of this cluster.
+    fn check_cluster(&self, uri: &mut http::Uri) -> Result<(), Status> {
+        let Some(rest) = uri.path().strip_prefix(CLUSTER_OF) else {
+            return Ok(());
+        };
+        let (folder_id, method) = rest.split_at(rest.find('/').unwrap_or(0));
+        match ((self.is_cluster_folder)(folder_id), method.parse()) {
+            (Some(true), Ok(method)) => *uri = method,
+            (Some(false), _) => {
+                let why = "the node at this address belongs to another cluster than the endpoints";
+                return Err(Status::failed_precondition(why));
+            }
+            (Some(true), Err(_)) | (None, _) => {
+                return Err(Status::unimplemented("this node does not know that folder"));
+            }
+        }
+        Ok(())
+    }
+
     fn hint(&self, response: &mut Response<Body>) {
+        let folder_id = self.folder_id.clone();
+        response.headers_mut().insert(FOLDER_ID, folder_id);
         let Some((id, address)) = (self.leader)() else {
             return;
         };
@@ -124,6 +158,9 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let admission = self.admission.clone();
+        if let Err(refusal) = admission.check_cluster(request.uri_mut()) {
+            return Box::pin(async move { Ok(refusal.into_http()) });
+        }
         let uncounted = request.uri().path().starts_with(UNCOUNTED);
         let revoked = match &admission.access {
             Some(access) if !uncounted => match authorize(access, &mut request) {

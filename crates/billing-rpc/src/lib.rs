@@ -18,7 +18,7 @@ mod revocation;
 mod serve;
 
 pub use acceptor::Acceptor;
-pub use admission::{Admission, CallSpan, ClientApi, LeaderHint};
+pub use admission::{Admission, CallSpan, ClientApi, IsClusterFolder, LeaderHint};
 pub use connect::{Connector, channel};
 pub use connection::Connection;
 pub use health::Health;

@@ -105,10 +105,12 @@ impl Serving {
         let health = Health::add_to(&mut routes)
             .await
             .map_err(io::Error::other)?;
-        let hinted = node.clone();
+        let (hinted, asked) = (node.clone(), node.clone());
         let admission = Admission::new(
             limits.calls_max,
             Arc::new(move || hinted.leader_hint().map(|hint| (hint.node, hint.client))),
+            node.folder_id().parse().map_err(io::Error::other)?,
+            Arc::new(move |id| asked.is_cluster_folder(id)),
         )
         .with_access(roles.access);
         let routes = routes.routes();

@@ -63,6 +63,14 @@ fn a_node_whose_disk_fails_ends_and_the_others_continue() -> Result<()> {
 }
 
 #[test]
+fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
+    for scenario in ["lease_beliefs", "waits", "tunnel"] {
+        run(scenario, &[1, 2])?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_shop_is_repeatable() -> Result<()> {
     let lines = run("shop_stories", &[16, 16])?;
     ensure!(lines[0] == lines[1], "{lines:#?}");

@@ -54,6 +54,22 @@ fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Res
 }
 
 #[test]
+fn a_client_stays_with_its_endpoints_if_it_cannot_check_the_leaders_cluster() -> anyhow::Result<()>
+{
+    both_ways(2, async |fake| {
+        // The fake nodes name no data folder, like those before version 0.4.
+        let builder = Client::builder().env(fake.env.clone());
+        let client = builder.endpoints([&fake.addresses[0]]).build()?;
+        fake.set_hint(&fake.addresses[1]);
+        for _ in 0..2 {
+            client.get_lease("inv-7", false).await?;
+        }
+        assert_eq!(fake.nodes_called("GetLease"), [0, 0]);
+        Ok(())
+    })
+}
+
+#[test]
 fn a_call_leaves_a_silent_leader_when_another_node_names_a_new_one() -> anyhow::Result<()> {
     both_ways(3, async |fake| {
         let never = Duration::from_secs(600);

@@ -374,6 +374,33 @@ fn a_lease_that_an_operator_ended_is_lost_at_its_renewal() -> anyhow::Result<()>
 }
 
 #[test]
+fn a_holder_learns_of_a_forced_release_within_a_third_of_the_ttl() -> anyhow::Result<()> {
+    const TTL: Duration = Duration::from_secs(3);
+    both_ways(1, async |fake| {
+        let client = fake.client()?;
+        let session = session_with_ttl(&client, TTL).await?;
+        let kept = session.acquire("inv-6", AcquireOptions::default()).await?;
+        for has_session in [true, false] {
+            let options = AcquireOptions::default();
+            let guard = match has_session {
+                true => session.acquire("inv-7", options).await?,
+                false => client.acquire("inv-7", "ana", options.ttl(TTL)).await?,
+            };
+            let early = tokio::time::timeout(TTL / 2, guard.lost()).await;
+            assert!(early.is_err(), "{early:?}");
+            fake.ledger.apply(Command::ForceRelease(ForceRelease {
+                invoice: "inv-7".parse()?,
+                reason: "stuck".parse()?,
+            }))?;
+            let loss = tokio::time::timeout(TTL / 3, guard.lost()).await?;
+            assert_matches!(loss, Loss::Ended(Rejection::LeaseEnded { .. }));
+            assert!(!guard.is_valid() && kept.is_valid());
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn a_lease_without_a_session_is_withdrawn_after_a_lost_response() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
         let client = fake.impatient_client()?;

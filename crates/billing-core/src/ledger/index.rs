@@ -109,7 +109,9 @@ impl Index {
     pub fn add_ended(&mut self, ended: &EndedSession) {
         let index = match ended.how {
             EndedKind::Opened => &mut self.ended_opened,
-            EndedKind::Leased { .. } | EndedKind::Refused(_) => &mut self.ended_implicit,
+            EndedKind::Leased { .. } | EndedKind::Refused(_) | EndedKind::Absent(_) => {
+                &mut self.ended_implicit
+            }
         };
         index.insert((ended.at, ended.id), ());
     }

@@ -58,9 +58,17 @@ impl Ledger {
             }
         };
         if let Some(answered) = repeated {
-            return answered;
+            if matches!(answered, Ok(Reply::Queued)) && self.is_implicit_waiter(session) {
+                self.extend_session(session);
+            }
+            return answered.map_err(|refused| self.aged(refused));
         }
-        let availability = match self.availability(&acquire.invoice, session, acquire.wait) {
+        let place = self.take_place_of_absent(session, seq);
+        let may_wait = match place {
+            Some(place) => place.deadline > self.scalars.now,
+            None => acquire.wait.get() > 0,
+        };
+        let availability = match self.availability(&acquire.invoice, session, may_wait) {
             Ok(availability) => availability,
             Err(refused) => {
                 let kept = Box::new(refused.clone());
@@ -84,12 +92,27 @@ impl Ledger {
                 self.keep_answer(session, seq, body, Answer::Granted { token });
                 self.leased_reply(&acquire.invoice, token)
             }
-            Availability::Held => Ok(self.enqueue(session, seq, body)),
+            Availability::Held => Ok(self.enqueue(session, seq, body, place)),
         }
     }
 
+    /// A refusal that was kept for a repeat, with no more time than its holder has left now.
+    fn aged(&self, mut refused: Rejection) -> Rejection {
+        if let Rejection::HeldByOther {
+            invoice,
+            holder,
+            expires_in_ms,
+        } = &mut refused
+            && self.has(Addition::AgedRefusals)
+        {
+            let lease = self.lease(invoice).filter(|lease| lease.holder == *holder);
+            *expires_in_ms = lease.map_or(0, |lease| lease.expires_in_ms.min(*expires_in_ms));
+        }
+        refused
+    }
+
     /// The answer to a request that is a repeat or is refused because of its seq. None: the request
-    /// is new.
+    /// is new, or that of an absent waiter.
     pub(super) fn answer_if_repeated(
         &mut self,
         id: SessionId,
@@ -129,6 +152,7 @@ impl Ledger {
                     token: *token,
                 },
                 EndedKind::Refused(refused) => (**refused).clone(),
+                EndedKind::Absent(_) => return self.check_session_bound().err().map(Err),
             }));
         }
         let Some(open) = self.session(id) else {
@@ -170,6 +194,7 @@ impl Ledger {
         }
         Some(match (&request.answer, body) {
             (Answer::Queued { .. }, _) => Ok(Reply::Queued),
+            (Answer::Absent(_), _) => return None,
             (Answer::Granted { token }, RequestBody::Acquire { invoice, .. }) => {
                 match self.leased_reply(invoice, *token) {
                     Err(_) if !rule!(RepeatedAcquireChecksLease) => Ok(Reply::Leased(Leased {
@@ -206,7 +231,7 @@ impl Ledger {
         &self,
         id: &InvoiceId,
         session: SessionId,
-        wait: WaitMs,
+        may_wait: bool,
     ) -> Result<Availability, Rejection> {
         self.check_grants_allowed()?;
         let invoice = self.invoice(id);
@@ -217,7 +242,7 @@ impl Ledger {
             self.check_lease_bound(session)?;
             return Ok(Availability::Free);
         };
-        if wait.get() == 0 {
+        if !may_wait {
             return Err(self.held_by_other(held));
         }
         self.check_waiter_bounds(held, session)?;
@@ -401,6 +426,9 @@ impl Ledger {
 
     fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Result<Reply, Rejection> {
         let Some(session) = self.session(id) else {
+            if seq == Seq::FIRST {
+                self.forget_absent(id);
+            }
             if !self.ended.contains(&id) {
                 if seq != Seq::FIRST {
                     return Err(Rejection::SessionNotFound { session: id });
@@ -421,6 +449,10 @@ impl Ledger {
         match (request.answer.clone(), request.body.clone()) {
             (Answer::Queued { .. }, _) => {
                 self.withdraw(id, seq);
+                Ok(Reply::Released { was_current: false })
+            }
+            (Answer::Absent(_), body) => {
+                self.keep_answer(id, seq, body, Answer::Withdrawn);
                 Ok(Reply::Released { was_current: false })
             }
             (Answer::Granted { token }, RequestBody::Acquire { invoice, .. }) => {

@@ -93,7 +93,8 @@ impl Ledger {
         }
     }
 
-    /// Sets the deadline to now + TTL. An implicit session that still waits for its lease has none.
+    /// Sets the deadline to now + TTL. An implicit session that has waited for its lease since before
+    /// release 4 has none.
     pub(super) fn extend_session(&mut self, id: SessionId) -> Reply {
         let now = self.scalars.now;
         let Some(session) = self.session(id) else {
@@ -126,6 +127,7 @@ impl Ledger {
 
     pub(super) fn close_session(&mut self, close: &CloseSession) -> Reply {
         let was_open = self.session(close.session).is_some();
+        self.forget_absent(close.session);
         if was_open {
             self.append_ledger_audit(What::SessionClosed {
                 session: close.session,
@@ -219,7 +221,8 @@ impl Ledger {
         };
         session.unhashed_from = session.unhashed_from.min(seq.get());
         let before = if request.is_queued() {
-            session.waiting.insert(seq.get(), request)
+            let absent = session.answered.remove(&seq.get());
+            session.waiting.insert(seq.get(), request).or(absent)
         } else {
             let queued = session.waiting.remove(&seq.get());
             session.answered.insert(seq.get(), request).or(queued)

@@ -150,7 +150,8 @@ impl Request {
             Answer::Granted { .. }
             | Answer::Claimed { .. }
             | Answer::Refused(_)
-            | Answer::Withdrawn => false,
+            | Answer::Withdrawn
+            | Answer::Absent(_) => false,
         }
     }
 
@@ -187,6 +188,15 @@ pub(crate) enum Answer {
     },
     Refused(Box<Rejection>),
     Withdrawn,
+    /// Since release 4: the waiter's caller is gone. A repeat of the request takes this place again.
+    Absent(QueuePlace),
+}
+
+/// Where a request stands in its queue, and until when it waits.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct QueuePlace {
+    pub deadline: ClusterTime,
+    pub ticket: u64,
 }
 
 /// An ended session, remembered so that its id is never used again.
@@ -205,6 +215,8 @@ pub(crate) enum EndedKind {
     Leased { token: FencingToken },
     /// An implicit session whose request was refused.
     Refused(Box<Rejection>),
+    /// An implicit session whose request is [`Answer::Absent`].
+    Absent(QueuePlace),
 }
 
 /// An invoice, or an id that is only leased. In the second case the record is removed when the

@@ -32,6 +32,10 @@ impl Ledger {
             if *deadline > due {
                 break;
             }
+            if self.is_implicit_waiter(session) {
+                self.mark_absent(session, Seq::FIRST);
+                continue;
+            }
             self.append_ledger_audit(What::SessionExpired { session });
             self.end_session(session, &LeaseEnd::SessionExpired);
         }
@@ -100,7 +104,7 @@ impl Ledger {
         }
     }
 
-    fn forget(&mut self, session: SessionId) {
+    pub(super) fn forget(&mut self, session: SessionId) {
         if let Some(ended) = self.ended.remove(&session) {
             let old = digest(Tag::Ended, &ended, &mut self.context.scratch);
             self.digests = self.digests.wrapping_sub(old);

@@ -1,8 +1,9 @@
-//! The queue of an invoice that is leased: first come, first served. Each waiter gets exactly one
-//! answer, at its deadline at the latest.
+//! The queue of an invoice that is leased: first come, first served. A waiter gets one final answer,
+//! at its deadline at the latest. A waiter whose caller is gone is absent: it leaves the queue, and
+//! a repeat of its request returns to the same place.
 
 use super::leases::LeaseEnd;
-use super::state::{Answer, EndedKind, Phase, RequestBody, Waiter};
+use super::state::{Answer, EndedKind, Phase, QueuePlace, RequestBody, Waiter};
 use super::*;
 use crate::command::WithdrawWaiter;
 use crate::rejection::Bound;
@@ -20,13 +21,32 @@ impl Ledger {
         Bound::WaitersPerSession.check(waiting, self.config.waiters_per_session_max)
     }
 
-    /// Adds the request to the end of the queue.
-    pub(super) fn enqueue(&mut self, session: SessionId, seq: Seq, body: RequestBody) -> Reply {
+    /// Adds the request to the queue: at the `place` that it had, or at the end.
+    pub(super) fn enqueue(
+        &mut self,
+        session: SessionId,
+        seq: Seq,
+        body: RequestBody,
+        place: Option<QueuePlace>,
+    ) -> Reply {
         if let RequestBody::Acquire { invoice, wait, ttl } = &body {
-            self.scalars.ticket_last += 1;
-            let ticket = self.scalars.ticket_last;
-            let deadline = self.scalars.now.plus(wait.get());
-
+            let now = self.scalars.now;
+            let QueuePlace { deadline, ticket } = place.unwrap_or_else(|| {
+                self.scalars.ticket_last += 1;
+                QueuePlace {
+                    deadline: now.plus(wait.get()),
+                    ticket: self.scalars.ticket_last,
+                }
+            });
+            // The caller's node repeats the request within each TTL. Otherwise ten waiters of a
+            // crashed node would be granted the lease in turn, and hold up the queue for ten TTLs.
+            if let Some(open) = self.session(session)
+                && open.implicit
+                && self.has(Addition::AbsentWaiters)
+                && rule!(GoneWaitersLeaveQueue)
+            {
+                self.set_deadline(session, now.plus(open.ttl.get()));
+            }
             let waiter = Waiter {
                 session,
                 seq,
@@ -76,10 +96,55 @@ impl Ledger {
     pub(super) fn withdraw_waiter(&mut self, withdraw: &WithdrawWaiter) -> Reply {
         let request = self.request(withdraw.session, withdraw.seq);
         let was_waiting = request.is_some_and(Request::is_queued);
-        if was_waiting {
+        if self.has(Addition::AbsentWaiters) && rule!(RepeatedWaitGoesOn) {
+            self.mark_absent(withdraw.session, withdraw.seq);
+        } else if was_waiting {
             self.withdraw(withdraw.session, withdraw.seq);
         }
         Reply::WaiterWithdrawn { was_waiting }
+    }
+
+    /// Whether this is the session of a request without a session, and the request waits.
+    pub(super) fn is_implicit_waiter(&self, session: SessionId) -> bool {
+        self.session(session)
+            .is_some_and(|open| open.implicit && !open.waiting.is_empty())
+    }
+
+    /// Takes a waiter out of its queue and remembers its place. A copy of the request may still
+    /// have a caller: the answer `Queued` tells that caller's node to repeat the request.
+    pub(super) fn mark_absent(&mut self, session: SessionId, seq: Seq) {
+        let answer = self.request(session, seq).map(|request| &request.answer);
+        let Some(&Answer::Queued { deadline, ticket }) = answer else {
+            return;
+        };
+        self.leave_queue(session, seq);
+        self.answer_waiter(session, seq, Ok(Reply::Queued));
+        let place = QueuePlace { deadline, ticket };
+        self.end_wait(session, seq, Answer::Absent(place));
+    }
+
+    /// The place of this request, if it is an absent waiter. The caller must then keep another
+    /// answer for it.
+    pub(super) fn take_place_of_absent(
+        &mut self,
+        session: SessionId,
+        seq: Seq,
+    ) -> Option<QueuePlace> {
+        match self.request(session, seq).map(|request| &request.answer) {
+            Some(Answer::Absent(place)) => Some(*place),
+            Some(_) | None => self.forget_absent(session),
+        }
+    }
+
+    /// Forgets the id of an absent waiter without a session, and returns its place.
+    pub(super) fn forget_absent(&mut self, id: SessionId) -> Option<QueuePlace> {
+        let ended = self.ended.get(&id)?;
+        let EndedKind::Absent(place) = ended.how else {
+            return None;
+        };
+        self.index.ended_implicit.remove(&(ended.at, id));
+        self.forget(id);
+        Some(place)
     }
 
     /// Withdraws a waiting request. Its caller and any later copy of it get LeaseEnded.
@@ -111,6 +176,7 @@ impl Ledger {
         self.remove_session(session);
         let how = match answer {
             Answer::Refused(refused) => EndedKind::Refused(refused),
+            Answer::Absent(place) => EndedKind::Absent(place),
             Answer::Withdrawn
             | Answer::Queued { .. }
             | Answer::Granted { .. }

@@ -14,6 +14,7 @@ fn waiters_get_the_lease_in_order_as_soon_as_it_is_free() {
          3s  ana releases inv-7 with token 1  => released
              ben is told token 2
          3s  ben acquires inv-7 for 20s waiting 60s again => token 2
+        10s  cas acquires inv-7 for 20s waiting 60s again => queued
         23s  tick                             => done
              cas is told token 3
         23s  look at inv-7                    => PROCESSING, cas holds token 3
@@ -24,6 +25,7 @@ fn waiters_get_the_lease_in_order_as_soon_as_it_is_free() {
 #[test]
 fn a_wait_ends_at_its_deadline() {
     check("
+        until release 3
          0s  ana acquires inv-7 for 60s       => token 1
          0s  ben acquires inv-7 for 20s waiting 5s => queued
          5s  tick                             => done
@@ -31,11 +33,22 @@ fn a_wait_ends_at_its_deadline() {
          6s  ana releases inv-7 with token 1  => released
          6s  ben acquires inv-7 for 20s waiting 5s again => refused: invoice inv-7 is held by ana for another 55000 ms
     ");
+    check("
+        from release 4
+         0s  ana acquires inv-7 for 60s       => token 1
+         0s  ben acquires inv-7 for 20s waiting 5s => queued
+         5s  tick                             => done
+             ben is told refused: invoice inv-7 is held by ana for another 55000 ms
+         6s  ben acquires inv-7 for 20s waiting 5s again => refused: invoice inv-7 is held by ana for another 54000 ms
+         6s  ana releases inv-7 with token 1  => released
+         6s  ben acquires inv-7 for 20s waiting 5s again => refused: invoice inv-7 is held by ana for another 0 ms
+    ");
 }
 
 #[test]
 fn a_cancelled_call_withdraws_its_waiter_and_never_a_grant() {
     check("
+        until release 3
          0s  ana acquires inv-7 for 60s       => token 1
          0s  ben opens a session for 60s      => session for 60000 ms
          0s  ben acquires inv-7 as 1 waiting 30s => queued
@@ -49,6 +62,89 @@ fn a_cancelled_call_withdraws_its_waiter_and_never_a_grant() {
          3s  ben withdraws request 2          => was not waiting
          3s  look at inv-7                    => PROCESSING, ben holds token 2
     ");
+}
+
+#[test]
+fn a_wait_that_is_repeated_after_its_call_broke_keeps_its_place() {
+    check(
+        "
+        from release 4
+         0s  ana acquires inv-7 for 60s       => token 1
+         0s  ben opens a session for 60s      => session for 60000 ms
+         0s  ben acquires inv-7 as 1 waiting 30s => queued
+         0s  cas acquires inv-7 for 60s waiting 30s => queued
+         0s  dan acquires inv-7 for 60s waiting 30s => queued
+         1s  ben withdraws request 1          => withdrawn
+             ben is told queued
+         1s  ben withdraws request 1          => was not waiting
+         1s  cas withdraws request            => withdrawn
+             cas is told queued
+         2s  cas acquires inv-7 for 60s waiting 30s again => queued
+         2s  ben acquires inv-7 as 1 waiting 30s => queued
+         3s  ana releases inv-7 with token 1  => released
+             ben is told token 2
+         3s  ben withdraws request 1          => was not waiting
+         4s  ben releases inv-7 with token 2  => released
+             cas is told token 3
+    ",
+    );
+}
+
+#[test]
+fn an_absent_waiter_is_passed_over_and_its_repeat_waits_no_longer_than_it_would_have() {
+    check("
+        from release 4
+         0s  ana acquires inv-7 for 60s       => token 1
+         0s  ben acquires inv-7 for 60s waiting 5s => queued
+         0s  cas acquires inv-7 for 60s waiting 30s => queued
+         1s  ben withdraws request            => withdrawn
+             ben is told queued
+         1s  cas withdraws request            => withdrawn
+             cas is told queued
+         6s  ben acquires inv-7 for 60s waiting 5s again => refused: invoice inv-7 is held by ana for another 54000 ms
+         7s  ana releases inv-7 with token 1  => released
+         7s  look at inv-7                    => nothing
+         8s  cas acquires inv-7 for 60s waiting 30s again => token 2
+         8s  cas acquires inv-7 for 60s waiting 30s again => token 2
+    ");
+}
+
+#[test]
+fn an_absent_waiter_that_its_client_has_released_never_returns() {
+    check("
+        from release 4
+         0s  ana acquires inv-7 for 60s       => token 1
+         0s  ben opens a session for 60s      => session for 60000 ms
+         0s  ben acquires inv-7 as 1 waiting 30s => queued
+         0s  cas acquires inv-7 for 60s waiting 30s => queued
+         1s  ben withdraws request 1          => withdrawn
+             ben is told queued
+         1s  cas withdraws request            => withdrawn
+             cas is told queued
+         2s  ben releases request 1           => was not current
+         2s  cas releases request             => was not current
+         3s  ben acquires inv-7 as 1 waiting 30s => refused: the lease on inv-7 with token 0 has ended
+         3s  cas acquires inv-7 for 60s waiting 30s again => refused: the lease on inv-7 with token 0 has ended
+    ");
+}
+
+#[test]
+fn waiters_whose_requests_are_not_repeated_cost_the_queue_one_ttl_in_all() {
+    check(
+        "
+        from release 4
+         0s  ana acquires inv-7 for 60s       => token 1
+         0s  ben acquires inv-7 for 10s waiting 60s => queued
+         0s  cas acquires inv-7 for 10s waiting 60s => queued
+         0s  dan acquires inv-7 for 10s waiting 60s => queued
+         1s  ana releases inv-7 with token 1  => released
+             ben is told token 2
+         9s  dan acquires inv-7 for 10s waiting 60s again => queued
+        11s  tick                             => done
+             cas is told queued
+             dan is told token 3
+    ",
+    );
 }
 
 #[test]

@@ -1,17 +1,19 @@
 //! Acquires that wait in the ledger's queue. Every node applies the answer, so the caller waits on
-//! the node that it called, whichever node leads. A caller that goes away withdraws its waiter.
+//! the node that it called, whichever node leads. A caller that goes away withdraws its waiter. For
+//! a caller without a session, the node repeats the request to show that the caller is still there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_core::{
-    AcquireLease, Actor, Command, Rejection, Reply, Seq, SessionId, WithdrawWaiter,
+    AcquireLease, Actor, Command, Reply, Requester, Seq, SessionId, WithdrawWaiter,
 };
 use billing_env::MonoTime;
 use futures::future::join_all;
 
 use super::commands::Commands;
+use super::cut_off::NO_MAJORITY;
 use super::proposals::Answer;
 use super::raft_node::until_true;
 use crate::raft::error::CallError;
@@ -20,6 +22,10 @@ use crate::raft::waiters::{WaiterNews, WaiterPlace};
 /// Added to the time that a caller waits before it sends its request again. Cluster time, by which
 /// the ledger ends the wait, stands still while no node leads.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// A waiter without a session leaves the queue when its request is not repeated for a TTL.
+const REPEATS_PER_TTL: u32 = 3;
+/// The longest pause after a repeat that failed: the waiter may be absent from the queue.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 /// The acquires of this node's callers.
 pub(crate) struct WaitingAcquires {
@@ -146,26 +152,29 @@ impl WaitingAcquire {
     async fn answer(mut self, first: Answer) -> Answer {
         let commands = self.acquires.commands.clone();
         let node = &commands.node;
-        let patience = Duration::from_millis(self.acquire.wait.get()) + ASK_AGAIN_AFTER;
+        let mut patience = Duration::from_millis(self.acquire.wait.get()) + ASK_AGAIN_AFTER;
+        if let Requester::Implicit { ttl, .. } = &self.acquire.requester {
+            patience = patience.min(Duration::from_millis(ttl.get()) / REPEATS_PER_TTL);
+        }
         let mut answer = first;
         let mut queued = false;
         loop {
-            match answer {
-                Ok(Ok(Reply::Queued)) => queued = true,
-                // The waiter is in the queue since an earlier answer, so the failure of this
-                // request does not matter.
-                Err(_) if queued => {}
+            let pause = match answer {
+                Ok(Ok(Reply::Queued)) => patience,
+                // The waiter has a place since an earlier answer, so the wait goes on.
+                Err(_) if queued => patience.min(PAUSE_AFTER_FAILURE),
                 answered => {
                     // After `Unknown` the waiter may be in the queue, so it is withdrawn.
                     self.withdrawal.armed = matches!(answered, Err(CallError::Unknown { .. }));
                     return answered;
                 }
-            }
-            if let Some(answer) = self.next_answer(patience).await {
+            };
+            queued = true;
+            if let Some(answer) = self.next_answer(pause).await {
                 self.withdrawal.armed = false;
-                return Ok(answer);
+                return answer;
             }
-            // This node may have installed a snapshot that skipped the answer, or no node led. The
+            // The waiter may be absent, a snapshot may have skipped its answer, or no node led. The
             // same request again returns the same answer, or its place in the queue.
             if node.is_closing() || node.env.clock.monotonic() >= self.give_up {
                 return Err(CallError::unknown(
@@ -181,15 +190,17 @@ impl WaitingAcquire {
         }
     }
 
-    async fn next_answer(&mut self, patience: Duration) -> Option<Result<Reply, Rejection>> {
+    /// `None`: the request must be repeated.
+    async fn next_answer(&mut self, patience: Duration) -> Option<Answer> {
         let node = &self.acquires.commands.node;
         let mut closing = node.closing.subscribe();
         tokio::select! {
             biased;
             heard = &mut self.place.heard => match heard {
-                Ok(WaiterNews::Answer(answer)) => Some(answer),
-                Ok(WaiterNews::Skipped) | Err(_) => None,
+                Ok(WaiterNews::Answer(Ok(Reply::Queued)) | WaiterNews::Skipped) | Err(_) => None,
+                Ok(WaiterNews::Answer(answer)) => Some(Ok(answer)),
             },
+            () = node.cut_off.notified() => Some(Err(CallError::unknown(NO_MAJORITY))),
             () = until_true(&mut closing) => None,
             () = node.env.clock.sleep(patience) => None,
         }

@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod copies;
 mod counters;
+mod cut_off;
 mod damage;
 mod divergence;
 mod forward;
@@ -212,6 +213,39 @@ impl Node {
         let state = node.replica.state();
         let index = state.applied_index().unwrap_or(0);
         Ok((read(&state.ledger), index))
+    }
+
+    /// How far the time of `ledger` may be behind the cluster time. `None`: no leader has told this
+    /// node its time.
+    pub(crate) fn lag_ms_max(&self, ledger: &Ledger) -> Option<u64> {
+        let now = self.running.node.env.clock.boottime();
+        let time_max = self.running.reads.cluster_time_max(now)?;
+        Some(ledger.now().ms_until(time_max))
+    }
+
+    /// Resolves with the reason once this node has heard no majority for longer than an election
+    /// takes.
+    pub(crate) async fn cut_off(&self) -> &'static str {
+        self.running.node.cut_off.notified().await;
+        cut_off::NO_MAJORITY
+    }
+
+    /// `NODE-FOLDER`: this node's id, and the random id of its data folder.
+    pub(crate) fn folder_id(&self) -> String {
+        let peers = &self.running.changes.peers;
+        format!("{}-{}", peers.node.config.node, peers.folders.own())
+    }
+
+    /// Whether `id` is the [`Node::folder_id`] of a node of this cluster. `None`: this node has not
+    /// met a member with that node id.
+    pub(crate) fn is_cluster_folder(&self, id: &str) -> Option<bool> {
+        let peers = &self.running.changes.peers;
+        let (node, folder) = id.split_once('-')?;
+        let known = match node.parse().ok()? {
+            node if node == peers.node.config.node => peers.folders.own(),
+            node => peers.folders.known(node)?,
+        };
+        Some(known.to_string() == folder)
     }
 
     /// Changes the members or the leader. A refusal changed nothing.

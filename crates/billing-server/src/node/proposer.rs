@@ -11,6 +11,7 @@ use openraft::impls::ProgressResponder;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
 
 use super::cluster_room::ClusterRoom;
+use super::cut_off::NO_MAJORITY;
 use super::memory_room::MemoryRoom;
 use super::proposals::{Answer, BatchReader, QueuedCommand, refuse};
 use super::raft_node::RaftNode;
@@ -134,7 +135,11 @@ pub(crate) async fn run(
         }
         let node = node.clone();
         spawn(async move {
-            let outcome = outcome.await;
+            let outcome = tokio::select! {
+                biased;
+                outcome = outcome => outcome.map_err(|_| "the consensus stopped"),
+                () = node.cut_off.notified() => Err(NO_MAJORITY),
+            };
             let took = node.env.clock.monotonic().since(proposed_at);
             let committed = matches!(outcome, Ok(Ok(_)));
             node.counters.count_proposal(committed, replies.len(), took);
@@ -160,7 +165,7 @@ pub(crate) async fn run(
                 // Also where openraft says that it refused: no error of a proposal proves that the
                 // entry was not appended.
                 Ok(Err(error)) => answer_all(replies, &CallError::unknown(error.to_string())),
-                Err(_) => answer_all(replies, &CallError::unknown("the consensus stopped")),
+                Err(why) => answer_all(replies, &CallError::unknown(why)),
             }
             drop(place);
         });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use billing_env::Env;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::config::NodeConfig;
 use super::counters::NodeCounters;
@@ -40,6 +40,8 @@ pub(crate) struct RaftNode {
     pub counters: NodeCounters,
     /// True once the node stops: it takes no new commands.
     pub closing: watch::Sender<bool>,
+    /// Notified again and again while this node is cut off from the majority.
+    pub cut_off: Notify,
 }
 
 impl RaftNode {

@@ -305,14 +305,7 @@ impl RaftService for PeerService {
 
     async fn read_index(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         self.check_caller(&request).await?;
-        // A node that does not lead does not pass the request on: one hop at most.
-        let node = &self.peers.node;
-        let index = if node.leadership().is_some() {
-            reads::confirm(node).await
-        } else {
-            Err(node.no_leader())
-        };
-        payload("index", &index).map(Response::new)
+        reads::serve(&self.peers.node).await
     }
 }
 

@@ -37,7 +37,7 @@ use super::scrub::Scrub;
 use super::service::PeerService;
 use super::status::Receiving;
 use super::{
-    divergence, forward, founding, full_disk, greetings, proposer, reads, repair, silence,
+    cut_off, divergence, forward, founding, full_disk, greetings, proposer, reads, repair, silence,
     succession, ticks, upgrade,
 };
 use crate::raft::archivist::Archivist;
@@ -176,6 +176,7 @@ pub(super) async fn start(
         releases: Releases::default(),
         counters: Default::default(),
         closing: watch::Sender::new(false),
+        cut_off: Default::default(),
     });
     node.raft.run();
     introduce_as_member(&node).await?;
@@ -257,6 +258,7 @@ pub(super) async fn start(
         spawn(changes.clone().finish_begun()),
         spawn(succession::run(peers.clone(), succession)),
         spawn(silence::run(peers.clone(), silence)),
+        spawn(cut_off::run(node.clone())),
         spawn(divergence::run(peers.clone())),
         spawn(serve(node.clone(), service, listener, deaf.clone())),
         spawn(founding::restore(commands.clone())),

@@ -10,6 +10,7 @@ use tonic::Status;
 use super::backend::{Backend, Read};
 use super::page::PageRequest;
 use super::searches::{SearchPermit, Searches};
+use super::time_left::{count_from_now, leases_of};
 
 /// Archived records that a search without an index reads at a time.
 const NAMES_PER_CALL: usize = 1_000;
@@ -36,9 +37,10 @@ async fn matching(
     filter: &InvoiceFilter,
 ) -> Result<Read<Vec<InvoiceView>>, Status> {
     let look = |ledger: &Ledger| -> (Vec<_>, BTreeSet<_>) {
-        let views = ids.iter().map(|id| ledger.invoice_if(filter, id));
+        let mut views = Vec::from_iter(ids.iter().map(|id| ledger.invoice_if(filter, id)));
+        count_from_now(&backend.node, ledger, leases_of(views.iter_mut().flatten()));
         let numbers = ids.iter().filter_map(|id| ledger.archived_number(id));
-        (views.collect(), numbers.collect())
+        (views, numbers.collect())
     };
     let read = backend.read(stale_ok, look).await?;
     let (views, numbers) = read.value;
@@ -77,7 +79,8 @@ pub async fn list(
         let left = wanted.rows - found.len();
         // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
         let read = backend.read(stale_ok, |ledger| {
-            let live = ledger.invoices(&filter, after.as_ref(), left);
+            let mut live = ledger.invoices(&filter, after.as_ref(), left);
+            count_from_now(&backend.node, ledger, leases_of(&mut live.rows));
             (live, ledger.archive_last())
         });
         let read = read.await?;

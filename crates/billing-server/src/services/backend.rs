@@ -17,7 +17,7 @@ use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, call_status, out_of_bounds, reply_to};
 use super::watchers::Watchers;
-use super::{caller::Caller, tokens};
+use super::{caller::Caller, time_left, tokens};
 use crate::node::{Consistency, Node, acquire_waiting, token_check::TokenCheck};
 
 /// Shared by all services of a node. Cheap to clone.
@@ -161,11 +161,18 @@ impl Backend {
         match command {
             Command::AcquireLease(acquire) if acquire.wait.get() > 0 => tokio::select! {
                 biased;
-                answer = self.node.acquire_waiting(actor, acquire) => reply_to(answer),
+                reply = self.acquire_waiting(actor, acquire) => reply,
                 () = self.stop.cancelled() => Err(stopped_waiting()),
             },
             command => reply_to(self.node.propose(actor, command).await),
         }
+    }
+
+    async fn acquire_waiting(&self, actor: Actor, acquire: AcquireLease) -> Result<Reply, Failure> {
+        let called_at = self.node.now();
+        let mut reply = reply_to(self.node.acquire_waiting(actor, acquire).await);
+        time_left::check_grants(&self.node, called_at, std::slice::from_mut(&mut reply)).await;
+        reply
     }
 
     /// Proposes the readable commands together, and returns a result for each command, in order. An

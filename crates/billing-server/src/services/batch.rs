@@ -16,7 +16,7 @@ use super::backend::{Backend, merge, separate};
 use super::caller::{CLIENT, Caller};
 use super::commands::LedgerRequest;
 use super::failures::{call_status, item_error, out_of_bounds};
-use super::tokens;
+use super::{time_left, tokens};
 use crate::node::BATCH_BYTES_MAX;
 
 /// Bytes of a command beside its actor and its items: its kind and the number of items.
@@ -37,7 +37,7 @@ pub async fn acquire(
         Ok(acquire)
     };
     let propose = |actor, acquires: Vec<AcquireLease>| backend.acquire_batch(actor, acquires);
-    let results = answer_each(&request.items, read, actor, propose).await?;
+    let results = answer_each(backend, &request.items, read, actor, propose).await?;
     let items = results.map(|result| Item {
         result: Some(result.map_or_else(Error, Granted)),
     });
@@ -83,7 +83,7 @@ pub async fn renew(
     let propose = |actor, renewals: Vec<RenewLease>| {
         backend.propose_batch(actor, renewals.len(), Command::RenewLeases(renewals))
     };
-    let results = answer_each(&request.items, read, caller.actor(CLIENT), propose).await?;
+    let results = answer_each(backend, &request.items, read, caller.actor(CLIENT), propose).await?;
     let items = results.map(|result| Item {
         result: Some(result.map_or_else(Error, Renewed)),
     });
@@ -111,7 +111,7 @@ pub async fn release(
     let propose = |actor, releases: Vec<ReleaseLease>| {
         backend.propose_batch(actor, releases.len(), Command::ReleaseLeases(releases))
     };
-    let results = answer_each(&request.items, read, caller.actor(CLIENT), propose).await?;
+    let results = answer_each(backend, &request.items, read, caller.actor(CLIENT), propose).await?;
     let items = results.map(|result| Item {
         result: Some(result.map_or_else(Error, Released)),
     });
@@ -141,6 +141,7 @@ fn common_holder(items: &[v1::AcquireLeaseRequest]) -> &str {
 /// Proposes the readable items in as few commands as hold them, and returns the response or the
 /// error of each item, in order.
 async fn answer_each<R, Item, Proposed>(
+    backend: &Backend,
     items: &[R],
     read: impl Fn(&R) -> Result<Item, OutOfBounds>,
     actor: Actor,
@@ -158,9 +159,11 @@ where
     let proposed = commands
         .into_iter()
         .map(|items| propose(actor.clone(), items));
-    let replies = join_all(proposed).await.into_iter().flatten();
+    let called_at = backend.node.now();
+    let mut replies = Vec::from_iter(join_all(proposed).await.into_iter().flatten());
+    time_left::check_grants(&backend.node, called_at, &mut replies).await;
     let mut results = Vec::with_capacity(items.len());
-    for reply in merge(unreadable, replies) {
+    for reply in merge(unreadable, replies.into_iter()) {
         let response = match reply {
             Ok(reply) => R::response(reply).map_err(Failure::Unknown),
             Err(failure) => Err(failure),

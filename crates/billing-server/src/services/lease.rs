@@ -15,6 +15,7 @@ use super::caller::{CLIENT, Caller};
 use super::commands::{LedgerRequest, command_calls};
 use super::failures::{item_error, out_of_bounds};
 use super::page::PageRequest;
+use super::time_left::count_from_now;
 use super::{batch, page, pipeline, reads, watch};
 
 /// KeepAlive requests that one proposal carries. Flow control holds back further ones.
@@ -102,7 +103,9 @@ impl LeaseService for Leases {
         let watch_index = OnceLock::new();
         let read = page::walk(&self.0, wanted, |ledger, after, rows| {
             watch_index.get_or_init(|| ledger.audit_last_index() + 1);
-            ledger.leases(holder.as_ref(), after, rows)
+            let mut leases = ledger.leases(holder.as_ref(), after, rows);
+            count_from_now(&self.0.node, ledger, &mut leases.rows);
+            leases
         })
         .await?;
         Ok(Response::new(v1::ListLeasesResponse {

@@ -26,6 +26,7 @@ mod reads;
 mod report;
 mod searches;
 mod submission;
+mod time_left;
 mod tokens;
 mod watch;
 mod watchers;

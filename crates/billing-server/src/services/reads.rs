@@ -9,6 +9,7 @@ use tonic::Status;
 use super::archived;
 use super::backend::Backend;
 use super::failures::out_of_bounds;
+use super::time_left::count_from_now;
 
 pub async fn get_lease(
     backend: &Backend,
@@ -17,7 +18,9 @@ pub async fn get_lease(
     let invoice = InvoiceId::new(&request.invoice_id).map_err(out_of_bounds)?;
     let read = backend
         .read(request.stale_ok, move |ledger| {
-            (ledger.lease(&invoice), ledger.audit_last_index() + 1)
+            let mut lease = ledger.lease(&invoice);
+            count_from_now(&backend.node, ledger, &mut lease);
+            (lease, ledger.audit_last_index() + 1)
         })
         .await?;
     let (lease, watch_index) = read.value;

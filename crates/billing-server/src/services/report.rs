@@ -13,6 +13,7 @@ use super::balance::page_of_balances;
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
 use super::searches::Searches;
+use super::time_left::{count_from_now, leases_of};
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
@@ -30,7 +31,11 @@ impl ReportService for Reports {
             return Err(out_of_bounds(OutOfBounds::new("declined_max", "0..=20")));
         }
         let show = |ledger: &Ledger, sums: Sums| {
-            let declined = |it| ledger.largest_declined(it, request.declined_max as usize);
+            let declined = |currency| {
+                let mut views = ledger.largest_declined(currency, request.declined_max as usize);
+                count_from_now(&self.0.node, ledger, leases_of(&mut views));
+                views
+            };
             let currencies = sums.currencies().into_iter();
             (
                 Vec::from_iter(currencies.map(|it| (it, declined(it)))),

@@ -101,13 +101,14 @@ struct Watch {
 impl Watch {
     /// The next messages, at least one, or the error that ends the watch.
     async fn parts(&mut self) -> Result<Vec<v1::WatchLeasesResponse>, Status> {
-        let stopping = self.backend.stopping();
+        let (stopping, node) = (self.backend.stopping(), self.backend.node.clone());
         tokio::select! {
             biased;
             () = stopping => Err(status::not_applied(
                 "this node shuts down: watch on at another one, from the next index",
             )),
             parts = self.next_parts() => parts,
+            why = node.cut_off() => Err(status::not_applied(why)),
         }
     }
 

@@ -11,6 +11,7 @@ mod flipped_bit;
 mod half_cut;
 mod interrupted_join;
 mod late_completion;
+mod lease_beliefs;
 mod long_outage;
 mod lost_writes;
 mod membership;
@@ -40,10 +41,12 @@ mod swarm;
 mod swarm_changes;
 mod swarm_restores;
 mod truncation;
+mod tunnel;
 mod two_ledgers;
 mod unheard_settlement;
 mod unreadable_disk;
 mod vote_then_power_loss;
+mod waits;
 mod wall_jump;
 mod wall_split;
 mod webhook;
@@ -85,7 +88,7 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 45] = [
+pub const ALL: [Scenario; 48] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -135,4 +138,7 @@ pub const ALL: [Scenario; 45] = [
     scenario!(committed_ahead, |_| callers(0)),
     scenario!(interrupted_join),
     scenario!(damaged_archive),
+    scenario!(lease_beliefs, |_| callers(0)),
+    scenario!(waits, |_| callers(0)),
+    scenario!(tunnel, |_| callers(0)),
 ];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Rejection;
-use billing_env::{Env, within};
+use billing_env::{Env, RandomSource as _, within};
 use billing_proto::Failure;
 use billing_proto::v1::{self, lease_service_client::LeaseServiceClient};
 use hyper_util::rt::TokioIo;
@@ -112,6 +112,24 @@ pub async fn insist_on_lease(
 ) -> Answer {
     let send = async |channel| acquire(channel, request.clone()).await;
     insist(env, nodes, first, send).await.into()
+}
+
+/// An AcquireLease without a session, which can be repeated.
+pub fn plain_request(
+    world: &World,
+    invoice: &str,
+    ttl: Duration,
+    wait: Duration,
+) -> v1::AcquireLeaseRequest {
+    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    v1::AcquireLeaseRequest {
+        invoice_id: invoice.to_owned(),
+        holder: "plain".to_owned(),
+        ttl_ms: ms(ttl),
+        request_id: world.random.id().to_vec(),
+        wait_ms: ms(wait),
+        ..Default::default()
+    }
 }
 
 /// Opens a session without keep-alives, for a single request. Tries these nodes in turn.

@@ -11,6 +11,7 @@ use billing_server::node::Role;
 use tokio::sync::oneshot;
 
 use crate::machines::node::peer;
+use crate::machines::node_name;
 use crate::profile::{CUSTOMERS, draw_customer};
 use crate::properties::every_invoice_ends::is_under_way;
 use crate::random::SeededRandom;
@@ -234,6 +235,14 @@ fn change<T>(
             client.env().clock.sleep(RETRY).await;
         }
     })
+}
+
+/// Cuts a node off from the other nodes. Clients still reach it.
+pub fn cut_off_from_nodes(world: &mut World, id: u64) {
+    for other in all_but(world, &[id]) {
+        world.network().partition(node_name(id), node_name(other));
+    }
+    world.note(format_args!("node {id} is cut off from the other nodes"));
 }
 
 /// Sets how long a sync takes on every node.

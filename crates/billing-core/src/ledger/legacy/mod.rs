@@ -14,6 +14,8 @@ use crate::release::BALANCES;
 /// A step of a shared rule that an earlier release does not take.
 #[derive(Clone, Copy)]
 pub(super) enum Addition {
+    AbsentWaiters,
+    AgedRefusals,
     Archive,
     ClosingObjects,
     CustomerAttempts,
@@ -51,6 +53,7 @@ impl Ledger {
     /// Whether every node takes this step.
     pub(super) fn has(&self, addition: Addition) -> bool {
         let since = match addition {
+            Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
             Addition::Archive => 2,
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
             Addition::LateDeclines | Addition::StoredOwners => DEBTS,

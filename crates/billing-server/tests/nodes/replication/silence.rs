@@ -48,7 +48,9 @@ async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     tokio::time::sleep(CUT_TIMEOUTS * timeout).await; // The cut itself.
     assert!(is_ahead(&cluster));
     cluster.network.mend();
-    leased(asked.await???)?;
+    // The node may have ended the call by now. Its entry is committed in any case.
+    asked.abort();
+    until("the entry is in both logs", || !is_ahead(&cluster)).await?;
     check_granted(cluster.node(behind), 1).await?;
     Ok(())
 }

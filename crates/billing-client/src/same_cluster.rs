@@ -1,0 +1,82 @@
+//! Keeps a client with the cluster of its endpoints. The addresses under which a cluster names its
+//! nodes may lead elsewhere from here, for example when the endpoint is a tunnel.
+//!
+//! Each response names its node's data folder. A call to any address but an endpoint names that
+//! folder in its path, and only the cluster that has the folder serves it.
+
+use std::sync::Arc;
+
+use billing_core::rule;
+use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
+use http::{HeaderMap, HeaderValue, Uri};
+use parking_lot::Mutex;
+use tonic::{Code, Status};
+
+/// The id of a data folder of the cluster, from the last response. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct ClusterFolder(Arc<Mutex<Option<HeaderValue>>>);
+
+/// Why the client calls an address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// It is one of the endpoints, which the client trusts.
+    Endpoint,
+    /// A response has named it as the leader's.
+    Leader,
+    /// The application asks this one node about itself.
+    Member,
+    /// The same, after the node could not tell whether it is of this cluster.
+    UncheckedMember,
+}
+
+impl ClusterFolder {
+    /// False before the first response, and with nodes before version 0.4.
+    pub fn is_known(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// Adds the folder to the path of a call, where the target needs that.
+    pub fn address_call(&self, target: Target, uri: &mut Uri) -> Result<(), Status> {
+        if matches!(target, Target::Leader | Target::Member)
+            && rule!(ClientStaysWithCluster)
+            && let Some(id) = &*self.0.lock()
+        {
+            let id = id.to_str().map_err(|_| not_of_cluster())?;
+            let path = format!("{CLUSTER_OF}{id}{}", uri.path());
+            *uri = path.parse().map_err(|_| not_of_cluster())?;
+        }
+        Ok(())
+    }
+
+    /// Notes the folder in the headers of a response. Fails if the node at the leader's address has
+    /// turned the call away without showing that it is of this cluster.
+    pub fn check_response(&self, target: Target, headers: &HeaderMap) -> Result<(), Status> {
+        match (target, headers.get(FOLDER_ID)) {
+            (Target::Endpoint | Target::Leader, Some(id)) => *self.0.lock() = Some(id.clone()),
+            (Target::Leader, None) if is_turned_away(headers) => return Err(not_of_cluster()),
+            (Target::Endpoint | Target::Leader, None)
+            | (Target::Member | Target::UncheckedMember, _) => {}
+        }
+        Ok(())
+    }
+}
+
+/// The codes of a node that has not handled the request, because of its path or its credentials.
+fn is_turned_away(headers: &HeaderMap) -> bool {
+    let code = headers.get("grpc-status");
+    matches!(
+        code.map(|code| Code::from_bytes(code.as_bytes())),
+        Some(
+            Code::FailedPrecondition
+                | Code::Unimplemented
+                | Code::Unauthenticated
+                | Code::PermissionDenied
+        )
+    )
+}
+
+/// Like a node that is down: nothing was applied, and the client returns to its endpoints.
+fn not_of_cluster() -> Status {
+    let why = "the node at this address is not known to be of the endpoints' cluster";
+    Status::from_error(Box::new(tonic::ConnectError(why.into())))
+}
