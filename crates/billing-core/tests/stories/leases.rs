@@ -49,17 +49,19 @@ fn two_threads_of_one_process_exclude_each_other() {
 
 #[test]
 fn the_same_seq_gives_the_same_answer_while_the_lease_stands_and_never_a_new_grant() {
-    check("
+    for (releases, left_ms) in [("until release 3", 60_000), ("from release 4", 0)] {
+        check(&format!("{releases}
          0s  ana opens a session for 60s      => session for 60000 ms
          0s  ana acquires inv-7 as 1          => token 1
          1s  ana acquires inv-7 as 1          => token 1
          2s  ben acquires inv-8 for 60s       => token 2
          2s  ana acquires inv-8 as 2          => refused: invoice inv-8 is held by ben for another 60000 ms
          3s  ben releases inv-8 with token 2  => released
-         3s  ana acquires inv-8 as 2          => refused: invoice inv-8 is held by ben for another 60000 ms
+         3s  ana acquires inv-8 as 2          => refused: invoice inv-8 is held by ben for another {left_ms} ms
          4s  ana releases inv-7 with token 1  => released
          4s  ana acquires inv-7 as 1          => refused: the lease on inv-7 with token 1 has ended
-    ");
+        "));
+    }
 }
 
 #[test]
@@ -121,12 +123,14 @@ fn the_same_request_id_gives_the_same_lease_and_no_second_one_after_its_end() {
        600s  ana acquires inv-7 for 10s again => refused: the lease on inv-7 with token 1 has ended
        602s  ana acquires inv-7 for 10s again => token 2
     ");
-    check("
+    for (releases, left_ms) in [("until release 3", 9_000), ("from release 4", 0)] {
+        check(&format!("{releases}
          0s  ana acquires inv-7 for 10s       => token 1
          1s  ben acquires inv-7 for 10s       => refused: invoice inv-7 is held by ana for another 9000 ms
-        11s  ben acquires inv-7 for 10s again => refused: invoice inv-7 is held by ana for another 9000 ms
+        11s  ben acquires inv-7 for 10s again => refused: invoice inv-7 is held by ana for another {left_ms} ms
         11s  ben acquires inv-7 for 10s       => token 2
-    ");
+        "));
+    }
 }
 
 #[test]
