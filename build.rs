@@ -21,7 +21,8 @@ const GROWING: &[&str] = &[
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
+    println!("cargo:rerun-if-changed=proto/billing");
+    println!("cargo:rerun-if-changed=proto/raft");
     let descriptors = protox::compile(FROZEN.iter().chain(GROWING), ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // For reflection: clients without generated code read the surface from the server itself.
