@@ -3,6 +3,5 @@
 mod backup;
 mod completion;
 mod golden;
-mod hold;
 mod run;
 mod script;

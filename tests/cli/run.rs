@@ -10,7 +10,6 @@ use std::{
 };
 
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, RandomSource};
-use billing_testkit::clock::IdleClock;
 use billingctl::{Exit, Streams, TimeZone, run};
 use tokio::time::Instant;
 
@@ -43,21 +42,8 @@ pub struct Terminal {
 
 /// Runs `billingctl`, whose waits take no real time. `line` has only the arguments.
 pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
-    run_with(TestClock::default(), script, terminal, line)
-}
-
-/// Like [`run_billingctl`], for a line that starts a child process, which needs real time.
-pub fn run_billingctl_with_child(script: &Script, line: &[&str]) -> CliResult {
-    let clock = TestClock {
-        has_child: true,
-        ..TestClock::default()
-    };
-    run_with(clock, script, &Terminal::default(), line)
-}
-
-fn run_with(clock: TestClock, script: &Script, terminal: &Terminal, line: &[&str]) -> CliResult {
     let env = Env {
-        clock: Arc::new(clock),
+        clock: Arc::new(TestClock::default()),
         net: Arc::new(script.server()),
         random: Arc::new(CountingRandom(AtomicU8::new(0))),
         ..Env::real()
@@ -88,9 +74,6 @@ fn run_with(clock: TestClock, script: &Script, terminal: &Terminal, line: &[&str
 /// stalled machine changes no output.
 #[derive(Default)]
 struct TestClock {
-    /// True: time passes at the pace of an [`IdleClock`], and leases expire. False: time jumps to
-    /// the next timer, and the remaining time of a lease is always the same.
-    has_child: bool,
     began: OnceLock<Instant>,
 }
 
@@ -98,10 +81,7 @@ impl TestClock {
     /// The first call pauses the time: `billingctl` has started its runtime by then.
     fn began(&self) -> Instant {
         *self.began.get_or_init(|| {
-            match self.has_child {
-                true => drop(IdleClock::current()),
-                false => tokio::time::pause(),
-            }
+            tokio::time::pause();
             Instant::now()
         })
     }
@@ -111,13 +91,9 @@ impl Clock for TestClock {
     fn monotonic(&self) -> MonoTime {
         MonoTime(self.began().elapsed().as_nanos() as u64)
     }
+    /// Stands still, so the remaining time of a lease is always the same.
     fn boottime(&self) -> BootTime {
-        let passed_ns = if self.has_child {
-            self.monotonic().0
-        } else {
-            0
-        };
-        BootTime(1_000_000_000 + passed_ns)
+        BootTime(1_000_000_000)
     }
     fn wall_ms(&self) -> u64 {
         NOW_MS

@@ -1,56 +1,318 @@
-//! `billingctl lease acquire ... -- COMMAND` as a process of its own, which is killed.
+//! `billingctl lease acquire ... -- COMMAND`: the command's environment and exit code, and the end
+//! of its descendants before the next holder starts.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use billing_client::AcquireOptions;
-use billing_testkit::harness::{Output, Process, TIMEOUT, wait_until};
+use billing_testkit::harness::{
+    Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports, run,
+    wait_for, wait_until,
+};
+use rustix::process::{Pid, kill_process, kill_process_group};
+use tempfile::TempDir;
+use tokio::time::Instant;
 
-use crate::common::{command, start_cluster};
+use crate::common::{billingctl, command, end_sessions, one_node, start_cluster};
 
-/// False for a zombie: the process that adopted it may not have reaped it yet.
-fn runs(process: &str) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
-    state.is_some_and(|state| !state.starts_with('Z'))
+/// Starts a child, and an orphan in a session of its own. Both ignore SIGTERM. Then writes the ids
+/// of the shell and of both to the file `ids`.
+const FAMILY: &str = "
+trap '' TERM
+sleep 300 & child=$!
+orphan=$(setsid sleep 300 >/dev/null & echo $!)
+trap 'echo terminated >> signals; exit 7' TERM
+echo $PPID > watchdog
+echo $$ $child $orphan > ids.new; mv ids.new ids
+";
+const LOST: &str = "failed: the lease on job was lost (";
+
+/// One node, whose folder is the working folder of all commands.
+struct Site {
+    cluster: Cluster,
+    folder: TempDir,
 }
 
-/// The ids in the file, once there are two.
-fn two_ids(file: &Path) -> Option<[String; 2]> {
-    let text = fs::read_to_string(file).ok()?;
-    let ids = text.strip_suffix('\n')?.split(' ').map(str::to_owned);
-    ids.collect::<Vec<_>>().try_into().ok()
+impl Site {
+    async fn start() -> Result<Site> {
+        let (folder, cluster) = start_cluster(1, &[]).await?;
+        Ok(Site { cluster, folder })
+    }
+
+    fn read(&self, file: &str) -> String {
+        let text = fs::read_to_string(self.folder.path().join(file));
+        text.unwrap_or_default().trim().to_owned()
+    }
+
+    fn spawn(&self, name: &str, mut command: Command) -> Result<Process> {
+        command.current_dir(&self.folder);
+        command.env("BILLINGCTL_ENDPOINTS", self.cluster.endpoint(1));
+        Process::start(name, command, &Output::File(self.folder.path().join(name)))
+    }
+
+    /// Runs `script` in a shell under the lease on `job`.
+    fn hold(&self, holder: &str, flags: &str, script: &str) -> Result<Process> {
+        let line = format!("billingctl lease acquire job --holder {holder} {flags} -- sh -c");
+        let mut command = command(&line)?;
+        command.arg(script);
+        self.spawn(holder, command)
+    }
+
+    /// Runs [`FAMILY`] and then `rest`, and waits until the family exists.
+    async fn hold_family(&self, flags: &str, rest: &str) -> Result<Process> {
+        let first = self.hold("first", flags, &format!("{FAMILY}{rest}"))?;
+        let started = self.wait_for_file("ids").await;
+        started.with_context(|| first.printed())?;
+        Ok(first)
+    }
+
+    async fn wait_for_file(&self, file: &str) -> Result<String> {
+        wait_for(&format!("{file} is written"), TIMEOUT, async || {
+            Ok(Some(self.read(file)).filter(|text| !text.is_empty()))
+        })
+        .await
+    }
+
+    /// The ids of the family's processes that exist.
+    fn survivors(&self) -> Vec<String> {
+        let ids = self.read("ids");
+        let exists = |id: &&str| Path::new("/proc").join(id).exists();
+        ids.split(' ').filter(exists).map(str::to_owned).collect()
+    }
+
+    /// Waits for the lease. Fails if a process of the family exists when it is granted.
+    async fn next_holder_is_alone(&self) -> Result<()> {
+        let check = "for id in $(cat ids); do ! cat /proc/$id/stat || exit 9; done";
+        let mut next = self.hold("next", "--wait forever", check)?;
+        next.expect_exit(0, &[]).await
+    }
+
+    async fn is_held(&self) -> Result<bool> {
+        Ok(self.cluster.client.get_lease("job", false).await?.is_some())
+    }
+}
+
+fn pid(id: &str) -> Result<Pid> {
+    Pid::from_raw(id.parse()?).context("no process id")
 }
 
 #[tokio::test]
-async fn a_command_and_its_children_end_with_billingctl_before_the_lease_does() -> Result<()> {
-    let (folder, mut cluster) = start_cluster(1, &[]).await?;
-    let file = folder.path().join("ids");
-    // Both processes ignore SIGTERM.
-    let script = "trap '' TERM; sleep 1000 & echo $$ $! > \"$1\"; wait";
-    // The watchdog sends SIGKILL 4 s after billingctl dies. The lease lasts at least 2 s longer.
-    let mut command = command("billingctl lease acquire report-job --ttl 9s")?;
-    command
-        .args(["--endpoints", &cluster.endpoint(1)])
-        .args(["--", "sh", "-c", script, "sh"])
-        .arg(&file);
-    let mut billingctl = Process::start("billingctl", command, &Output::Discard)?;
-    wait_until("the command runs", TIMEOUT, async || {
-        billingctl.check_running()?;
-        Ok(two_ids(&file).is_some())
-    })
-    .await?;
-    let ids = two_ids(&file).context("two processes")?;
-    ensure!(ids.iter().all(|id| runs(id)), "they run under the lease");
+async fn a_command_gets_invoice_and_token_and_returns_the_exit_codes_of_a_shell() -> Result<()> {
+    let site = Site::start().await?;
+    let script =
+        "echo $BILLING_INVOICE $BILLING_TOKEN; until [ -e go ]; do sleep 0.1; done; exit 7";
+    let mut first = site.hold("first", "", script)?;
+    first.wait_for_words("\n").await?;
+    let lease = site.cluster.client.get_lease("job", false).await?;
+    fs::write(site.folder.path().join("go"), "")?;
+    first.expect_exit(7, &[]).await?;
+    let token = lease.context("no lease")?.token;
+    assert_eq!(first.printed(), format!("job {token}\n"));
 
-    billingctl.kill()?;
-    let session = cluster.client.session("next").await?;
-    let next = session
-        .acquire_with("report-job", AcquireOptions::wait(TIMEOUT))
-        .await?;
-    ensure!(next.is_valid());
-    for id in ids {
-        ensure!(!runs(&id), "{id} goes on under the next holder's lease");
+    for (program, code, words) in [
+        (
+            "no-such-program",
+            127,
+            "failed: cannot run no-such-program: ",
+        ),
+        ("/", 126, "failed: cannot run /: "),
+        // As the leader of a process group, setsid would fork and return 0 at once.
+        ("setsid false", 1, ""),
+    ] {
+        let line = format!("lease acquire job -- {program}");
+        billingctl(&site.cluster, &line, code, &[words]).await?;
+        ensure!(!site.is_held().await?);
     }
-    cluster.stop().await
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_command_may_outlast_the_ttl_and_leave_processes_behind() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 10s", "sleep 11").await?;
+    first.expect_exit(0, &[]).await?;
+    let survivors = site.survivors();
+    for id in &survivors {
+        kill_process(pid(id)?, Signal::KILL)?;
+    }
+    assert_eq!(survivors.len(), 2);
+    ensure!(!site.is_held().await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_the_lease_no_command_runs_and_the_exit_code_can_be_chosen() -> Result<()> {
+    let site = Site::start().await?;
+    let acquire = async |line: &str, code, words| {
+        let line = format!("lease acquire job {line}");
+        billingctl(&site.cluster, &line, code, &[words]).await
+    };
+    acquire("--holder ben --ttl 5m", 0, "").await?;
+    let held = "refused: invoice job is held by ben for another ";
+    acquire("-- touch ran", 1, held).await?;
+    acquire("--conflict-exit-code 0 -- touch ran", 0, held).await?;
+    acquire("--conflict-exit-code 75 --wait 1s", 75, held).await?;
+    acquire("--conflict-exit-code 75 --ttl 1h", 1, "ttl").await?;
+    ensure!(!site.folder.path().join("ran").exists());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lease_is_held_for_the_least_time_unless_a_signal_comes() -> Result<()> {
+    let site = Site::start().await?;
+    let began = Instant::now();
+    let mut first = site.hold("first", "--hold-at-least 3s", "echo done; exit 7")?;
+    first.wait_for_words("done").await?;
+    let flags = "--wait forever --hold-at-least 1h";
+    let mut next = site.hold("next", flags, "echo $PPID > watchdog; exit 8")?;
+    let watchdog = Path::new("/proc").join(site.wait_for_file("watchdog").await?);
+    ensure!(began.elapsed() >= Duration::from_secs(3));
+    first.expect_exit(7, &[]).await?;
+
+    wait_until(
+        "the command ended",
+        TIMEOUT,
+        async || Ok(!watchdog.exists()),
+    )
+    .await?;
+    ensure!(site.is_held().await?);
+    next.signal(Signal::TERM)?;
+    next.expect_exit(8, &[]).await?;
+    ensure!(!site.is_held().await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_signal_the_lease_is_released_when_all_descendants_have_ended() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("", "wait").await?;
+    first.signal(Signal::TERM)?;
+    site.next_holder_is_alone().await?;
+    first.expect_exit(7, &[]).await
+}
+
+#[tokio::test]
+async fn a_command_that_is_killed_leaves_nothing_behind() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("", "kill -9 0").await?;
+    site.next_holder_is_alone().await?;
+    first.expect_exit(128 + 9, &[]).await
+}
+
+#[tokio::test]
+async fn descendants_end_before_the_lease_when_billingctl_and_its_group_are_killed() -> Result<()> {
+    let site = Site::start().await?;
+    let first = site.hold_family("--ttl 15s", "wait").await?;
+    kill_process_group(pid(&first.pid().to_string())?, Signal::KILL)?;
+    site.next_holder_is_alone().await?;
+    assert_eq!(site.read("signals"), "terminated");
+    Ok(())
+}
+
+#[tokio::test]
+async fn descendants_end_before_the_lease_when_the_watchdog_is_killed() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("", "wait").await?;
+    kill_process(pid(&site.read("watchdog"))?, Signal::KILL)?;
+    site.next_holder_is_alone().await?;
+    first.expect_exit(2, &["the watchdog ended"]).await
+}
+
+#[tokio::test]
+async fn descendants_end_before_the_lease_when_the_network_is_lost() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut options = one_node(folder.path());
+    options.ports = free_ports(2)?;
+    let proxy = HoldingProxy::in_front_of(&[format!("127.0.0.1:{}", options.ports[0])]).await?;
+    options.fronts = proxy.addresses().to_vec();
+    let flags = format!("--endpoints {}", options.fronts[0]);
+    let cluster = Cluster::start(options).await?;
+    let site = Site { cluster, folder };
+
+    let mut first = site.hold_family(&flags, "wait").await?;
+    // Every frame of HTTP/2 has this byte, and no new connection is accepted.
+    proxy.hold_at(Direction::Requests, b"\0");
+    drop(proxy);
+    site.next_holder_is_alone().await?;
+    assert_eq!(site.read("signals"), "terminated");
+    first.expect_exit(2, &[LOST, "sh was stopped"]).await
+}
+
+#[tokio::test]
+async fn an_ended_session_stops_the_command_and_its_descendants() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 10s", "wait").await?;
+    end_sessions(&site.cluster.client, "first").await?;
+    first
+        .expect_exit(2, &[LOST, "ended by the cluster"])
+        .await?;
+    assert_eq!(site.read("signals"), "terminated");
+    assert_eq!(site.survivors(), [""; 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_forced_release_stops_the_command_within_the_ttl() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 20s", "wait").await?;
+    site.cluster.client.force_release("job", "test").await?;
+    let gone = async || Ok(site.survivors().is_empty());
+    wait_until("the family has ended", Duration::from_secs(20), gone).await?;
+    first.expect_exit(2, &[LOST, "ended by the cluster"]).await
+}
+
+/// An interactive shell in a terminal.
+struct Terminal {
+    site: Site,
+    screen: Process,
+}
+
+impl Terminal {
+    /// Types a line that runs [`FAMILY`] and then `rest` under the lease. `None`: skipped.
+    async fn hold_family(rest: &str) -> Result<Option<Terminal>> {
+        if !billing_testkit::require_command("script", &["--version"]) {
+            return Ok(None);
+        }
+        let site = Site::start().await?;
+        fs::write(site.folder.path().join("job"), format!("{FAMILY}{rest}"))?;
+        run(Command::new("mkfifo").arg(site.folder.path().join("keys")))?.expect(0, &[])?;
+        let mut shell = Command::new("sh");
+        let script = "exec script -qfc 'bash --norc --noediting -i' /dev/null <>keys";
+        shell.args(["-c", script]).env("HISTFILE", "");
+        shell.env("BILLINGCTL", binary("billingctl")?);
+        let screen = site.spawn("screen", shell)?;
+        let terminal = Terminal { site, screen };
+        terminal.press("\"$BILLINGCTL\" lease acquire job -- sh job\n")?;
+        terminal.site.wait_for_file("ids").await?;
+        Ok(Some(terminal))
+    }
+
+    fn press(&self, keys: &str) -> Result<()> {
+        Ok(fs::write(self.site.folder.path().join("keys"), keys)?)
+    }
+}
+
+#[tokio::test]
+async fn a_command_reads_the_terminal_and_leaves_nothing_behind_after_ctrl_c() -> Result<()> {
+    let rest = "trap 'exit 5' INT; read -r name; echo hello $name; wait";
+    let Some(mut terminal) = Terminal::hold_family(rest).await? else {
+        return Ok(());
+    };
+    terminal.press("ana\n")?;
+    terminal.screen.wait_for_words("hello ana").await?;
+    terminal.press("\x03")?;
+    terminal.site.next_holder_is_alone().await?;
+    terminal.press("echo code $?\n")?;
+    terminal.screen.wait_for_words("code 5").await
+}
+
+#[tokio::test]
+async fn after_ctrl_z_descendants_end_before_the_lease() -> Result<()> {
+    let Some(mut terminal) = Terminal::hold_family("wait").await? else {
+        return Ok(());
+    };
+    terminal.press("\x1a")?;
+    terminal.site.next_holder_is_alone().await?;
+    terminal.press("fg; echo code $?\n")?;
+    terminal.screen.wait_for_words("code 2").await?;
+    terminal.screen.wait_for_words(LOST).await
 }

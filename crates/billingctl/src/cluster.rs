@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, future::ready, time::Duration};
 
 use billing_client::{AcquireOptions, BuildError, Client, CredentialsError, LeaseGuard, is_denied};
+use billing_core::Rejection;
 use billing_env::{Env, within};
 use billing_explain::balance::InvoiceState;
 use billing_proto::{Failure, v1};
@@ -13,7 +14,7 @@ use tokio::sync::OnceCell;
 
 use crate::{
     args::{ENDPOINTS_MAX, Global},
-    failure::{Problem, io_message, one_line},
+    failure::{Problem, io_message, one_line, or_rejection},
     text::span,
 };
 
@@ -199,10 +200,10 @@ impl Cluster {
         invoice_id: &str,
         holder: &str,
         options: AcquireOptions,
-    ) -> Result<LeaseGuard, Problem> {
+    ) -> Result<Result<LeaseGuard, Rejection>, Problem> {
         let client = self.client().await?;
-        let failure = match client.acquire(invoice_id, holder, options).await {
-            Ok(guard) => return Ok(guard),
+        let failure = match or_rejection(client.acquire(invoice_id, holder, options).await) {
+            Ok(answer) => return Ok(answer),
             Err(failure) => failure,
         };
         let withdrawn = client.given_back(self.timeout).await;

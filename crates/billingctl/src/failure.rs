@@ -20,7 +20,7 @@ pub enum Exit {
     Refused,
     Failed,
     Unknown,
-    /// The exit code of a command that ran under a lease.
+    /// The exit code of a command that ran under a lease, or one that the user chose.
     Command(u8),
 }
 

@@ -1,7 +1,9 @@
 //! The command line of billingd for operators. The cluster decides every rule; this crate sends
 //! requests and shows answers.
 //!
-//! [`run`] is the whole program. Tests call it with arguments and streams of their own.
+//! [`run`] is the whole program. Tests call it with arguments and streams of their own. For
+//! `lease acquire -- COMMAND` it starts the program again, so `main` first calls
+//! [`run_as_watchdog`].
 
 mod args;
 mod authority;
@@ -30,7 +32,7 @@ use clap::{CommandFactory, FromArgMatches};
 
 use crate::{args::Cli, failure::Problem};
 
-pub use crate::failure::Exit;
+pub use crate::{commands::run_as_watchdog, failure::Exit};
 pub use jiff::tz::TimeZone;
 
 /// The program's streams, and the properties of their terminal.

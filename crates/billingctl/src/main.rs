@@ -7,9 +7,12 @@ use std::{
 
 use billing_access::OperatorNet;
 use billing_env::Env;
-use billingctl::{Streams, TimeZone, run_with};
+use billingctl::{Streams, TimeZone, run_as_watchdog, run_with};
 
 fn main() -> ExitCode {
+    if let Some(code) = run_as_watchdog() {
+        return code;
+    }
     let stdout = io::stdout();
     let stdout_columns = stdout
         .is_terminal()

@@ -1,22 +1,11 @@
 //! The answers about sessions and leases. The invoice id selects the answer.
 
-use std::{fs, io::Write};
-
 use billing_testkit::fake::Responses;
 
 use super::*;
 
-fn keep_alive(node: &Node, request: v1::KeepAliveRequest) -> Result<v1::KeepAliveResponse, Status> {
+fn keep_alive(_: &Node, request: v1::KeepAliveRequest) -> Result<v1::KeepAliveResponse, Status> {
     let v1::KeepAliveRequest { tag, session_id } = request;
-    if let Some(log) = &node.script.keep_alive_log {
-        writeln!(fs::File::options().append(true).open(log)?, "kept alive")?;
-    }
-    let file = node.script.sessions_expire_after.as_ref();
-    let written = file.and_then(|file| file.metadata().ok());
-    if written.is_some_and(|written| written.len() > 0) {
-        let session = SessionId::from_slice(&session_id).expect("16 bytes");
-        return Err(refused(&Rejection::SessionEnded { session }));
-    }
     let session = v1::Session {
         session_id,
         holder: "ana".into(),

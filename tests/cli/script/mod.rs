@@ -10,7 +10,6 @@ mod leases;
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
@@ -52,10 +51,6 @@ pub struct Script {
     pub faulty: bool,
     /// Index of an audit record whose shown text differs from the hashed one.
     pub forged_record: Option<u64>,
-    /// Each keep-alive adds a line to this file.
-    pub keep_alive_log: Option<PathBuf>,
-    /// Sessions expire at their first keep-alive after this file has content.
-    pub sessions_expire_after: Option<PathBuf>,
     /// The client gets no answer when it withdraws a request.
     pub withdrawals_unanswered: bool,
     /// Every problem that `doctor` looks for is present on some node.

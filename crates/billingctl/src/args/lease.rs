@@ -21,12 +21,18 @@ pub enum Lease {
     ///
     /// With a command: renews the lease while the command runs, and exits with the command's exit
     /// code (126 or 127 if it cannot be started, 128 + n if signal n killed it). The command finds
-    /// BILLING_INVOICE and BILLING_TOKEN in its environment. When the lease is lost, the command
-    /// gets SIGTERM, and SIGKILL 5 s later, and billingctl exits with 2. When billingctl is killed,
-    /// the command is stopped in the same way, before another holder can get the lease.
+    /// BILLING_INVOICE and BILLING_TOKEN in its environment. What it leaves running when it ends by
+    /// itself stays.
     ///
-    /// The signal may come too late, for example after the machine slept. Systems that the command
-    /// changes should therefore check the token.
+    /// Otherwise all its descendants end before the lease is released or expires. SIGINT, SIGTERM
+    /// and SIGHUP are passed on; once the command has exited, the rest gets SIGTERM, and SIGKILL
+    /// within 5 s. All get these two when the lease is lost (exit code 2) or billingctl is killed.
+    /// Without renewals, as after Ctrl-Z, that begins a sixth of --ttl before the lease expires, at
+    /// most 5 s. Choose a --ttl of more than twice the time of a fail-over.
+    ///
+    /// Out of reach are other users' processes (sudo), other machines (ssh), and a machine that was
+    /// suspended. After a force-release the next holder can start first. The token covers these
+    /// cases, if the systems that the command changes check it.
     Acquire(Acquire),
     /// Release a lease.
     ///
@@ -93,15 +99,30 @@ pub struct Acquire {
     /// How long the lease lasts without a renewal (1s to 5m).
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "30s")]
     pub ttl: Duration,
-    /// How long to queue while another holder has the lease (0s to 5m). First come, first served.
-    #[arg(long, value_name = "SPAN", value_parser = span, default_value = "0s")]
+    /// How long to queue while another holder has the lease, or `forever`. First come, first
+    /// served; every 5m a waiter joins the queue anew.
+    #[arg(long, value_name = "SPAN", value_parser = wait, default_value = "0s")]
     pub wait: Duration,
+    /// The exit code if another holder has the lease at the end of the wait.
+    #[arg(long, value_name = "CODE", default_value_t = 1)]
+    pub conflict_exit_code: u8,
+    /// If the command ends sooner, stay and hold the lease until this long after the grant. A signal
+    /// ends that.
+    #[arg(long, value_name = "SPAN", value_parser = span, requires = "command")]
+    pub hold_at_least: Option<Duration>,
     /// The holder's name, which others see. Default: user@host.
     #[arg(long, value_name = "NAME")]
     pub holder: Option<String>,
     /// The command to run while holding the lease, with its arguments.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
+}
+
+fn wait(text: &str) -> Result<Duration, String> {
+    match text {
+        "forever" => Ok(Duration::MAX),
+        _ => span(text),
+    }
 }
 
 #[derive(Debug, Args)]

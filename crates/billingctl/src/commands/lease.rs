@@ -6,6 +6,7 @@ use billing_proto::v1;
 use super::{
     context::{Context, page_size},
     hold::{self, default_holder},
+    lease_wait::{refused, wait_in_turns},
     watch,
 };
 use crate::{
@@ -68,11 +69,14 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
 
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let holder = acquire.holder.unwrap_or_else(default_holder);
-    let options = AcquireOptions::wait(acquire.wait).ttl(acquire.ttl);
-    let guard = context
-        .cluster
-        .acquire_lease(&acquire.invoice_id, &holder, options)
-        .await?;
+    let (cluster, id) = (&context.cluster, &acquire.invoice_id);
+    let waiting = wait_in_turns(acquire.wait, async |turn| {
+        let options = AcquireOptions::wait(turn).ttl(acquire.ttl);
+        cluster.acquire_lease(id, &holder, options).await
+    });
+    let guard = waiting
+        .await?
+        .map_err(|rejection| refused(&mut context, rejection, acquire.conflict_exit_code))?;
     let lease = v1::Lease {
         invoice_id: guard.invoice_id().to_owned(),
         token: guard.token().0,

@@ -20,6 +20,7 @@ mod explain;
 mod hold;
 mod invoice;
 mod lease;
+mod lease_wait;
 mod lines;
 mod list;
 mod manual;
@@ -33,7 +34,6 @@ mod source;
 mod submit;
 mod token;
 mod watch;
-mod watchdog;
 
 use billing_env::Env;
 
@@ -43,6 +43,8 @@ use crate::{
     cluster::Cluster,
     failure::{Exit, Problem},
 };
+
+pub use self::hold::run_as_watchdog;
 
 pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, Problem> {
     let Cli { global, noun } = cli;

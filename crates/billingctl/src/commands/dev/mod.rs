@@ -7,6 +7,7 @@ mod probes;
 mod processes;
 mod programs;
 mod rehearsal;
+mod watchdog;
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
@@ -56,7 +57,7 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
     };
     let mut stack = Stack {
         client: client.unary_only(true).build()?,
-        processes: Processes::new(&folder.path, logs).await?,
+        processes: Processes::new(&folder.path, logs)?,
         programs,
         folder,
     };

@@ -14,8 +14,8 @@ use futures::future::select_all;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::ports::Port;
-use crate::{commands::watchdog::Watchdog, failure::Problem};
+use super::{ports::Port, watchdog::Watchdog};
+use crate::failure::Problem;
 
 /// Between SIGTERM and SIGKILL. Longer than the grace of the nodes and of the worker.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(15);
@@ -89,11 +89,9 @@ pub struct Processes {
 
 impl Processes {
     /// Log files and process ids go to `folder`.
-    pub async fn new(folder: &Path, logs: Logs) -> Result<Processes, Problem> {
-        // No grace: all programs survive SIGKILL, and the next start needs their ports.
-        let mut watchdog = Watchdog::start(Duration::ZERO)
+    pub fn new(folder: &Path, logs: Logs) -> Result<Processes, Problem> {
+        let watchdog = Watchdog::start()
             .map_err(|error| Problem::failed(format!("cannot run /bin/sh: {error}"), ""))?;
-        watchdog.guard_group().await;
         Ok(Processes {
             folder: folder.to_owned(),
             logs,
@@ -166,7 +164,6 @@ impl Processes {
                 self.remove_pid_file(role);
             }
         }
-        self.watchdog.command_ended().await;
     }
 
     fn log(&self, role: Role) -> Option<PathBuf> {

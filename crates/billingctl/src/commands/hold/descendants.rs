@@ -1,0 +1,111 @@
+//! Finds, signals and ends all processes below this one, whatever their process group or session.
+
+use std::{collections::BTreeMap, fs, io, time::Duration};
+
+use billing_env::{BootTime, Clock};
+use rustix::{
+    io::Errno,
+    process::{
+        Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, set_child_subreaper, wait,
+    },
+};
+
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// A search can miss a process that forks and exits meanwhile. After this many searches in a row
+/// with nothing to kill, the remaining descendants count as out of reach.
+const IDLE_SEARCHES_MAX: u32 = 20;
+
+/// The processes that this one starts, and all that they start.
+pub struct Descendants {
+    /// Children that were there before, as after `tee log & exec billingctl`.
+    spared: Vec<Pid>,
+}
+
+struct Found {
+    id: Pid,
+    is_zombie: bool,
+}
+
+impl Descendants {
+    /// Makes this process a subreaper: an orphan below it becomes its child, and so stays below it.
+    pub fn adopt() -> io::Result<Descendants> {
+        let this = getpid();
+        if fs::read_link("/proc/self")?.as_os_str() != this.as_raw_pid().to_string().as_str() {
+            return Err(io::Error::other("/proc shows another PID namespace"));
+        }
+        set_child_subreaper(Some(this))?;
+        let children = children_by_parent().remove(&this.as_raw_pid());
+        let spared = children.into_iter().flatten().map(|child| child.id);
+        Ok(Descendants {
+            spared: spared.collect(),
+        })
+    }
+
+    /// Signals each descendant, parents first. Returns whether that reached one that still ran.
+    pub fn signal(&self, signal: Signal) -> bool {
+        let mut children = children_by_parent();
+        let mut next = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
+        next.retain(|child| !self.spared.contains(&child.id));
+        let mut reached = false;
+        while let Some(Found { id, is_zombie }) = next.pop() {
+            // A process whose first thread has exited looks like a zombie, so those get it too.
+            reached |= kill_process(id, signal).is_ok() && !is_zombie;
+            next.extend(children.remove(&id.as_raw_pid()).unwrap_or_default());
+        }
+        reached
+    }
+
+    /// Collects the children that have exited. Returns whether any descendant remains.
+    pub fn reap(&self, mut exited: impl FnMut(Pid, WaitStatus)) -> bool {
+        loop {
+            match wait(WaitOptions::NOHANG) {
+                Ok(Some((id, status))) => exited(id, status),
+                Err(Errno::CHILD) => return false,
+                Ok(None) | Err(_) => return true,
+            }
+        }
+    }
+
+    /// Sends SIGTERM now and SIGKILL from `kill_at` on, until no descendant is left. False: some
+    /// remain that this process may not signal.
+    pub async fn end(&self, clock: &dyn Clock, kill_at: BootTime) -> bool {
+        if clock.boottime() < kill_at {
+            self.signal(Signal::TERM);
+            // A stopped process handles SIGTERM only when it continues.
+            self.signal(Signal::CONT);
+        }
+        let mut idle_searches = 0;
+        while self.reap(|_, _| {}) {
+            if clock.boottime() < kill_at || self.signal(Signal::KILL) {
+                idle_searches = 0;
+            } else if idle_searches == IDLE_SEARCHES_MAX {
+                return false;
+            } else {
+                idle_searches += 1;
+            }
+            clock.sleep(LOOK_AGAIN).await;
+        }
+        true
+    }
+}
+
+/// Leaves out a process that exits during the search, or that `/proc` hides.
+fn children_by_parent() -> BTreeMap<i32, Vec<Found>> {
+    let mut children = BTreeMap::<_, Vec<_>>::new();
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    for (parent, child) in entries.filter_map(|entry| read_process(&entry)) {
+        children.entry(parent).or_default().push(child);
+    }
+    children
+}
+
+/// The id of the parent, and the process. `None` for other entries of `/proc`.
+fn read_process(entry: &fs::DirEntry) -> Option<(i32, Found)> {
+    let id = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+    // `ID (NAME) STATE PARENT ...`. The name may have any bytes, also brackets.
+    let stat = fs::read(entry.path().join("stat")).ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    let is_zombie = fields.next()? == "Z";
+    Some((fields.next()?.parse().ok()?, Found { id, is_zombie }))
+}

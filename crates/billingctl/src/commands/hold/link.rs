@@ -1,0 +1,90 @@
+//! The messages between billingctl and its watchdog: lines of JSON on a Unix socket. The standard
+//! streams belong to the command, and to inherit another file descriptor would need unsafe code.
+
+use std::{ffi::OsString, io, time::Duration};
+
+use rustix::process::Pid;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
+    net::{UnixListener, UnixStream},
+};
+
+/// The first message to the watchdog.
+#[derive(Serialize, Deserialize)]
+pub struct Job {
+    pub program: OsString,
+    pub arguments: Vec<OsString>,
+    /// The process group that the command joins. `None`: a new one.
+    pub group: Option<i32>,
+    pub ttl: Duration,
+    /// As in [`Order::ValidUntil`].
+    pub valid_until_ns: u64,
+}
+
+/// The later messages to the watchdog. The end of the stream orders it to stop all descendants.
+#[derive(Serialize, Deserialize)]
+pub enum Order {
+    /// The lease was extended to this time of `CLOCK_BOOTTIME`, in nanoseconds.
+    ValidUntil(u64),
+    /// Sends the signal with this number to all descendants.
+    Signal(i32),
+    /// The watchdog exits, and what the command has left running stays.
+    Leave,
+}
+
+/// The messages of the watchdog. billingctl acts on the first one.
+#[derive(Serialize, Deserialize)]
+pub enum Report {
+    /// The command could not be started. `code` is the exit code of a shell for that.
+    NotStarted { code: u8, error: String },
+    /// The command has exited with this code. Its descendants may still run.
+    Exited(i32),
+    /// The signal with this number has ended the command. Its descendants may still run.
+    Killed(i32),
+    /// The lease is about to expire, so the watchdog stops all descendants.
+    Overdue,
+}
+
+/// One end of the socket. The kernel closes it when its process is killed.
+pub struct Link(Lines<BufReader<UnixStream>>);
+
+impl Link {
+    /// The name is in the abstract namespace, so it needs no folder and leaves no file.
+    pub fn listen(name: &str) -> io::Result<UnixListener> {
+        UnixListener::bind(format!("\0{name}"))
+    }
+
+    /// Waits for process `peer`. Any local user may connect, so other connections are closed.
+    pub async fn accept(listener: &UnixListener, peer: Pid) -> io::Result<Link> {
+        loop {
+            if let Ok(link) = Link::only_to(peer, listener.accept().await?.0) {
+                return Ok(link);
+            }
+        }
+    }
+
+    /// Fails unless process `peer` listens at `name`.
+    pub async fn connect(name: &str, peer: Pid) -> io::Result<Link> {
+        Link::only_to(peer, UnixStream::connect(format!("\0{name}")).await?)
+    }
+
+    fn only_to(peer: Pid, stream: UnixStream) -> io::Result<Link> {
+        if stream.peer_cred()?.pid() != Some(peer.as_raw_pid()) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(Link(BufReader::new(stream).lines()))
+    }
+
+    /// Fails only if the other process is gone, which [`Link::receive`] reports.
+    pub async fn send(&mut self, message: &impl Serialize) {
+        if let Ok(line) = serde_json::to_string(message) {
+            let _ = self.0.get_mut().write_all((line + "\n").as_bytes()).await;
+        }
+    }
+
+    /// `None`: the other process has closed its end, or is gone. Cancel safe.
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
+        serde_json::from_str(&self.0.next_line().await.ok()??).ok()
+    }
+}

@@ -1,0 +1,154 @@
+//! `billingctl lease acquire ... -- COMMAND`: holds a lease while a command runs, as `flock` does
+//! with a file. After a signal or a lost lease, all descendants end before the lease does.
+//!
+//! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent.
+
+mod descendants;
+mod link;
+mod supervise;
+mod watchdog;
+
+use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
+use billing_env::within;
+
+use self::supervise::{End, Supervised};
+use super::{
+    context::Context,
+    lease_wait::{refused, wait_in_turns},
+    signals::Signals,
+};
+use crate::{
+    args::Acquire,
+    failure::{Exit, Problem, or_rejection},
+};
+
+pub use self::watchdog::run_as_watchdog;
+
+/// A shell's exit code for a command that a signal has ended is this plus the signal's number.
+const BY_SIGNAL: i32 = 128;
+
+pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
+    let mut signals = Signals::listen()?;
+    let holder = acquire.holder.clone().unwrap_or_else(default_holder);
+    // The lease lasts as long as its session, which the client keeps alive.
+    let client = context.cluster.client().await?;
+    let session = client
+        .open_session(SessionOptions::new(holder, acquire.ttl))
+        .await?;
+    let guard = match wait_for_lease(&mut context, &acquire, &session, &mut signals).await {
+        Ok(guard) => guard,
+        Err(problem) => {
+            // This also withdraws the request. If it fails, the session ends by its TTL.
+            let _ = session.close().await;
+            return Err(problem);
+        }
+    };
+    let ran = hold(&mut context, &acquire, &guard, &mut signals).await;
+    // A lease that is lost, or expires meanwhile, needs no release.
+    if guard.is_valid()
+        && let Some(Err(failure)) =
+            within(&*context.env.clock, guard.remaining(), session.close()).await
+    {
+        let ttl = humantime::format_duration(acquire.ttl);
+        context.say(&format!(
+            "the lease on {} was not released and ends within {ttl}: {failure}",
+            acquire.invoice_id
+        ));
+    }
+    ran
+}
+
+async fn wait_for_lease(
+    context: &mut Context<'_, '_>,
+    acquire: &Acquire,
+    session: &Session,
+    signals: &mut Signals,
+) -> Result<LeaseGuard, Problem> {
+    let waiting = wait_in_turns(acquire.wait, async |turn| {
+        let options = AcquireOptions::wait(turn);
+        or_rejection(session.acquire(&acquire.invoice_id, options).await)
+    });
+    let answer = tokio::select! {
+        answer = waiting => answer?,
+        signal = signals.next() => return Err(Problem::Reported(exit(BY_SIGNAL + signal.as_raw()))),
+    };
+    answer.map_err(|rejection| refused(context, rejection, acquire.conflict_exit_code))
+}
+
+/// Runs the command. Returns when the lease may be released.
+async fn hold(
+    context: &mut Context<'_, '_>,
+    acquire: &Acquire,
+    guard: &LeaseGuard,
+    signals: &mut Signals,
+) -> Result<Exit, Problem> {
+    let Some(name) = acquire.command.first().map(|name| name.to_string_lossy()) else {
+        return Ok(Exit::Done);
+    };
+    let clock = context.env.clock.clone();
+    let release_from = clock.monotonic() + acquire.hold_at_least.unwrap_or_default();
+    let in_terminal = context.streams.stdin_is_terminal;
+    let started = Supervised::start(&context.env, acquire, guard, in_terminal).await;
+    let mut command = started.map_err(|error| {
+        let what = format!("cannot start the watchdog, so {name} was not run: {error}");
+        Problem::failed(what, "check that /proc is mounted")
+    })?;
+    let end = command.wait(&*clock, guard, signals).await;
+    if !command.finish(&*clock, &end).await {
+        context.say(&format!(
+            "processes of {name} still run: billingctl may not signal them"
+        ));
+    }
+    match end {
+        End::ByItself(code) => {
+            tokio::select! {
+                biased;
+                () = clock.sleep(release_from.since(clock.monotonic())) => {}
+                _ = signals.next() => {}
+                loss = guard.lost() => context.say(&format!(
+                    "the lease on {} was lost ({loss}) after {name} had exited",
+                    guard.invoice_id()
+                )),
+            }
+            Ok(exit(code))
+        }
+        End::Interrupted(code) => Ok(exit(code)),
+        End::Killed(signal) => Ok(exit(BY_SIGNAL + signal)),
+        End::NotStarted { code, error } => {
+            context.say(&format!("failed: cannot run {name}: {error}"));
+            Err(Problem::Reported(Exit::Command(code)))
+        }
+        End::Stopped(loss) => Err(lost(guard, &name, &loss, "was stopped")),
+        End::ExitedTooLate(loss) => Err(lost(guard, &name, &loss, "exited after that")),
+        End::WatchdogGone => Err(Problem::failed(
+            format!("the watchdog ended, so {name} was killed"),
+            "check how far it got",
+        )),
+    }
+}
+
+fn lost(guard: &LeaseGuard, name: &str, loss: &Loss, end: &str) -> Problem {
+    Problem::failed(
+        format!(
+            "the lease on {} was lost ({loss}); {name} {end}",
+            guard.invoice_id()
+        ),
+        format!(
+            "another holder may work on it by now: check what was changed without token {}",
+            guard.token().0
+        ),
+    )
+}
+
+fn exit(code: i32) -> Exit {
+    Exit::Command(u8::try_from(code).unwrap_or(u8::MAX))
+}
+
+/// `ana@host`
+pub fn default_holder() -> String {
+    let names = ["USER", "LOGNAME"];
+    let user = names.into_iter().find_map(|name| std::env::var(name).ok());
+    let user = user.unwrap_or_else(|| format!("uid{}", rustix::process::getuid()));
+    let system = rustix::system::uname();
+    format!("{user}@{}", system.nodename().to_string_lossy())
+}

@@ -1,0 +1,192 @@
+//! The watchdog: a second process of this program, between billingctl and the command. It ends all
+//! descendants before the lease expires, even if billingctl is stopped or killed. It needs no
+//! network, and prints nothing.
+
+use std::{
+    fs, io,
+    os::unix::process::CommandExt,
+    process::{Command, ExitCode, Stdio},
+    time::Duration,
+};
+
+use billing_env::{BootTime, Clock, RealClock};
+use rustix::process::{Pid, Signal, getppid};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    descendants::Descendants,
+    link::{Job, Link, Order, Report},
+};
+
+/// The name of the process. It lacks "billingctl", so that `pkill -9 billingctl` spares it.
+pub const NAME: &str = "lease-watchdog";
+/// This program, even if its file was replaced since it started.
+pub const PROGRAM: &str = "/proc/self/exe";
+/// The watchdog's exit code if descendants remain that it may not signal.
+pub const OUT_OF_REACH: u8 = 3;
+
+/// The longest time between SIGTERM and SIGKILL.
+const GRACE_MAX: Duration = Duration::from_secs(5);
+/// Timers stand still while the machine is suspended, so the watchdog reads the clock this often.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The exit codes of a shell for a command that does not exist, and for one that is not executable.
+const NOT_FOUND: u8 = 127;
+const NOT_RUNNABLE: u8 = 126;
+
+/// When the descendants get their signals.
+struct Schedule {
+    ttl: Duration,
+    valid_until_ns: u64,
+}
+
+impl Schedule {
+    /// When SIGTERM is due, unless the lease is extended. A keep-alive is sent after a third of the
+    /// TTL, so nearly half of the TTL remains for a fail-over.
+    fn stop_at(&self) -> BootTime {
+        self.before_expiry(self.lead())
+    }
+
+    /// When SIGKILL follows a SIGTERM at `now`. The client learns of a forced release within a third
+    /// of the TTL, so with half a TTL of grace the command is gone within one.
+    fn kill_at(&self, now: BootTime) -> BootTime {
+        let latest = self.before_expiry(self.lead() / 5);
+        latest.min(now + GRACE_MAX.min(self.ttl / 2))
+    }
+
+    fn lead(&self) -> Duration {
+        GRACE_MAX.min(self.ttl / 6)
+    }
+
+    fn before_expiry(&self, by: Duration) -> BootTime {
+        BootTime(0) + Duration::from_nanos(self.valid_until_ns).saturating_sub(by)
+    }
+}
+
+/// Runs the watchdog, if billingctl has started this process as one.
+pub fn run_as_watchdog() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os();
+    arguments.next().filter(|name| name == NAME)?;
+    let socket = arguments.next()?.into_string().ok()?;
+    // Only for `ps` and `top`, which would show "exe".
+    let _ = fs::write("/proc/self/comm", NAME);
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build();
+    let watched = runtime.and_then(|runtime| runtime.block_on(watch(&socket, &RealClock)));
+    Some(watched.unwrap_or(ExitCode::FAILURE))
+}
+
+/// Fails only before the command starts.
+async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
+    // A service manager signals all processes at once. The handlers stay when these are dropped.
+    for ignored in [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM] {
+        drop(signal(SignalKind::from_raw(ignored.as_raw()))?);
+    }
+    let mut exits = signal(SignalKind::child())?;
+    let descendants = Descendants::adopt()?;
+    let mut link = Link::connect(socket, getppid().ok_or(io::ErrorKind::NotFound)?).await?;
+    let job: Job = link.receive().await.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let group = job.group.map_or_else(new_group, Ok)?;
+    let mut schedule = Schedule {
+        ttl: job.ttl,
+        valid_until_ns: job.valid_until_ns,
+    };
+    let command = match start(&job, group, clock.boottime() < schedule.stop_at()) {
+        Ok(command) => command,
+        Err(report) => {
+            link.send(&report).await;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    loop {
+        let left = schedule.stop_at().since(clock.boottime());
+        tokio::select! {
+            biased;
+            order = link.receive() => match order {
+                Some(Order::ValidUntil(ns)) => schedule.valid_until_ns = ns,
+                Some(Order::Signal(number)) => {
+                    if let Some(signal) = Signal::from_named_raw(number) {
+                        descendants.signal(signal);
+                    }
+                }
+                Some(Order::Leave) => return Ok(ExitCode::SUCCESS),
+                None => break,
+            },
+            () = std::future::ready(()), if left.is_zero() => {
+                link.send(&Report::Overdue).await;
+                break;
+            }
+            _ = exits.recv() => {
+                if let Some(report) = reap(&descendants, command) {
+                    link.send(&report).await;
+                }
+            }
+            () = clock.sleep(left.min(CHECK_EVERY)) => {}
+        }
+    }
+    let kill_at = schedule.kill_at(clock.boottime());
+    Ok(match descendants.end(clock, kill_at).await {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(OUT_OF_REACH),
+    })
+}
+
+/// Makes a process group, which lasts until its short-lived leader is reaped. The command must not
+/// lead one, because `setsid` would then fork and return. It must not join the watchdog's either,
+/// because a signal to that group could stop the watchdog.
+fn new_group() -> io::Result<i32> {
+    let mut leader = Command::new(PROGRAM);
+    leader.arg("--version").stdout(Stdio::null());
+    Ok(Pid::from_child(&leader.process_group(0).spawn()?).as_raw_pid())
+}
+
+fn start(job: &Job, group: i32, in_time: bool) -> Result<Pid, Report> {
+    if !in_time {
+        return Err(Report::Overdue);
+    }
+    let mut command = Command::new(&job.program);
+    let started = command.args(&job.arguments).process_group(group).spawn();
+    let started = started.map(|child| Pid::from_child(&child));
+    started.map_err(|error| Report::NotStarted {
+        code: match error.kind() {
+            io::ErrorKind::NotFound => NOT_FOUND,
+            _ => NOT_RUNNABLE,
+        },
+        error: error.to_string(),
+    })
+}
+
+/// Collects the children that have exited. Returns a report if the command is among them.
+fn reap(descendants: &Descendants, command: Pid) -> Option<Report> {
+    let mut report = None;
+    descendants.reap(|id, status| {
+        if id == command {
+            let killed = status.terminating_signal().map(Report::Killed);
+            report = killed.or(status.exit_status().map(Report::Exited));
+        }
+    });
+    report
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_leave_time_for_a_fail_over_and_come_before_the_expiry() {
+        let at = |ms| BootTime(0) + Duration::from_millis(ms);
+        // The TTL, the end of the lease, SIGTERM and SIGKILL before it, SIGKILL after a stop at 0.
+        for [ttl, valid_until, stop, kill, early_kill] in [
+            [3_000, 2_840, 2_340, 2_740, 1_500],
+            [30_000, 29_300, 24_300, 28_300, 5_000],
+            [300_000, 293_900, 288_900, 292_900, 5_000],
+        ] {
+            let schedule = Schedule {
+                ttl: Duration::from_millis(ttl),
+                valid_until_ns: at(valid_until).0,
+            };
+            assert_eq!(schedule.stop_at(), at(stop));
+            assert_eq!(schedule.kill_at(at(stop)), at(kill));
+            assert_eq!(schedule.kill_at(at(0)), at(early_kill));
+        }
+    }
+}
