@@ -14,7 +14,7 @@ TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
 RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py
+PYTHON_FILES := tests/stalls.py proto/python crates/billing-bench/src/failover/callers.py
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
@@ -62,7 +62,7 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.4.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
-dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual and licence notices (PROGRAMS and VERSION as for deb)
+dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
 	@crates/billing-server/packaging/archive '$(PROGRAMS)' '$(VERSION)' target/dist
 
 check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources and Python
@@ -74,7 +74,7 @@ check: ## format, clippy with warnings denied, the shipped features, and where t
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
 	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
 	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
-	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy)"; fi
+	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
 
 fix: ## format, and apply clippy's own suggestions
 	$(CARGO) fmt --all
@@ -144,8 +144,10 @@ bench-peers: build bench-binary peers ## the same load on etcd and NATS, turn by
 bench-crowd: build bench-binary ## 100,000 sessions, 10,000 waiters on one invoice, 100,000 leases that expire at once
 	@target/release/billing-bench crowd --json target/bench-crowd.json
 
-bench-failover: build bench-binary peers ## how long no lease is granted after the leader is killed, stopped or cut off, beside etcd (RUNS=20; KIND=kill,stop without root)
-	@$(WITH_PEERS) target/release/billing-bench failover --runs $(or $(RUNS),20) $(if $(KIND),--kind $(KIND)) --json target/bench-failover.json
+bench-failover: build bench-binary peers ## how long no lease is granted after the leader is killed, stopped or cut off, from Rust and Python, beside etcd (RUNS=20; KIND=kill,stop without root)
+	python3 -m venv target/tools/client
+	target/tools/client/bin/pip install --quiet --disable-pip-version-check ./proto/python
+	@$(WITH_PEERS) target/release/billing-bench failover --python target/tools/client/bin/python --runs $(or $(RUNS),20) $(if $(KIND),--kind $(KIND)) --json target/bench-failover.json
 
 bench-join: build bench-binary ## a node that joins a cluster of a million invoices by snapshot, while acquires go on (INVOICES=1000000)
 	@target/release/billing-bench join --invoices $(if $(filter command line,$(origin INVOICES)),$(INVOICES),1000000) --json target/bench-join.json

@@ -124,6 +124,14 @@ pub fn python_with(modules: &str) -> Option<String> {
     billing_testkit::require_command(&python, &["-c", &import]).then_some(python)
 }
 
+/// A Python that imports the client from `proto/python`, or `None` if the test is skipped.
+pub fn python_with_client() -> Option<Command> {
+    let mut python = Command::new(python_with("grpc, google.protobuf")?);
+    let package = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/python");
+    python.arg("-B").env("PYTHONPATH", package);
+    Some(python)
+}
+
 /// The first block of code in this language on a page of the manual.
 pub fn code_block<'a>(page: &'a str, language: &str) -> Result<&'a str> {
     let mut blocks = page.split("```");

@@ -7,10 +7,10 @@ use billing_client::{
     Client,
     v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
 };
-use billing_testkit::harness::{Cluster, Output, Process, binary, invoice};
+use billing_testkit::harness::{Cluster, Output, Process, binary, free_ports, invoice};
 use futures::TryStreamExt;
 
-use crate::common::{python_with, start_cluster};
+use crate::common::{python_with, python_with_client, start_cluster};
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);
@@ -105,7 +105,8 @@ async fn every_example_does_what_it_says() -> Result<()> {
 
 #[tokio::test]
 async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Result<()> {
-    let Some(python) = python_with("grpc, grpc_reflection") else {
+    let Some(mut command) = python_with("grpc_reflection").and_then(|_| python_with_client())
+    else {
         return Ok(());
     };
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
@@ -117,17 +118,20 @@ async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Res
         .filter_map(|block| block.split("```").next())
         .collect();
     ensure!(
-        program.len() == 2,
+        program.len() == 3,
         "the page has {} Python blocks",
         program.len()
     );
-    let mut command = Command::new(python);
-    command
-        .arg("-c")
-        .arg(program.concat())
-        .arg(cluster.endpoint(1));
+    // A list of addresses, of which one is down.
+    let nodes = format!("127.0.0.1:{},{}", free_ports(1)?[0], cluster.endpoint(1));
+    let program = program
+        .concat()
+        .replace("127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103", &nodes);
+    command.arg("-c").arg(program);
     let mut program = start("python", command, &cluster)?;
-    program.expect_exit(0, &["token "]).await?;
+    program
+        .expect_exit(0, &["working under ", "token "])
+        .await?;
     let paid = cluster.client.get_invoice("inv-7", false).await?;
     ensure!(paid.charge_reference == "ch_1", "{paid:?}");
     cluster.stop().await

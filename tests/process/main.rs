@@ -30,6 +30,7 @@ mod pauses;
 mod payers;
 mod private;
 mod provider;
+mod python;
 mod reconcile;
 mod recover;
 mod restore;

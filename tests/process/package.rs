@@ -140,6 +140,9 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "LICENSE-MIT",
         "LICENSE-APACHE",
         "docs/start.md",
+        "proto/billing/v1/lease.proto",
+        "proto/python/pyproject.toml",
+        "proto/python/billingd/py.typed",
     ] {
         assert_eq!(fs::read(root.join(file))?, fs::read(file)?, "{file}");
     }
@@ -205,5 +208,6 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         shell(&security)?.expect(0, &[])?;
     }
     shell("zcat usr/share/doc/billingd/THIRD-PARTY-LICENSES.gz")?.expect(0, &["\nopenraft-"])?;
+    shell("cat usr/share/doc/billingd/proto/billing/v1/lease.proto")?.expect(0, &["go_package"])?;
     check_prefix(folder.path(), &root.join("usr")).await
 }

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Code, Status};
 
-use crate::common::{code_block, python_with, run_in};
+use crate::common::{code_block, python_with, python_with_client, run_in};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
 const MANUAL: &str = include_str!("../../docs/operate/tls.md");
@@ -560,5 +560,30 @@ async fn python_connects_with_a_certificate() -> Result<()> {
     let mut command = Command::new(python);
     command.args(["-c", &program, &cluster.endpoint(1)]);
     run(command.arg(site.0.path()))?.expect(0, &["ana", "operator"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_python_client_leases_with_a_certificate_or_a_token() -> Result<()> {
+    const PROGRAM: &str = "
+import billingd, sys
+token = open('token').read()
+for identity in [dict(cert='tls/ana.crt', key='tls/ana.key'), dict(token=token), {}]:
+    with billingd.Client(sys.argv[1], cacert='tls/ca.crt', timeout=60, **identity) as client:
+        try:
+            with client.lease('inv-7'):
+                print('granted')
+        except billingd.Refused as refused:
+            print(refused.reason)
+";
+    let Some(mut python) = python_with_client() else {
+        return Ok(());
+    };
+    let site = Site::new()?;
+    let token = site.run("billingctl token create --hashes hashes --name ben --roles worker")?;
+    fs::write(site.path("token"), token.expect(0, &[])?)?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    python.args(["-c", PROGRAM, &cluster.endpoint(1)]);
+    run(python.current_dir(&site.0))?.expect(0, &["granted\ngranted\nUNAUTHENTICATED\n"])?;
     Ok(())
 }

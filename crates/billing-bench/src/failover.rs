@@ -4,10 +4,12 @@
 
 mod busy;
 mod callers;
+mod python;
 mod servers;
 
 use std::{
     fmt,
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -40,6 +42,9 @@ pub struct Args {
     /// The system whose leader gets the same faults, except `busy`
     #[arg(long, value_enum, default_value_t = Peers::Etcd)]
     peers: Peers,
+    /// A Python that has the package of proto/python. Its client gets the same faults, except `busy`
+    #[arg(long, value_name = "PROGRAM")]
+    python: Option<PathBuf>,
     /// Faults of each kind
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=200))]
     runs: u8,
@@ -78,6 +83,8 @@ enum Peers {
 #[serde(rename_all = "lowercase")]
 enum Subject {
     Billingd,
+    /// billingd, through the Python client.
+    Python,
     Etcd,
 }
 
@@ -85,6 +92,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Subject::Billingd => "billingd",
+            Subject::Python => "billingd from Python",
             Subject::Etcd => "etcd",
         })
     }
@@ -155,6 +163,9 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         let lan = (kind == Fault::Link).then(|| VirtualNetwork::create(NODES));
         let lan = lan.transpose()?;
         figures.push(measure(common, args, Subject::Billingd, kind, lan.as_ref()).await?);
+        if args.python.is_some() && kind != Fault::Busy {
+            figures.push(measure(common, args, Subject::Python, kind, lan.as_ref()).await?);
+        }
         if with_etcd(&kind) {
             figures.push(measure(common, args, Subject::Etcd, kind, lan.as_ref()).await?);
         }
@@ -246,7 +257,7 @@ async fn measure(
     let folder = cluster::folder(common)?;
     let mut disks = None;
     let servers = match who {
-        Subject::Billingd => {
+        Subject::Billingd | Subject::Python => {
             let mut options = ClusterOptions::new(folder.path().join("nodes"));
             "warn".clone_into(&mut options.log);
             options.flags.clone_from(&args.node_flags);
@@ -259,7 +270,8 @@ async fn measure(
         Subject::Etcd => Servers::etcd(folder.path(), lan).await?,
     };
     let size = Size::of(args.callers.into(), args.connections.into());
-    let mut callers = servers.start_callers(size).await?;
+    let python = args.python.as_deref().filter(|_| who == Subject::Python);
+    let mut callers = servers.start_callers(size, python).await?;
     let mut site = Site {
         servers,
         lan,

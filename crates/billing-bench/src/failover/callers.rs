@@ -1,9 +1,10 @@
 //! The load of the fail-over measurement: callers that acquire and release new invoices, and keep
 //! some leases until they were looked up. Every lease that was acknowledged must survive a change
-//! of leader. etcd's callers create and delete new keys, and keep none.
+//! of leader. etcd's callers create and delete new keys. They keep none, nor do those in Python.
 
 use std::{
     collections::HashMap,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,6 +16,7 @@ use billing_testkit::harness::check_lease;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
+use super::python::PythonCallers;
 use crate::{
     load::{Caller, Load, Operation, Share, Size, Workload},
     peers::etcd,
@@ -35,8 +37,13 @@ const ETCD_TTL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Callers at work.
 pub struct Callers {
-    load: Load,
+    source: Source,
     log: SharedLog,
+}
+
+enum Source {
+    Tasks(Load),
+    Python(PythonCallers),
 }
 
 #[derive(Clone, Default)]
@@ -84,7 +91,19 @@ impl Callers {
             log: log.clone(),
         };
         let load = Load::start(&acquires, size).await?;
-        Ok(Callers { load, log })
+        let source = Source::Tasks(load);
+        Ok(Callers { source, log })
+    }
+
+    pub fn of_python(python: &Path, endpoints: &[String], size: Size) -> Result<Callers> {
+        let log = SharedLog::default();
+        let shared = log.clone();
+        let note = move |granted| match granted {
+            true => shared.lock().note_grant(Instant::now()),
+            false => shared.lock().failed += 1,
+        };
+        let source = Source::Python(PythonCallers::start(python, endpoints, size.callers, note)?);
+        Ok(Callers { source, log })
     }
 
     pub async fn of_etcd(endpoints: Vec<String>, size: Size) -> Result<Callers> {
@@ -94,12 +113,16 @@ impl Callers {
             log: log.clone(),
         };
         let load = Load::start(&locks, size).await?;
-        Ok(Callers { load, log })
+        let source = Source::Tasks(load);
+        Ok(Callers { source, log })
     }
 
     /// Fails when an acquire was refused, or tokens did not grow.
     pub fn check_load(&mut self) -> Result<()> {
-        self.load.check()
+        match &mut self.source {
+            Source::Tasks(load) => load.check(),
+            Source::Python(callers) => callers.check(),
+        }
     }
 
     /// The longest time without a grant that ended in `from..=until`, or lasted beyond it. It may
@@ -143,7 +166,10 @@ impl Callers {
         };
         // While the load thread still runs the client behind these guards.
         drop(kept);
-        self.load.stop().await?;
+        match self.source {
+            Source::Tasks(load) => load.stop().await?,
+            Source::Python(callers) => callers.stop()?,
+        }
         let log = self.log.lock();
         Ok(Done {
             acquired: log.acquired,

@@ -48,9 +48,13 @@ impl Servers {
         Ok(Servers::Etcd(Etcd::start(folder, hosts).await?))
     }
 
-    pub async fn start_callers(&self, size: Size) -> Result<Callers> {
+    /// `python`: billingd's callers use the Python client, and this program runs them.
+    pub async fn start_callers(&self, size: Size, python: Option<&Path>) -> Result<Callers> {
         match self {
-            Servers::Billingd(cluster) => Callers::of_billingd(cluster.endpoints(), size).await,
+            Servers::Billingd(cluster) => match python {
+                Some(python) => Callers::of_python(python, &cluster.endpoints(), size),
+                None => Callers::of_billingd(cluster.endpoints(), size).await,
+            },
             Servers::Etcd(etcd) => Callers::of_etcd(etcd.endpoints(), size).await,
         }
     }
