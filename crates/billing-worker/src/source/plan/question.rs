@@ -102,7 +102,7 @@ impl Question {
             }
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
-                "make sure that the application has booked it. Then let `payments` list it, or without that query run `billingctl source counted`"
+                "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"
             }
             Self::Overpaid { .. } => {
                 "if the application has closed the row for that payment, let `state` or `payments` name it. Otherwise see `billingctl invoice get` for the refund"
