@@ -5,6 +5,7 @@ use std::{io, time::Duration};
 
 use billing_client::{LeaseGuard, Loss};
 use billing_env::{BootTime, Clock, Env};
+use futures::FutureExt;
 use rustix::process::{Pid, Signal, getpgrp};
 use tokio::process::{Child, Command};
 
@@ -117,6 +118,10 @@ impl Supervised {
             let update = Order::ValidUntil(guard.valid_until().0);
             self.link.send(&update).await;
         };
+        // Ctrl-C reaches the command at the same moment, and its exit can be read first. tokio
+        // hands the signal on only in the next turn of its driver.
+        tokio::task::yield_now().await;
+        interrupted |= signals.next().now_or_never().is_some();
         match (report, guard.loss()) {
             (None, _) => End::WatchdogGone,
             (Some(Report::NotStarted { code, error }), _) => End::NotStarted { code, error },
