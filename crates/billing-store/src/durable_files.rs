@@ -14,7 +14,7 @@ pub(crate) const LOCK_FILE: &str = "lock";
 /// Pages of a file stay in the kernel's cache in units as large as the first write, up to
 /// megabytes. Each later small write or sync then walks the whole unit, so a file is written page
 /// by page.
-const PAGE_BYTES: usize = 4 * 1024;
+pub(crate) const PAGE_BYTES: usize = 4 * 1024;
 
 /// Released when dropped, and when the process ends for any reason.
 pub(crate) struct FileLock(File);

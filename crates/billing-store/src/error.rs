@@ -217,6 +217,16 @@ pub(crate) fn io<'a>(
     move |error| StoreError::io(doing, path, error)
 }
 
+/// For `map_err`, after opening a file that the node cannot do without.
+pub(crate) fn missing_is_damage(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {
+    move |error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            StoreError::damaged(path.display().to_string(), "the file is missing")
+        }
+        _ => StoreError::io("opening", path, error),
+    }
+}
+
 impl From<io::Error> for StoreError {
     /// For an error that may have been a [`StoreError`] before.
     fn from(error: io::Error) -> Self {

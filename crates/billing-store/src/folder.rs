@@ -24,7 +24,8 @@ use crate::journal::JOURNAL_BYTES;
 use crate::permissions::{LOST_AND_FOUND, restrict_to_owner};
 use crate::snapshot_files::FolderFiles;
 use crate::snapshots::Snapshots;
-use crate::{Archive, LogDisk, SnapshotStore, StoreError, sled_disk};
+use crate::watched_file::WatchedFile;
+use crate::{Archive, LogCheck, LogDisk, SnapshotStore, StoreError, sled_disk};
 
 const IDENTITY_TEMPORARY: &str = "identity.tmp";
 const CREATING: &str = "creating";
@@ -37,6 +38,8 @@ const SNAPSHOTS: &str = "snapshots";
 #[derive(Clone)]
 pub struct Disk {
     pub log: Arc<dyn LogDisk>,
+    /// `None` on a simulated disk, which has no such files.
+    pub log_check: Option<Arc<LogCheck>>,
     pub snapshots: Arc<dyn SnapshotStore>,
     pub archive: Archive,
     pub identity: Identity,
@@ -296,9 +299,12 @@ fn open_locked(folder: &Path, identity: Identity, lock: Arc<FileLock>) -> Result
     let files = FolderFiles::new(folder.join(SNAPSHOTS), Arc::clone(&lock));
     let snapshots = Snapshots::open(files, seed)?;
     let archive = Archive::open_in(folder, seed, Arc::clone(&lock))?;
-    let log = sled_disk::open(folder, seed, lock)?;
+    let identity_file = WatchedFile::open(&folder.join(IDENTITY_FILE))?;
+    let (log, mut log_files) = sled_disk::open(folder, seed, Arc::clone(&lock))?;
+    log_files.small.push(Arc::new(identity_file));
     Ok(Disk {
         log: Arc::new(log),
+        log_check: Some(Arc::new(LogCheck::new(log_files, lock))),
         snapshots: Arc::new(snapshots),
         archive,
         identity,

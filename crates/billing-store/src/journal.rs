@@ -11,17 +11,15 @@
 //! can tear only the last record, and a bad record before a good one is damage. Why a replay is
 //! safe: docs/internals/storage.md.
 
-use std::fs::{File, OpenOptions};
-use std::io::ErrorKind;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use crate::StoreError;
 use crate::codec::{self, FieldReader, FolderSeed, KIND_JOURNAL_HEAD, KIND_JOURNAL_RECORD};
 use crate::durable_files::write_durably;
-use crate::error::io;
 use crate::high::{SLOT_BYTES, SLOT_STRIDE, SLOTS};
 use crate::log_medium::RecordBatch;
+use crate::watched_file::WatchedFile;
 
 /// Room for 4,000 small appends between two checkpoints. A checkpoint takes one or two
 /// milliseconds, and a replay of a full journal a few.
@@ -310,8 +308,7 @@ pub(crate) fn create(path: &Path, seed: FolderSeed, bytes: u64) -> Result<(), St
 /// An open journal. It has no room until its first [`Journal::begin_epoch`], so that records are
 /// replayed before they are overwritten.
 pub(crate) struct Journal {
-    file: File,
-    path: PathBuf,
+    pub file: Arc<WatchedFile>,
     seed: FolderSeed,
     bytes: u64,
     epoch: u64,
@@ -329,29 +326,17 @@ impl Journal {
         path: &Path,
         seed: FolderSeed,
     ) -> Result<(Self, Vec<RecordBatch>), StoreError> {
-        let location = path.display().to_string();
-        let file = match OpenOptions::new().read(true).write(true).open(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Err(StoreError::damaged(location, "the file is missing"));
-            }
-            Err(error) => return Err(StoreError::io("opening", path, error)),
-        };
-        // Read page by page, as `durable_files::write_durably` explains. This is only advice to the
-        // kernel, so an error does not matter.
-        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random);
-        let bytes = file.metadata().map_err(io("reading", path))?.len();
+        let file = Arc::new(WatchedFile::open_writable(path)?);
+        let (location, contents) = (file.location(), file.contents());
+        let bytes = contents.len() as u64;
         if bytes <= RECORDS_OFFSET {
             return Err(StoreError::damaged(location, "the file is cut short"));
         }
-        let mut contents = vec![0; bytes as usize];
-        file.read_exact_at(&mut contents, 0)
-            .map_err(io("reading", path))?;
         let (epoch, slot) = newest_slot(seed, &contents, &location)?;
         let batches = read_epoch(seed, &contents, epoch, &location)?;
+        drop(contents);
         let journal = Self {
             file,
-            path: path.to_owned(),
             seed,
             bytes,
             epoch,
@@ -384,16 +369,16 @@ impl Journal {
     pub(crate) fn append(&mut self, batch: &RecordBatch) -> Result<(), StoreError> {
         assert!(self.fits(batch), "the record must fit into the journal");
         let record = encode_record(self.seed, self.epoch, self.sequence, batch);
-        self.file
-            .write_all_at(&record, self.offset)
-            .map_err(io("writing", &self.path))?;
+        self.file.write_at(&record, self.offset)?;
         self.offset += sectors(record.len() as u64);
         self.sequence += 1;
         Ok(())
     }
 
+    /// Precedes every acknowledgement. Fails if the file or its folder was deleted.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
-        self.file.sync_data().map_err(io("syncing", &self.path))
+        self.file.sync()?;
+        self.file.check_in_place()
     }
 
     /// Drops all records. sled must have them durably.
@@ -411,15 +396,14 @@ impl Journal {
 
     fn write_slot(&self, slot: usize) -> Result<(), StoreError> {
         let record = encode_slot(self.seed, slot, self.epoch, self.bytes);
-        self.file
-            .write_all_at(&record, slot as u64 * SLOT_STRIDE)
-            .map_err(io("writing", &self.path))
+        self.file.write_at(&record, slot as u64 * SLOT_STRIDE)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::PathBuf;
 
     use super::*;
 

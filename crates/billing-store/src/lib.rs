@@ -36,6 +36,7 @@ mod identity;
 mod journal;
 mod load;
 mod log;
+mod log_check;
 mod log_front;
 mod log_medium;
 mod log_records;
@@ -48,10 +49,12 @@ mod permissions;
 pub mod sim;
 mod sled_disk;
 mod sled_folder;
+mod sled_segments;
 mod snapshot;
 mod snapshot_files;
 mod snapshots;
 mod space;
+mod watched_file;
 mod writer;
 mod writer_thread;
 
@@ -68,6 +71,7 @@ pub use folder::create_with_journal;
 pub use folder::{Disk, check_vacant, create, inspect, move_up, open};
 pub use identity::{CLUSTER_BYTES_MAX, Identity};
 pub use log::{DurableCallback, Entry, LogDisk, LogState, Purged, StoreFuture};
+pub use log_check::{LogCheck, LogCursor, LogHealth};
 pub use snapshot::{
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_META_BYTES_MAX, SNAPSHOTS_KEPT, SnapshotId, SnapshotInfo,
     SnapshotReader, SnapshotStore, SnapshotSum, SnapshotWriter,

@@ -310,6 +310,7 @@ impl SimDisk {
         let snapshots = Snapshots::open(process, seed)?;
         Ok(Disk {
             log: Arc::new(log),
+            log_check: None,
             snapshots: Arc::new(snapshots),
             archive,
             identity,

@@ -4,8 +4,7 @@
 //! journal is full, a checkpoint syncs sled's file and empties the journal. The reasons, and the
 //! behaviour of sled 0.34.7 that this file works around: docs/internals/storage.md.
 
-use std::fs::{File, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,17 +20,17 @@ use crate::figures::FolderSize;
 use crate::high::{HighMark, SLOT_BYTES, SLOT_STRIDE, SLOTS};
 use crate::journal::{self, JOURNAL_BYTES, Journal};
 use crate::load;
+use crate::log_check::LogFiles;
 use crate::log_front::LogFront;
 use crate::log_medium::{LogMedium, RecordBatch};
 use crate::log_records::{LogRecords, RecordReader};
 use crate::log_view::SharedLog;
+use crate::sled_segments::{self, SEGMENT_BYTES};
 use crate::space::SpaceMeter;
+use crate::watched_file::WatchedFile;
 use crate::writer::Writer;
 use crate::{panics, sled_folder, writer_thread};
 
-/// sled writes a value above a quarter of a segment into a file of its own, which it never syncs. A
-/// leaf of its tree counts as one value, so a full leaf must stay below that.
-const SEGMENT_BYTES: usize = 8 * 1024 * 1024;
 /// sled splits a leaf with more items.
 const LEAF_ITEMS_MAX: usize = 17;
 const LEAF_BYTES_MAX: usize = (LEAF_ITEMS_MAX + 1) * (PACK_BYTES_MAX + 1024);
@@ -146,8 +145,7 @@ pub(crate) struct SledMedium {
     unsynced_sled_bytes: usize,
     journal: Journal,
     last_write: LastWrite,
-    high: File,
-    high_path: PathBuf,
+    high: Arc<WatchedFile>,
     started: Instant,
 }
 
@@ -254,20 +252,35 @@ impl SledMedium {
     }
 
     fn read_high(&self) -> Result<[Vec<u8>; SLOTS], StoreError> {
+        let contents = self.high.contents();
         let mut slots: [Vec<u8>; SLOTS] = Default::default();
         for (slot, record) in slots.iter_mut().enumerate() {
-            record.resize(SLOT_BYTES, 0);
-            let read = self.high.read_exact_at(record, slot as u64 * SLOT_STRIDE);
-            match read {
-                Ok(()) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                    let location = self.high_path.display().to_string();
-                    return Err(StoreError::damaged(location, "the file is cut short"));
-                }
-                Err(error) => return Err(StoreError::io("reading", &self.high_path, error)),
-            }
+            let at = slot * SLOT_STRIDE as usize;
+            let cut_short = || StoreError::damaged(self.high.location(), "the file is cut short");
+            *record = contents
+                .get(at..at + SLOT_BYTES)
+                .ok_or_else(cut_short)?
+                .to_vec();
         }
         Ok(slots)
+    }
+
+    /// The files that the next start reads.
+    fn files(&self) -> Result<LogFiles, StoreError> {
+        let mut small = vec![Arc::clone(&self.journal.file), Arc::clone(&self.high)];
+        for path in sled_folder::small_files(&self.reader.path)? {
+            small.push(Arc::new(WatchedFile::open(&path)?));
+        }
+        // A check must not keep sled open.
+        let reader = Arc::downgrade(&self.reader);
+        Ok(LogFiles {
+            small,
+            sled_file: self.sled_file_path.clone(),
+            segments: Box::new(move || {
+                let reader = reader.upgrade().ok_or(StoreError::Closed)?;
+                Ok(sled_segments::in_use(reader.db()))
+            }),
+        })
     }
 }
 
@@ -324,16 +337,11 @@ impl LogMedium for SledMedium {
     }
 
     fn write_high(&mut self, slot: usize, record: &[u8]) -> Result<(), StoreError> {
-        let at = slot as u64 * SLOT_STRIDE;
-        self.high
-            .write_all_at(record, at)
-            .map_err(io("writing", &self.high_path))
+        self.high.write_at(record, slot as u64 * SLOT_STRIDE)
     }
 
     async fn sync_high(&mut self) -> Result<(), StoreError> {
-        self.high
-            .sync_data()
-            .map_err(io("syncing", &self.high_path))?;
+        self.high.sync()?;
         // A committed hint may still be unsynced. Finish it now, while no caller waits, instead of
         // before the next append.
         self.finish_last_write()
@@ -404,8 +412,8 @@ fn open_medium(
 ) -> Result<(SledMedium, Vec<RecordBatch>), StoreError> {
     let path = folder.join(LOG_FOLDER);
     let sled_file_path = path.join("db");
-    let high_path = folder.join(HIGH_FILE);
-    for needed in [&sled_file_path, &path.join("conf"), &high_path] {
+    let high = Arc::new(WatchedFile::open_writable(&folder.join(HIGH_FILE))?);
+    for needed in [&sled_file_path, &path.join("conf")] {
         // sled would create an empty log if its files were missing.
         if !needed.is_file() {
             return Err(StoreError::damaged(
@@ -417,8 +425,6 @@ fn open_medium(
     let (journal, batches) = Journal::open(&folder.join(JOURNAL_FILE), seed)?;
     let db = open_sled(&path)?;
     let sled_file = File::open(&sled_file_path).map_err(io("opening", &sled_file_path))?;
-    let high = OpenOptions::new().read(true).write(true).open(&high_path);
-    let high = high.map_err(io("opening", &high_path))?;
     let medium = SledMedium {
         reader: Arc::new(SledReader {
             db: Some(db),
@@ -432,7 +438,6 @@ fn open_medium(
         journal,
         last_write: LastWrite::Finished,
         high,
-        high_path,
         started: Instant::now(),
     };
     Ok((medium, batches))
@@ -455,12 +460,12 @@ fn recover(
     Ok(loaded)
 }
 
-/// Opens and verifies the log, and starts its writer.
+/// Opens and verifies the log, and starts its writer. Also returns its files, for later checks.
 pub(crate) fn open(
     folder: &Path,
     seed: FolderSeed,
     lock: Arc<FileLock>,
-) -> Result<LogFront, StoreError> {
+) -> Result<(LogFront, LogFiles), StoreError> {
     let (mut medium, batches) = open_medium(folder, seed)?;
     let records = medium.records(seed);
     // sled writes and syncs once more when it is dropped. That must not happen after a failed write
@@ -475,18 +480,20 @@ pub(crate) fn open(
             return Err(error);
         }
     };
+    let files = medium.files()?;
     let shared = Arc::new(SharedLog::new(&mut loaded));
     let writer = Writer::new(medium, records.clone(), Arc::clone(&shared), loaded);
     let (submit, thread) = writer_thread::start(writer, leaked_on_failure)?;
     let size = FolderSize::new(folder);
-    Ok(LogFront::new(
+    let log = LogFront::new(
         shared,
         records,
         submit,
         Box::new(move || size.get()),
         Some(SpaceMeter::new(folder, folder.join(LOG_FOLDER).join("db"))),
         Box::new((thread, lock)),
-    ))
+    );
+    Ok((log, files))
 }
 
 #[cfg(test)]

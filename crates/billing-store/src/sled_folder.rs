@@ -11,7 +11,7 @@
 //! 5. Clear the segments of `db` that the new snapshot does not need.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::StoreError;
 use crate::durable_files::FileLock;
@@ -31,6 +31,18 @@ pub(crate) fn prepare(folder: &Path) -> Result<(), StoreError> {
     // If this process had sled open before, its threads may hold this lock a moment longer.
     let _lock = FileLock::wait_for(&path)?;
     remove_torn_snapshots(folder)
+}
+
+/// The files beside `db` that sled reads at a start. It changes none of them while it runs.
+pub(crate) fn small_files(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let mut files = vec![folder.join("conf")];
+    for entry in fs::read_dir(folder).map_err(io("reading", folder))? {
+        let entry = entry.map_err(io("reading", folder))?;
+        if entry.file_name().to_string_lossy().starts_with("snap.") {
+            files.push(entry.path());
+        }
+    }
+    Ok(files)
 }
 
 /// Removes an incomplete snapshot that a kill or a full disk left in step 4.

@@ -240,8 +240,14 @@ impl<F: SnapshotFiles> Inner<F> {
     }
 
     fn open(&self, id: SnapshotId) -> Result<Reading<F::Handle>, StoreError> {
-        let handle = self.files.open(&file_name(id))?;
-        let handle = handle.ok_or_else(|| StoreError::NoSnapshot { id: id.to_string() })?;
+        let Some(handle) = self.files.open(&file_name(id))? else {
+            // The store takes a snapshot from the list before it removes the file.
+            let is_listed = self.state().listed.iter().any(|info| info.id == id);
+            return Err(match is_listed {
+                true => self.damaged(id, "the file is missing"),
+                false => StoreError::NoSnapshot { id: id.to_string() },
+            });
+        };
         let (info, offset, chunks_end) = self.read_info(id, &handle)?;
         Ok(Reading {
             info,
@@ -282,11 +288,11 @@ impl<F: SnapshotFiles> Inner<F> {
     /// [`SnapshotStore::damaged`].
     fn set_aside(&self, id: SnapshotId, error: &StoreError) {
         tracing::error!(%error, "a damaged snapshot is not used any more");
+        self.state().listed.retain(|info| info.id != id);
         if let Err(error) = self.files.rename(&file_name(id), SET_ASIDE) {
             tracing::warn!(%error, "the damaged snapshot could not be renamed");
         }
         let mut state = self.state();
-        state.listed.retain(|info| info.id != id);
         if state.damaged.len() < DAMAGED_REPORTS_MAX {
             state.damaged.push(error.clone());
         }

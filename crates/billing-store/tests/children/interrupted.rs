@@ -41,6 +41,7 @@ async fn child() {
 }
 
 async fn short_life(disk: &Disk) -> Result<(), StoreError> {
+    assert_eq!(checked(disk).await.damage, "", "a crash is no damage");
     let next = disk.log.state()?.last.unwrap_or(0) + 1;
     try_append(disk, vec![entry(next)]).await?;
     println!("\n{PROMISED}entry {next}");

@@ -11,7 +11,7 @@ use std::{fmt, fs};
 
 use billing_env::RealClock;
 use billing_store::sim::SimDisk;
-use billing_store::{Disk, Entry, Identity, SnapshotInfo, StoreError};
+use billing_store::{Disk, Entry, Identity, LogCursor, LogHealth, SnapshotInfo, StoreError};
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -245,6 +245,16 @@ pub async fn write_snapshot(disk: &Disk, index: u64, contents: impl Into<Bytes>)
 
 pub async fn read_all(disk: &Disk) -> Vec<Entry> {
     disk.log.read(0..u64::MAX).await.expect("reads")
+}
+
+/// What a complete check of a real log's files has found.
+pub async fn checked(disk: &Disk) -> LogHealth {
+    let check = disk.log_check.as_ref().expect("a real disk");
+    let mut next = Some(LogCursor::default());
+    while let Some(cursor) = next {
+        next = check.clone().step(cursor).await.expect("checks");
+    }
+    check.health()
 }
 
 pub fn last_index(disk: &Disk) -> Option<u64> {

@@ -7,4 +7,5 @@ mod conformance;
 mod damage;
 mod folder;
 mod journal;
+mod log_check;
 mod snapshot_room;

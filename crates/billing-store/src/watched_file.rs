@@ -1,0 +1,144 @@
+//! A small file whose contents also stay in memory, so that a running node can find damage to it and
+//! repair it.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use parking_lot::{Mutex, MutexGuard};
+use rustix::fs::{Advice, fadvise};
+
+use crate::StoreError;
+use crate::durable_files::PAGE_BYTES;
+use crate::error::{io, is_lost, missing_is_damage};
+
+/// An open file of a fixed length.
+pub(crate) struct WatchedFile {
+    path: PathBuf,
+    file: File,
+    /// Device and inode. No other file can get them while this one is open.
+    id: (u64, u64),
+    /// Locked during each write, so that a check never sees half of one.
+    contents: Mutex<Vec<u8>>,
+}
+
+fn id_of(metadata: &Metadata) -> (u64, u64) {
+    (metadata.dev(), metadata.ino())
+}
+
+/// Makes the kernel cache the file page by page, as [`PAGE_BYTES`] explains. This is only advice, so
+/// an error does not matter.
+fn cache_by_page(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::Random);
+}
+
+impl WatchedFile {
+    /// Opens and reads a file that the node never writes.
+    pub fn open(path: &Path) -> Result<WatchedFile, StoreError> {
+        WatchedFile::read(path, File::open(path))
+    }
+
+    /// Opens and reads a file that the node writes in place.
+    pub fn open_writable(path: &Path) -> Result<WatchedFile, StoreError> {
+        WatchedFile::read(path, File::options().read(true).write(true).open(path))
+    }
+
+    fn read(path: &Path, opened: io::Result<File>) -> Result<WatchedFile, StoreError> {
+        let mut file = opened.map_err(missing_is_damage(path))?;
+        cache_by_page(&file);
+        let mut contents = Vec::new();
+        file.read_to_end(&mut contents)
+            .map_err(io("reading", path))?;
+        Ok(WatchedFile {
+            path: path.to_owned(),
+            id: id_of(&file.metadata().map_err(io("reading", path))?),
+            file,
+            contents: Mutex::new(contents),
+        })
+    }
+
+    pub fn location(&self) -> String {
+        self.path.display().to_string()
+    }
+
+    /// What the file had when it was opened, with all writes since.
+    pub fn contents(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.contents.lock()
+    }
+
+    /// Overwrites a part of the file, unsynced. The part must end within the file.
+    pub fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), StoreError> {
+        let mut contents = self.contents();
+        contents[offset as usize..][..bytes.len()].copy_from_slice(bytes);
+        let written = self.file.write_all_at(bytes, offset);
+        written.map_err(io("writing", &self.path))
+    }
+
+    pub fn sync(&self) -> Result<(), StoreError> {
+        self.file.sync_data().map_err(io("syncing", &self.path))
+    }
+
+    /// Fails if the next start would not find this file. Writes and syncs of a deleted file succeed.
+    pub fn check_in_place(&self) -> Result<(), StoreError> {
+        self.check_same(fs::metadata(&self.path))
+    }
+
+    fn check_same(&self, found: io::Result<Metadata>) -> Result<(), StoreError> {
+        match id_of(&found.map_err(missing_is_damage(&self.path))?) == self.id {
+            true => Ok(()),
+            false => Err(self.damaged("another file has taken its place")),
+        }
+    }
+
+    /// Compares the disk with the contents in memory, and writes the pages that differ again. True:
+    /// the file was damaged, and is repaired. [`StoreError::Damaged`]: it cannot be repaired.
+    pub fn check_and_repair(&self) -> Result<bool, StoreError> {
+        let file = File::open(&self.path).map_err(missing_is_damage(&self.path))?;
+        self.check_same(file.metadata())?;
+        // Fills the kernel's cache from the disk before the lock is taken, so that the log's writer
+        // does not wait for the disk. The comparison meets a failed read again.
+        let length = self.contents().len();
+        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        cache_by_page(&file);
+        let _ = file.read_exact_at(&mut vec![0; length], 0);
+
+        let contents = self.contents();
+        let reading = io("reading", &self.path);
+        let wrong = wrong_pages(&file, &contents).map_err(reading)?;
+        if wrong.is_empty() && file.metadata().map_err(reading)?.len() == length as u64 {
+            return Ok(false);
+        }
+        let unrepaired =
+            |error| self.damaged(format!("it has changed, and a repair fails: {error}"));
+        // Linux reports a failed sync once to each open file, so this one hides none from the writer.
+        let file = File::options().write(true).open(&self.path);
+        let file = file.map_err(unrepaired)?;
+        self.check_same(file.metadata())?;
+        for (offset, page) in wrong {
+            file.write_all_at(page, offset).map_err(unrepaired)?;
+        }
+        drop(contents);
+        file.set_len(length as u64).map_err(unrepaired)?;
+        file.sync_data().map_err(unrepaired)?;
+        Ok(true)
+    }
+
+    fn damaged(&self, what: impl Into<String>) -> StoreError {
+        StoreError::damaged(self.location(), what)
+    }
+}
+
+/// The pages of `contents` that the file does not have, with their offsets.
+fn wrong_pages<'a>(file: &File, contents: &'a [u8]) -> io::Result<Vec<(u64, &'a [u8])>> {
+    let (mut wrong, mut buffer) = (Vec::new(), [0; PAGE_BYTES]);
+    for (offset, page) in (0..).step_by(PAGE_BYTES).zip(contents.chunks(PAGE_BYTES)) {
+        let found = &mut buffer[..page.len()];
+        match file.read_exact_at(found, offset) {
+            Ok(()) if found == page => {}
+            Err(error) if !is_lost(&error) => return Err(error),
+            Ok(()) | Err(_) => wrong.push((offset, page)),
+        }
+    }
+    Ok(wrong)
+}
