@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 const LONG_TTL: Duration = Duration::from_secs(300);
 const NODES: usize = 3;
 /// The exit codes of `billingd --help`.
+const EXIT_DAMAGED: i32 = 4;
 const EXIT_DISK: i32 = 6;
 const EXIT_CONTRADICTED: i32 = 7;
 
@@ -236,6 +237,18 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
         test.set_disk(victim, "ok")?;
         test.cluster.wait_until_caught_up(victim).await?;
     }
+    test.check_leases().await
+}
+
+#[tokio::test]
+async fn a_leader_whose_folder_is_deleted_stops_and_the_cluster_continues() -> Result<()> {
+    let mut test = TestCluster::plain().await?;
+    test.acquire(5).await?;
+    let victim = test.leader_or_follower(true).await?;
+    fs::remove_dir_all(test.cluster.data(victim))?;
+    let expected = ["journal", "the file is missing", billing_store::REJOIN];
+    test.expect_exit(victim, EXIT_DAMAGED, &expected).await?;
+    test.acquire(5).await?;
     test.check_leases().await
 }
 

@@ -1,5 +1,7 @@
 //! `billingctl doctor` on real clusters that answer, but need an operator.
 
+use std::{fs, os::unix::fs::FileExt, path::PathBuf};
+
 use anyhow::Result;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
 
@@ -76,4 +78,24 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
         .await?;
     check(cluster, "inv-2 (its payment was struck)").await?;
     test.cluster.stop().await
+}
+
+#[tokio::test]
+async fn damage_to_the_log_is_found_while_the_nodes_run() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
+    cluster.submit(invoices(10)).await?;
+    let damage = |path: PathBuf| -> Result<()> {
+        let file = fs::File::options().write(true).open(path)?;
+        Ok(file.write_all_at(b"damage", 30)?)
+    };
+    for id in 1..=3 {
+        damage(cluster.data(id).join("identity"))?;
+        check(&cluster, &format!("node {id} has repaired damage")).await?;
+        cluster.kill(id)?;
+        cluster.start_node(id)?;
+        cluster.wait_until_caught_up(id).await?;
+    }
+    damage(cluster.data(2).join("log/db"))?;
+    check(&cluster, "FAIL damage the log of node 2 is damaged").await?;
+    cluster.all_running()
 }

@@ -245,6 +245,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="BillingdArchiveDamaged", ledger="ill"}', value: 1 }
 
+  - name: a damaged log alerts at once
+    interval: 1m
+    input_series:
+      - series: billingd_log_damaged{ledger="ill", instance="1"}
+        values: 1+0x5
+      - series: billingd_log_damaged{ledger="ok", instance="1"}
+        values: 0+0x5
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="BillingdLogDamaged", ledger="ill"}', value: 1 }
+
   - name: two clusters under one label
     interval: 1m
     input_series:

@@ -184,7 +184,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damage on its disk."
           description: >-
-            The node repairs it by itself. Check that disk, and replace the node if it happens again.
+            `billingctl doctor` says whether the node has repaired it. Check that disk, and replace
+            the node if it happens again.
+
+      - alert: BillingdLogDamaged
+        expr: billingd_log_damaged == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged log, and may not start again."
+          description: >-
+            Do not restart it. Make a backup, then replace the node while it runs.
 
       - alert: BillingdArchiveDamaged
         expr: billingd_archive_damaged == 1

@@ -152,17 +152,22 @@ fn add_damage(scrape: &mut Scrape, node: &Node) {
     let damage = node.damage();
     scrape.counter(
         "billingd_damage_checks_total",
-        "Complete background checks of the archive and the snapshots",
+        "Complete background checks of the data folder",
         damage.checks,
     );
     scrape.counter(
         "billingd_damage_found_total",
-        "Damaged archives and snapshots that this node has found",
+        "Damaged files that this node has found",
         damage.found,
     );
     scrape.gauge(
         "billingd_archive_damaged",
         "1 until a damaged archive is repaired",
         damage.repairing,
+    );
+    scrape.gauge(
+        "billingd_log_damaged",
+        "1 if the log has damage that the node cannot repair",
+        damage.log_damaged,
     );
 }

@@ -1,15 +1,17 @@
 //! What a node has found damaged on its disk, for `doctor` and the metrics.
 
-use billing_store::{Archive, RepairObstacle, StoreError};
+use billing_store::{Archive, LogCursor, RepairObstacle, StoreError};
 
 use super::Node;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// Damaged archives and snapshots since the node started.
+    /// Damaged files since the node started.
     pub found: u64,
-    /// The newest damage of the archive, or else of a snapshot. Empty if there was none.
+    /// The most urgent damage, or else one that was repaired. Empty if there was none.
     pub newest: String,
+    /// The log has damage that the node cannot repair, so its next start may fail.
+    pub log_damaged: bool,
     /// The archive is not whole.
     pub repairing: bool,
     pub obstacle: Option<RepairObstacle>,
@@ -23,18 +25,31 @@ impl Node {
         self.archivist().archive()
     }
 
+    /// Checks the log's small files and its newest entries on the disk, which takes milliseconds.
+    /// [`Node::damage`] has the result.
+    pub async fn check_small_files(&self) {
+        if let Some(check) = self.running.log_check.clone()
+            && let Err(error) = check.step(LogCursor::default()).await
+        {
+            tracing::warn!(%error, "the log was not checked");
+        }
+    }
+
     pub fn damage(&self) -> Damage {
         let archive = self.archive().health().borrow().clone();
         let snapshots = self.running.snapshots.damaged();
+        let log = self.running.log_check.as_ref().map(|check| check.health());
+        let log = log.unwrap_or_default();
         let newest = match snapshots.last() {
-            Some(StoreError::SnapshotDamaged { location, what }) if archive.found == 0 => {
-                format!("{location}: {what}")
-            }
-            Some(_) | None => archive.damage.clone(),
+            _ if log.is_damaged => log.damage,
+            _ if archive.found > 0 => archive.damage.clone(),
+            Some(StoreError::SnapshotDamaged { location, what }) => format!("{location}: {what}"),
+            Some(_) | None => log.damage,
         };
         Damage {
-            found: archive.found + snapshots.len() as u64,
+            found: archive.found + snapshots.len() as u64 + log.found,
             newest,
+            log_damaged: log.is_damaged,
             repairing: !archive.is_whole(),
             obstacle: archive.obstacle,
             checks: self.counters().damage_checks.get(),

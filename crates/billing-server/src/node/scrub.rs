@@ -1,10 +1,12 @@
-//! Reads the archive and the snapshots in the background, so that damage is found while other nodes
-//! still have a good copy. Replaces a damaged snapshot; `repair.rs` repairs the archive.
+//! Reads all files of the node in the background, so that damage is found while other nodes still
+//! have a good copy. Replaces a damaged snapshot; `repair.rs` repairs the archive.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_store::{Archive, CheckCursor, SnapshotId, SnapshotStore, StoreError};
+use billing_store::{
+    Archive, CheckCursor, LogCheck, LogCursor, SnapshotId, SnapshotStore, StoreError,
+};
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::backup::take_snapshot;
@@ -20,6 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Scrub {
     pub node: Arc<RaftNode>,
     pub archivist: Archivist,
+    pub log_check: Option<Arc<LogCheck>>,
     pub snapshots: Arc<dyn SnapshotStore>,
     pub snapshot_room: SnapshotRoom,
     /// The pause between two checks.
@@ -49,6 +52,10 @@ impl Scrub {
     }
 
     async fn check(&self) -> Result<(), StoreError> {
+        match self.check_log().await {
+            Ok(()) | Err(StoreError::Closed) => {}
+            Err(error) => tracing::warn!(%error, "the log was not checked"),
+        }
         for snapshot in self.snapshots.list() {
             match self.check_snapshot(snapshot.id).await {
                 Ok(())
@@ -61,6 +68,14 @@ impl Scrub {
         while let Some(cursor) = next {
             let step = move |archive: &Archive| archive.check(&cursor);
             next = self.paced(self.archivist.blocking(step)).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_log(&self) -> Result<(), StoreError> {
+        let mut next = Some(LogCursor::default());
+        while let (Some(check), Some(cursor)) = (&self.log_check, next) {
+            next = self.paced(check.clone().step(cursor)).await?;
         }
         Ok(())
     }

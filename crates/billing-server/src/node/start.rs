@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use billing_env::{Env, Listener, within};
 use billing_rpc::{Acceptor, serve_nodes};
-use billing_store::{Disk, LogDisk, SnapshotStore};
+use billing_store::{Disk, LogCheck, LogDisk, SnapshotStore};
 use billing_tls::Port;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Config, SnapshotPolicy};
@@ -86,6 +86,7 @@ pub(super) struct RunningNode {
     /// The snapshot that this node is receiving.
     pub receiving: Arc<watch::Sender<Option<Receiving>>>,
     pub log: Arc<dyn LogDisk>,
+    pub log_check: Option<Arc<LogCheck>>,
     pub snapshots: Arc<dyn SnapshotStore>,
     pub archive: Copies,
     pub snapshot_room: SnapshotRoom,
@@ -269,6 +270,7 @@ pub(super) async fn start(
         let scrub = Scrub {
             node: node.clone(),
             archivist,
+            log_check: disk.log_check.clone(),
             snapshots: disk.snapshots.clone(),
             snapshot_room: snapshot_room.clone(),
             every,
@@ -290,6 +292,7 @@ pub(super) async fn start(
         removal,
         receiving,
         log: disk.log,
+        log_check: disk.log_check,
         snapshots: disk.snapshots,
         archive,
         snapshot_room,

@@ -17,6 +17,8 @@ use super::time_left::{count_from_now, leases_of};
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
+const REPLACE_NODE: &str = "do not restart this node, it may not start again: make a backup, then \
+    replace the node while it runs (billingd join --help)";
 
 pub struct Reports(pub Backend, pub Arc<Searches>);
 
@@ -117,12 +119,16 @@ impl ReportService for Reports {
         &self,
         _request: Request<v1::GetDamageRequest>,
     ) -> Result<Response<v1::GetDamageResponse>, Status> {
+        self.0.node.check_small_files().await;
         let damage = self.0.node.damage();
         let mut response = v1::GetDamageResponse::default();
         response.found = damage.found;
         response.newest = damage.newest;
         response.repairing = damage.repairing;
-        response.obstacle = (damage.obstacle.map(|it| it.to_string())).unwrap_or_default();
+        response.obstacle = match damage.log_damaged {
+            true => REPLACE_NODE.to_owned(),
+            false => (damage.obstacle.map(|it| it.to_string())).unwrap_or_default(),
+        };
         Ok(Response::new(response))
     }
 }

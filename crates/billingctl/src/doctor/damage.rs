@@ -12,12 +12,16 @@ pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
         match (answer.repairing, answer.obstacle.as_str()) {
             (true, "") => Some(Finding::warn(said, "wait: the node is repairing it")),
             (true, obstacle) => Some(Finding::fail(said, obstacle)),
-            (false, _) => (count > 0).then(|| {
+            (false, "") => (count > 0).then(|| {
                 Finding::warn(
                     format!("node {node} has repaired damage ({count} since its start): {what}"),
                     "check that disk, and replace the node if it happens again: billingd join --help",
                 )
             }),
+            (false, obstacle) => Some(Finding::fail(
+                format!("the log of node {node} is damaged: {what}"),
+                obstacle,
+            )),
         }
     });
     let ok = || "no node has found damage on its disk".to_owned();
@@ -42,6 +46,7 @@ mod tests {
         assert_eq!(level(1, false, ""), Some(Level::Warn));
         assert_eq!(level(1, true, ""), Some(Level::Warn));
         assert_eq!(level(1, true, "restore"), Some(Level::Fail));
+        assert_eq!(level(1, false, "replace"), Some(Level::Fail));
         assert_eq!(damage_check(&[]), None);
     }
 }

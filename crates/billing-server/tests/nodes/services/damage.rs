@@ -391,3 +391,16 @@ async fn random_damage_changes_no_answer() -> Result<()> {
     ensure!(found != [0; 3], "only unused bytes were damaged");
     cluster.stop_all().await
 }
+
+#[tokio::test]
+async fn the_background_check_repairs_small_files_and_reports_a_damaged_log() -> Result<()> {
+    let mut cluster = Cluster::tuned(3, checked).await?;
+    for (at, name) in [(1, "identity"), (2, "log/conf"), (3, "journal")] {
+        overwrite(&cluster.folder(at).join(name), 3, b"damage")?;
+        until_damage(&cluster, at, |now| now.found == 1 && !now.log_damaged).await?;
+    }
+    cluster.restart_all().await?;
+    overwrite(&cluster.folder(2).join("log/db"), 30, b"damage")?;
+    until_damage(&cluster, 2, |now| now.log_damaged).await?;
+    cluster.until_ready().await
+}
