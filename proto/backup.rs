@@ -7,7 +7,7 @@
 
 use std::io::{self, BufReader, Read, Seek, Write};
 
-use billing_core::{Archived, BadSnapshot, Ledger};
+use billing_core::{Archived, BadSnapshot, Ledger, WallTime};
 use prost::Message;
 
 use crate::v1::{BackupChunk, BackupHeader, BackupResponse, BackupTrailer, backup_response::Part};
@@ -19,6 +19,8 @@ pub const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 /// A chunk with its other fields, or a header, whose texts are short.
 const MESSAGE_BYTES_MAX: usize = CHUNK_BYTES_MAX + 4096;
 const HASH_BYTES: usize = 32;
+/// How far the clock of a restore may be behind the time of its backup.
+const CLOCK_BEHIND_MAX_MS: u64 = 30_000;
 
 /// Why a file or a stream is not a whole backup.
 #[derive(Debug, thiserror::Error)]
@@ -327,6 +329,31 @@ pub fn verify_with(
         return Err(BackupError::OtherLedger);
     }
     Ok((whole, ledger))
+}
+
+/// An intact backup is from the future of this machine's clock.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it was made {} s later than this machine's clock says now: correct this clock, or the clocks of the nodes",
+    .by_ms / 1_000
+)]
+pub struct ClockBehind {
+    by_ms: u64,
+}
+
+/// Whether a verified backup can be restored at the time `now`. After a restore, fencing tokens
+/// start at the wall clock, so a clock behind the backup would start them too low.
+///
+/// The earlier of two times counts: that of the header, and that of the last log entry. A node with
+/// a wrong clock may have written either, and then the other one has a majority's time.
+pub fn check_clock(whole: &Whole, ledger: &Ledger, now: WallTime) -> Result<(), ClockBehind> {
+    let header = whole.header.wall_time.as_ref();
+    let header = header.and_then(|time| crate::convert::wall_time(time, "wall_time").ok());
+    let made = header.map_or(ledger.wall(), |header| header.min(ledger.wall()));
+    match now.ms_until(made) {
+        0..=CLOCK_BEHIND_MAX_MS => Ok(()),
+        by_ms => Err(ClockBehind { by_ms }),
+    }
 }
 
 /// Returns the error of the backup file if that is why the ledger could not be read.

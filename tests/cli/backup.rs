@@ -1,7 +1,7 @@
 //! `billingctl cluster snapshot|backup|verify|restore`: its output, word for word, and the files
 //! that it leaves.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use crate::{
     golden::replay_with,
@@ -99,4 +99,53 @@ fn a_backup_does_not_touch_the_partial_file_of_another_run() {
         fs::read_to_string(&partial).expect("the partial file"),
         "half a backup"
     );
+}
+
+#[test]
+fn a_scheduled_backup_creates_its_folder_for_the_owner_alone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let command = "cluster backup --dir DIR/var/backups --keep 7";
+    let result = run(&Script::three_nodes(), folder.path(), command);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    let backups = folder.path().join("var/backups");
+    assert_eq!(fs::read_dir(&backups).expect("the folder").count(), 1);
+    let mode = fs::metadata(&backups).expect("the folder").mode();
+    assert_eq!(mode & 0o777, 0o700);
+}
+
+/// A cluster whose backups have a header and a last log entry from so many days in the future.
+fn days_ahead(header: u64, entry: u64) -> Script {
+    Script {
+        backup_days_ahead: (header, entry),
+        ..Script::three_nodes()
+    }
+}
+
+#[test]
+fn a_backup_is_usable_if_one_of_its_two_times_is_right() {
+    for script in [days_ahead(365, 0), days_ahead(0, 365)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let result = run(&script, folder.path(), "cluster backup --dir DIR");
+        assert_eq!(result.code, 0, "{}", result.stderr);
+    }
+}
+
+#[test]
+fn a_backup_that_a_restore_would_refuse_fails_verify_and_replaces_no_other() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let good = folder.path().join("demo-20260101T020000Z.backup");
+    fs::write(&good, "an older backup").expect("a file");
+    let run = |command| run(&days_ahead(365, 365), folder.path(), command);
+    assert_eq!(run("cluster backup --out DIR/ahead").code, 0);
+    for command in [
+        "cluster verify DIR/ahead",
+        "cluster backup --dir DIR --keep 1",
+    ] {
+        let result = run(command);
+        assert_eq!(result.code, 2, "{}", result.stderr);
+        let said = "31536000 s later than this machine's clock";
+        assert!(result.stderr.contains(said), "{}", result.stderr);
+    }
+    assert!(good.exists());
+    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 2);
 }

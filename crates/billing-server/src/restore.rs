@@ -8,7 +8,7 @@
 use std::io::{Read, Seek};
 use std::path::Path;
 
-use billing_core::Ledger;
+use billing_core::{Ledger, WallTime};
 use billing_env::Env;
 use billing_proto::backup::{self, BackupError, Whole};
 use billing_proto::restore::RestoreId;
@@ -24,8 +24,6 @@ use crate::raft::error::SnapshotError;
 use crate::raft::folders::FolderId;
 use crate::raft::restore::{RestoreError, fill};
 
-/// How far this machine's clock may be behind the time of the backup.
-const CLOCK_BEHIND_MAX_MS: u64 = 30_000;
 /// The subfolder in which a restore works. Its files move up to the node's folder, which may be a
 /// volume, at the end.
 const UNFINISHED: &str = "restoring";
@@ -45,7 +43,8 @@ impl<R: Read + Seek> Source<R> {
             BackupError::Io(error) => error.to_string(),
             other => format!("{other}; nothing was changed"),
         })?;
-        check_clock(&whole, env)?;
+        backup::check_clock(&whole, &ledger, WallTime(env.clock.wall_ms()))
+            .map_err(|error| format!("{error}; nothing was changed"))?;
         Ok(Source {
             file,
             whole,
@@ -168,22 +167,6 @@ pub fn run(
         )
     });
     Ok(Restored { summary, next })
-}
-
-/// After a restore, fencing tokens start at the wall clock. A clock behind the backup would start
-/// them too low.
-fn check_clock(whole: &Whole, env: &Env) -> Result<(), String> {
-    let made = whole.header.wall_time.as_ref();
-    let made = made.and_then(|time| billing_proto::convert::wall_time(time, "wall_time").ok());
-    let now = env.clock.wall_ms();
-    match made {
-        Some(made) if made.0 > now + CLOCK_BEHIND_MAX_MS => Err(format!(
-            "it was made {} s later than this machine's clock says now: correct the clock; nothing was changed",
-            (made.0 - now) / 1_000
-        )),
-        Some(_) => Ok(()),
-        None => Err("its header does not say when it was made; nothing was changed".to_owned()),
-    }
 }
 
 /// The error for a folder that is not empty, which a restore never overwrites.

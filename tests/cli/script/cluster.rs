@@ -30,7 +30,8 @@ fn count(status: v1::InvoiceStatus, count: u64) -> v1::StatusCount {
 }
 
 /// A backup of a ledger with one invoice.
-fn backup_parts() -> Vec<v1::BackupResponse> {
+fn backup_parts((header_days, entry_days): (u64, u64)) -> Vec<v1::BackupResponse> {
+    let ahead = |days: u64| WallTime(NOW_MS + days * 86_400_000);
     let bootstrap = Bootstrap {
         ledger_id: LedgerId::new("demo").expect("an id"),
         no_prior_charges: true,
@@ -46,7 +47,7 @@ fn backup_parts() -> Vec<v1::BackupResponse> {
         let stamp = Stamp {
             base: ClusterTime(0),
             elapsed_ms: 1_000,
-            wall: WallTime(NOW_MS),
+            wall: ahead(entry_days),
             wall_jumped_ms: 0,
         };
         let applied = ledger.apply(stamp, &[(Actor::ledger(), command)]);
@@ -59,7 +60,7 @@ fn backup_parts() -> Vec<v1::BackupResponse> {
         ledger_id: "demo".to_owned(),
         applied_index: LOG_END,
         cluster_time_ms: 1_000,
-        wall_time: Some(timestamp(WallTime(NOW_MS))),
+        wall_time: Some(timestamp(ahead(header_days))),
         node_id: 1,
         version: "0.1.0".to_owned(),
         state_hash: ledger.state_hash().to_vec(),
@@ -290,7 +291,7 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         Ok(stream::iter(records).map(Some).map(response).boxed())
     });
     answers.server_streaming(|node, _: v1::BackupRequest| {
-        let mut parts = backup_parts();
+        let mut parts = backup_parts(node.script.backup_days_ahead);
         if node.script.faulty {
             parts.pop();
         }

@@ -49,6 +49,8 @@ pub struct Script {
     pub nodes: Vec<&'static str>,
     /// The last node's state hash differs and its clock alarm is on. Backups are cut short.
     pub faulty: bool,
+    /// How far the header of a backup and its last log entry are in the future.
+    pub backup_days_ahead: (u64, u64),
     /// Index of an audit record whose shown text differs from the hashed one.
     pub forged_record: Option<u64>,
     /// The client gets no answer when it withdraws a request.

@@ -20,6 +20,7 @@ pub(crate) struct LedgerCopy {
     pub ledger: Ledger,
     pub index: u64,
     pub node: u64,
+    /// A majority's time, if this machine's clock is off.
     pub wall_ms: u64,
     /// One of [`crate::raft::bounds::COPIES_MAX`] places, freed with the copy.
     pub place: OwnedSemaphorePermit,
@@ -47,7 +48,7 @@ pub(super) fn copy(node: &RaftNode, places: &Arc<Semaphore>) -> Result<LedgerCop
         index: state.applied_index().unwrap_or(0),
         ledger: state.ledger.clone(),
         node: node.config.node,
-        wall_ms: node.env.clock.wall_ms(),
+        wall_ms: node.replica.clock.wall().0,
         place,
     })
 }

@@ -185,7 +185,7 @@ pub struct Backup {
     #[arg(long, conflicts_with = "dir")]
     pub force: bool,
     /// For a schedule: write LEDGER-TIME.backup into this folder, and check it as `verify` does.
-    /// Needs a leader, so that the backup is current.
+    /// Creates the folder. Needs a leader, so that the backup is current.
     #[arg(long, value_name = "DIR", conflicts_with = "out")]
     pub dir: Option<PathBuf>,
     /// After a successful backup, delete all but the newest COUNT backups of this ledger in --dir.

@@ -9,9 +9,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use billing_core::{Ledger, LedgerId};
+use billing_core::{Ledger, LedgerId, WallTime};
 use billing_proto::backup::{
-    BackupError, Checker, Whole, verify as verify_file, write as write_part,
+    BackupError, Checker, Whole, check_clock, verify as verify_file, write as write_part,
 };
 use billing_proto::restore::RestoreId;
 use billing_proto::{Failure, v1};
@@ -95,6 +95,7 @@ async fn into_folder(
     let ledger = LedgerId::new(&context.cluster.status().await?.ledger_id)
         .map_err(|_| Problem::failed("the cluster is not bootstrapped yet", "repeat"))?;
     let folder = BackupFolder::new(dir, &ledger, context.now());
+    folder.create().map_err(|error| cannot_write(dir, &error))?;
     // Killed runs must not fill the disk. A failure to tidy up is no reason to skip the backup.
     for old in folder.abandoned().unwrap_or_default() {
         context.say(&match fs::remove_file(&old) {
@@ -221,7 +222,7 @@ fn broken_off(error: &BackupError) -> Problem {
 fn cannot_write(path: &Path, error: &io::Error) -> Problem {
     Problem::failed(
         format!("cannot write {}: {error}", path.display()),
-        "choose another place with --out",
+        "choose a folder that you may write to, and that has room",
     )
 }
 
@@ -250,7 +251,7 @@ pub fn verify(mut context: Context<'_, '_>, path: &Path) -> Result<Exit, Problem
     context.print(backup::backup(name, &whole, Some(&ledger)))
 }
 
-/// Reads and checks the whole file.
+/// Reads the whole file, and makes the checks of a restore on this machine.
 fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger), Problem> {
     let name = path.display().to_string();
     let wrong = |error: &dyn std::fmt::Display, next: &str| {
@@ -262,10 +263,13 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger
     let mut progress = context.progress(Some(length.saturating_mul(2)));
     let outcome = verify_file(&mut file, |done| progress.update(done, &bytes(done / 2)));
     progress.finish();
-    outcome.map_err(|error| match &error {
+    let (whole, ledger) = outcome.map_err(|error| match &error {
         BackupError::Newer { .. } => wrong(&error, "this one was not changed"),
         _ => wrong(&error, another),
-    })
+    })?;
+    check_clock(&whole, &ledger, WallTime(context.env.clock.wall_ms()))
+        .map_err(|error| wrong(&error, "until then a restore refuses this backup"))?;
+    Ok((whole, ledger))
 }
 
 pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<Exit, Problem> {

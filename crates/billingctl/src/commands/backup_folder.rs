@@ -2,6 +2,7 @@
 //! the backups of other ledgers, and all other files.
 
 use std::num::NonZeroUsize;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -32,6 +33,15 @@ impl<'a> BackupFolder<'a> {
             new_name: format!("{ledger}-{}{FINISHED}", now.strftime(TIME_FORMAT)),
             now,
         }
+    }
+
+    /// Creates the folder and its parents, durably and for the owner alone, unless they exist.
+    pub fn create(&self) -> io::Result<()> {
+        let dir = std::path::absolute(self.dir)?;
+        let missing = dir.ancestors().take_while(|path| !path.exists()).count();
+        (fs::DirBuilder::new().recursive(true).mode(0o700)).create(&dir)?;
+        let mut parents = dir.ancestors().skip(1).take(missing);
+        parents.try_for_each(|parent| fs::File::open(parent)?.sync_all())
     }
 
     pub fn new_file(&self) -> PathBuf {

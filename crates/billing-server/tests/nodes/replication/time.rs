@@ -97,6 +97,12 @@ async fn a_leader_whose_wall_clock_is_off_stamps_the_majority_s() -> Result<()> 
         stamped.0.abs_diff(true_ms) < 30_000,
         "{stamped:?} was stamped at {true_ms}"
     );
+    let (backup, _) = billing_proto::backup::verify(&mut cluster.backup(ahead).await?, |_| {})?;
+    let made_s = backup.header.wall_time.unwrap_or_default().seconds;
+    ensure!(
+        (made_s.unsigned_abs() * 1_000).abs_diff(true_ms) < 30_000,
+        "a backup is dated {made_s} s at {true_ms} ms"
+    );
     // The jump of the wall clock by an hour must not end a lease of five minutes.
     let counted = Duration::from_millis(before.ms_until(now));
     ensure!(counted <= begun.elapsed(), "{counted:?}");
