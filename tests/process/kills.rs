@@ -222,3 +222,23 @@ async fn a_charge_with_a_lost_reply_is_looked_up_after_an_outage_longer_than_key
 async fn an_unsent_charge_gets_a_new_key_after_an_outage_longer_than_key_retention() -> Result<()> {
     outage_longer_than_key_retention(Direction::Requests, "/confirm", false).await
 }
+
+#[tokio::test]
+async fn few_entries_with_much_work_show_progress_at_a_start_and_then_get_a_snapshot() -> Result<()>
+{
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let mut all = invoices(70_000);
+    let first: Vec<_> = all.by_ref().take(45_000).collect();
+    cluster.submit(first).await?;
+    cluster.kill(1)?;
+    cluster.start_node(1)?;
+    cluster.node(1)?.wait_for_words("replaying the log").await?;
+    cluster.node(1)?.wait_for_words("percent=90").await?;
+    ensure!(cluster.view(1).await?.snapshot_index == 0, "not due yet");
+    cluster.submit(all).await?;
+    wait_until("a snapshot is written", TIMEOUT, async || {
+        Ok(cluster.view(1).await?.snapshot_index > 0)
+    })
+    .await?;
+    cluster.stop().await
+}

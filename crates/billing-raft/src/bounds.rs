@@ -34,13 +34,9 @@ pub const LOG_HELD_MAX: u64 = 500_000;
 pub const LOG_GROWTH_MIN: u64 = 64 * 1024 * 1024;
 /// The same while a disk is tight, before a snapshot no longer fits on it.
 pub const LOG_GROWTH_MIN_TIGHT: u64 = 4 * 1024 * 1024;
-/// A snapshot of up to this size is written after `snapshot_every` entries.
+/// A snapshot of up to this size is written after `snapshot_every` entries. A larger one waits until
+/// the replay of the log costs as much as loading it.
 pub const SNAPSHOT_BYTES_CHEAP: u64 = 16 * 1024 * 1024;
-/// A larger one waits for one log entry per this many further bytes, so that an entry's share of the
-/// cost does not grow with the ledger.
-pub const SNAPSHOT_BYTES_PER_ENTRY: u64 = 1024;
-/// It waits for this many entries at most, because a start replays them.
-pub const SNAPSHOT_WAITS_ENTRIES_MAX: u64 = 400_000;
 /// Bytes of log entries that a node keeps although its snapshot has them, for followers that lag a
 /// little. None while the disk is tight.
 pub const LOG_KEPT_BYTES: u64 = 64 * 1024 * 1024;

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use super::error::SnapshotError;
+use super::progress::Progress;
 
 /// Pieces made before they are taken. Then the writing thread waits.
 const PIECES_AHEAD: usize = 4;
 /// A smaller snapshot is read within a second.
-const PROGRESS_BYTES_MIN: u64 = 64 * 1024 * 1024;
+const PROGRESS_BYTES_MIN: u64 = 16 * 1024 * 1024;
 /// Of 19 at most. Serving goes first, and an idle core is still used.
 const NICENESS: i32 = 10;
 
@@ -197,9 +198,14 @@ pub async fn read_ledger(
                 // Fails when the snapshot was damaged and the reader was dropped.
                 let _ = end.send(read_only_ledger(&mut from));
             })?;
-            let mut progress = Progress::new(reader.info().sum.bytes);
+            let (bytes, mut read) = (reader.info().sum.bytes, 0);
+            let begin = || Progress::begin("reading a snapshot", bytes);
+            let mut progress = (bytes >= PROGRESS_BYTES_MIN).then(begin);
             while let Some(piece) = reader.next().await? {
-                progress.add(piece.len() as u64);
+                read += piece.len() as u64;
+                if let Some(progress) = &mut progress {
+                    progress.reach(read);
+                }
                 // The other thread has stopped reading, and its result says why.
                 if pieces.send(piece).await.is_err() {
                     break;
@@ -207,35 +213,6 @@ pub async fn read_ledger(
             }
             drop(pieces);
             Ok(ended.await.map_err(|_| SnapshotError::Thread)??)
-        }
-    }
-}
-
-/// Logs how far a large snapshot is read.
-struct Progress {
-    bytes: u64,
-    read: u64,
-    tenths: u64,
-}
-
-impl Progress {
-    fn new(bytes: u64) -> Progress {
-        if bytes >= PROGRESS_BYTES_MIN {
-            tracing::info!(bytes, "reading a snapshot");
-        }
-        Progress {
-            bytes,
-            read: 0,
-            tenths: 0,
-        }
-    }
-
-    fn add(&mut self, bytes: u64) {
-        self.read += bytes;
-        let tenths = self.read.saturating_mul(10) / self.bytes.max(1);
-        if tenths > self.tenths && self.bytes >= PROGRESS_BYTES_MIN {
-            self.tenths = tenths;
-            tracing::info!(percent = tenths * 10, "reading a snapshot");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Postpones a snapshot that does not fit on the disk, or that costs too much for the few entries
-//! that it replaces. The node keeps its log meanwhile.
+//! Decides when a snapshot is worth its cost, and postpones one that does not fit on the disk. The
+//! node keeps its log meanwhile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use billing_core::Ledger;
 use billing_core::limits::AUDIT_RECORDS_MAX;
 use billing_store::{SnapshotId, SnapshotStore, SnapshotSum, StoreError};
 
-use super::bounds::{SNAPSHOT_BYTES_CHEAP, SNAPSHOT_BYTES_PER_ENTRY, SNAPSHOT_WAITS_ENTRIES_MAX};
+use super::bounds::SNAPSHOT_BYTES_CHEAP;
+use super::replay;
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::types::{Membership, SnapshotMeta};
 
@@ -19,7 +20,7 @@ const AUDIT_RECORD_BYTES: u64 = 60;
 /// What an archived invoice takes.
 const ARCHIVE_KEY_BYTES: u64 = 16;
 
-/// Whether this node's next snapshot fits on its disk. Clones share it.
+/// Whether this node's next snapshot is due, and fits on its disk. Clones share it.
 #[derive(Clone)]
 pub struct SnapshotRoom {
     snapshots: Arc<dyn SnapshotStore>,
@@ -35,6 +36,9 @@ struct Shared {
     written: AtomicU64,
     /// An operator, the scrub or the log's size limit has asked for the next snapshot.
     demanded: AtomicBool,
+    applied_cost: AtomicU64,
+    /// The part of `applied_cost` that the newest snapshot replaces.
+    replaced_cost: AtomicU64,
 }
 
 impl SnapshotRoom {
@@ -64,20 +68,44 @@ impl SnapshotRoom {
         self.snapshots.check_room(self.expected_bytes(ledger))
     }
 
-    /// Exempts the next snapshot from [`Self::entries_min`]. Call this before asking openraft for one.
+    /// Makes the next snapshot worth its cost. Call this before asking openraft for one.
     pub fn demand(&self) {
         self.shared.demanded.store(true, Ordering::Relaxed);
     }
 
-    /// The log entries that the next snapshot must replace to be worth its cost.
-    pub fn entries_min(&self) -> u64 {
-        let dear_bytes = self.latest_bytes().saturating_sub(SNAPSHOT_BYTES_CHEAP);
-        (dear_bytes / SNAPSHOT_BYTES_PER_ENTRY).min(SNAPSHOT_WAITS_ENTRIES_MAX)
+    /// Call this after each applied entry, with its [`replay::cost`].
+    pub(crate) fn add_applied(&self, cost: u64) {
+        self.shared.applied_cost.fetch_add(cost, Ordering::Relaxed);
     }
 
-    /// Whether a snapshot is to be written that replaces this many log entries.
-    pub fn is_worth(&self, entries: u64) -> bool {
-        self.shared.demanded.load(Ordering::Relaxed) || entries >= self.entries_min()
+    /// The cost of all entries that this process has applied.
+    pub(crate) fn applied_cost(&self) -> u64 {
+        self.shared.applied_cost.load(Ordering::Relaxed)
+    }
+
+    /// Call this when a snapshot replaces the entries up to that [`Self::applied_cost`].
+    pub(crate) fn replaced(&self, cost: u64) {
+        self.shared.replaced_cost.fetch_max(cost, Ordering::Relaxed);
+    }
+
+    /// Whether a start would take longer to replay the log than to load the newest snapshot. A short
+    /// replay never needs a snapshot.
+    pub fn is_due(&self) -> bool {
+        let replaced = self.shared.replaced_cost.load(Ordering::Relaxed);
+        let replay = self.applied_cost().saturating_sub(replaced);
+        replay >= self.latest_bytes().max(SNAPSHOT_BYTES_CHEAP)
+    }
+
+    /// The most log entries that pass until a snapshot is due.
+    pub fn entries_until_due_max(&self) -> u64 {
+        self.latest_bytes() / replay::ENTRY_COST
+    }
+
+    /// Whether a snapshot is to be written when openraft asks for one.
+    pub fn is_worth(&self) -> bool {
+        self.shared.demanded.load(Ordering::Relaxed)
+            || self.latest_bytes() <= SNAPSHOT_BYTES_CHEAP
+            || self.is_due()
     }
 
     /// Call this when a snapshot did not fit. Warns once until the next one is written.
@@ -142,8 +170,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_large_snapshot_waits_for_more_entries_unless_it_is_demanded() -> std::io::Result<()>
-    {
+    async fn a_snapshot_is_due_when_the_replay_costs_as_much_as_its_load() -> std::io::Result<()> {
         let folder = tempfile::tempdir()?;
         let identity = Identity {
             cluster: "demo".into(),
@@ -152,18 +179,26 @@ mod tests {
         };
         let snapshots = billing_store::create(&folder.path().join("node"), &identity)?.snapshots;
         let room = SnapshotRoom::new(snapshots.clone());
-        assert!(room.is_worth(1));
+        room.add_applied(SNAPSHOT_BYTES_CHEAP - 1);
+        assert!(room.is_worth() && !room.is_due());
+        room.add_applied(1);
+        assert!(room.is_due());
+
+        let (copied_at, bytes) = (room.applied_cost(), SNAPSHOT_BYTES_CHEAP + 500);
         let mut writer = snapshots.create(7, Bytes::new()).await?;
-        let bytes = SNAPSHOT_BYTES_CHEAP + 500 * SNAPSHOT_BYTES_PER_ENTRY;
         writer.write(vec![0; bytes as usize].into()).await?;
+        // A start replays the entries that come while a snapshot is written.
+        room.add_applied(bytes - 1);
         writer.finish(None).await?;
-        assert!(!room.is_worth(499));
-        assert!(room.is_worth(500));
+        room.replaced(copied_at);
+        assert!(!room.is_worth() && !room.is_due());
         room.demand();
-        assert!(room.is_worth(1));
+        assert!(room.is_worth());
         room.demand();
         room.written();
-        assert!(!room.is_worth(1), "one snapshot meets all demands");
+        assert!(!room.is_worth(), "one snapshot meets all demands");
+        room.add_applied(1);
+        assert!(room.is_worth() && room.is_due());
         Ok(())
     }
 }

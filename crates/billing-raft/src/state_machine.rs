@@ -10,16 +10,22 @@ use billing_store::{LogDisk, SnapshotId, SnapshotStore, StoreError};
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use parking_lot::Mutex;
 
 use super::archivist::Archivist;
 use super::error::SnapshotError;
 use super::fail_stop::FailStop;
 use super::pieces::{self, Offload};
+use super::progress::Progress;
+use super::replay;
 use super::replica::{Replica, State};
 use super::snapshot::{self, Description, Snapshot, SnapshotFile};
 use super::snapshot_room::{SnapshotRoom, nothing_written};
 use super::transfers::Transfers;
 use super::types::{Entry, LogId, Membership, Outcome, SnapshotMeta, TypeConfig};
+
+/// A shorter log is replayed within a second.
+const PROGRESS_LOG_BYTES_MIN: u64 = 1024 * 1024;
 
 /// What the state machine uses of this node's disk.
 pub struct Storage {
@@ -40,7 +46,19 @@ pub struct StateMachine {
     offload: Offload,
     transfers: Transfers,
     room: SnapshotRoom,
+    replay: Arc<Mutex<Replay>>,
     fail_stop: FailStop,
+}
+
+/// The replay of the entries that the log had at the start of the process.
+enum Replay {
+    /// The snapshot, and so the first entry, is not known yet.
+    NotBegun,
+    Logged {
+        first: u64,
+        progress: Progress,
+    },
+    Short,
 }
 
 impl StateMachine {
@@ -61,6 +79,7 @@ impl StateMachine {
             offload,
             transfers,
             room,
+            replay: Arc::new(Mutex::new(Replay::NotBegun)),
             fail_stop,
         }
     }
@@ -87,6 +106,7 @@ impl StateMachine {
             },
             ledger: Some(state.ledger.clone()),
             archived: self.archivist.queued(),
+            applied_cost: self.room.applied_cost(),
             machine: self.clone(),
         }
     }
@@ -122,6 +142,24 @@ impl StateMachine {
         Ok(newest)
     }
 
+    /// Call this after each applied entry. The first one shows how long the replay is.
+    fn log_replay(&self, applied: u64) -> Result<(), StoreError> {
+        let mut replay = self.replay.lock();
+        match &mut *replay {
+            Replay::NotBegun if self.log.bytes_after(applied) >= PROGRESS_LOG_BYTES_MIN => {
+                let last = self.log.state()?.last.unwrap_or(applied);
+                *replay = Replay::Logged {
+                    first: applied,
+                    progress: Progress::begin("replaying the log", last.saturating_sub(applied)),
+                };
+            }
+            Replay::NotBegun => *replay = Replay::Short,
+            Replay::Logged { first, progress } => progress.reach(applied.saturating_sub(*first)),
+            Replay::Short => {}
+        }
+        Ok(())
+    }
+
     /// Applies one entry and answers the waiters.
     fn apply_one(&self, entry: Entry) -> (LogId, Outcome) {
         let log_id = entry.log_id;
@@ -129,6 +167,7 @@ impl StateMachine {
         let outcome = {
             let mut state = self.replica.state_mut();
             let state: &mut State = &mut state;
+            let audit_before = state.ledger.audit_last_index();
             let results = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
                 EntryPayload::Membership(membership) => {
@@ -157,6 +196,9 @@ impl StateMachine {
                     applied.results
                 }
             };
+            let audit_records = state.ledger.audit_last_index() - audit_before;
+            self.room
+                .add_applied(replay::cost(results.len(), audit_records));
             state.applied = Some(log_id);
             state.note_hash();
             // The base of a leadership is the cluster time after its first entry.
@@ -191,6 +233,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
+            self.log_replay(log_id.index)?;
             self.archivist.room().await;
         }
         Ok(())
@@ -201,10 +244,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let applied = self.replica.state().applied_index().unwrap_or(0);
         let entries = applied.saturating_sub(newest);
         // After `None`, openraft asks again when another `snapshot_every` entries have come.
-        if !force && !self.room.is_worth(entries) {
+        if !force && !self.room.is_worth() {
             return None;
         }
-        let overdue = entries.saturating_sub(self.room.entries_min());
+        let overdue = entries.saturating_sub(self.room.entries_until_due_max());
         if !force && self.transfers.hold(overdue) {
             tracing::info!(
                 entries,
@@ -250,6 +293,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             old
         };
         pieces::discard(old, self.offload);
+        self.room.replaced(self.room.applied_cost());
         // The state jumped. A leadership of this node needs a new base, and the answers to some
         // waiters may have been skipped.
         self.replica.clock.discard();
@@ -271,6 +315,8 @@ pub struct Builder {
     ledger: Option<Ledger>,
     /// How much of the archive belongs to it.
     archived: u64,
+    /// Of the entries that it replaces.
+    applied_cost: u64,
     machine: StateMachine,
 }
 
@@ -282,6 +328,7 @@ impl Builder {
         let file =
             snapshot::write(&*machine.snapshots, &self.what, ledger, machine.offload).await?;
         machine.known.lock().await.insert(file.id);
+        machine.room.replaced(self.applied_cost);
         machine.room.written();
         tracing::info!(snapshot = %file.id, bytes = file.sum.bytes, "snapshot written");
         Ok(Snapshot {

@@ -1,6 +1,6 @@
-//! Keeps the log small on the disk. openraft counts entries, and its settings say how often it
-//! takes a snapshot and how many entries it keeps. This counts bytes: a few thousand entries can
-//! fill a disk.
+//! Keeps the log small on the disk, and its replay short. openraft counts entries, and its settings
+//! say how often it takes a snapshot and how many entries it keeps. This counts bytes and work: a
+//! few thousand entries can fill a disk, or delay a start by a minute.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,8 @@ impl LogGrowth {
         if let Some(upto) = self.purgeable(is_tight, index) {
             let _ = trigger.purge_log(upto).await;
         }
-        if self.log.bytes_after(index) > growth_max(is_tight, bytes) && self.snapshot_fits() {
+        let is_long = self.log.bytes_after(index) > growth_max(is_tight, bytes);
+        if (is_long || self.snapshot_room.is_due()) && self.snapshot_fits() {
             self.snapshot_room.demand();
             let _ = trigger.snapshot().await;
         }
