@@ -1,7 +1,7 @@
 //! The three nodes that are measured: release binaries of this build, durable, in a folder on the
 //! measured disk.
 
-use std::{path::Path, time::Duration};
+use std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::SessionOptions;
@@ -12,7 +12,7 @@ use crate::{
     common::Common,
     cpu,
     load::{self, Measurement, Size, Workload},
-    report::number,
+    report::megabytes,
     tls,
 };
 
@@ -130,6 +130,19 @@ pub fn folder(common: &Common) -> Result<tempfile::TempDir> {
         .with_context(|| format!("cannot make a folder in {}", common.folder.display()))
 }
 
+/// The disk space of a file, or of a folder with its contents.
+pub fn bytes_on_disk(path: &Path) -> Result<u64> {
+    match fs::metadata(path) {
+        Ok(found) if found.is_dir() => {
+            let entries = fs::read_dir(path)?;
+            entries.map(|entry| bytes_on_disk(&entry?.path())).sum()
+        }
+        Ok(found) => Ok(found.blocks() * 512),
+        // The node has just removed the file.
+        Err(_) => Ok(0),
+    }
+}
+
 /// Resident memory of each node, in the order of their ids.
 #[derive(Debug, Serialize)]
 pub struct Memory {
@@ -141,9 +154,8 @@ pub struct Memory {
 impl Memory {
     /// In megabytes, after the text.
     pub fn row(&self) -> Vec<String> {
-        let megabytes = |bytes: &u64| number(*bytes as f64 / 1e6);
         let what = std::iter::once(self.what.to_owned());
-        what.chain(self.resident_bytes.iter().map(megabytes))
+        what.chain(self.resident_bytes.iter().copied().map(megabytes))
             .collect()
     }
 }

@@ -1,24 +1,19 @@
 //! Measures nodes with a ledger of millions of invoices: what a charge costs while the ledger
 //! grows, what a look-up costs, memory, disk space, and the start of a node after it was killed.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, Failure};
-use billing_testkit::harness::{TIMEOUT, wait_until};
 use serde::Serialize;
 
 use crate::{
     charges,
-    cluster::BenchCluster,
+    cluster::{BenchCluster, bytes_on_disk},
     common::Common,
     cpu, invoices, look_ups,
-    report::{Report, number},
+    report::{Report, megabytes, number},
+    restart,
 };
 
 /// The invoices are paid in this many runs, each with figures of its own.
@@ -50,13 +45,6 @@ struct ChargeRun {
     resident_bytes: u64,
 }
 
-#[derive(Debug, Serialize)]
-struct Restart {
-    seconds: f64,
-    cpu_seconds: f64,
-    resident_bytes: u64,
-}
-
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::with_nodes(common, args.nodes.into(), &[]).await?;
     charge_run(&mut cluster, 0, invoices::EARLY).await?;
@@ -74,14 +62,13 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let resident = largest(&mut cluster, cpu::resident)?;
     let peak = largest(&mut cluster, cpu::resident_peak)?;
     let disk = bytes_on_disk(&cluster.nodes.data(1))?;
-    let restart = restart_node(&mut cluster).await?;
+    let restarts = restart::measure(&mut cluster).await?;
     let begun = Instant::now();
     look_ups::check_report(&cluster.nodes.client, args.paid).await?;
     let first_report = begun.elapsed().as_secs_f64();
     check_first_invoice_is_refused(&cluster).await?;
     cluster.stop().await?;
 
-    let megabytes = |bytes: u64| number(bytes as f64 / 1e6);
     let row = |run: &ChargeRun| {
         vec![
             number(run.paid as f64),
@@ -116,12 +103,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         megabytes(peak),
         megabytes(disk)
     ));
-    report.line(format!(
-        "a killed node has caught up after {:.1} s and {:.1} s of CPU time, with {} MB of memory",
-        restart.seconds,
-        restart.cpu_seconds,
-        megabytes(restart.resident_bytes)
-    ));
+    restarts.add_to(&mut report)?;
     report.line(format!(
         "the first report after that takes {first_report:.2} s"
     ));
@@ -132,7 +114,6 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report.fact("resident_bytes", resident);
     report.fact("resident_peak_bytes", peak);
     report.fact("disk_bytes", disk);
-    report.fact("restart", serde_json::to_value(restart)?);
     Ok(report)
 }
 
@@ -155,26 +136,6 @@ async fn charge_run(cluster: &mut BenchCluster, from: u64, to: u64) -> Result<Ch
     })
 }
 
-/// Kills and starts a node: a follower, if there is one. It reads its newest snapshot, and applies
-/// the log after it.
-async fn restart_node(cluster: &mut BenchCluster) -> Result<Restart> {
-    let node = cluster.leader().await? % cluster.pids()?.len() + 1;
-    let applied = cluster.nodes.view(node).await?.applied_index;
-    cluster.nodes.kill(node)?;
-    let begun = Instant::now();
-    cluster.nodes.start_node(node)?;
-    wait_until("the node has applied its log", TIMEOUT, async || {
-        Ok(cluster.nodes.view(node).await?.applied_index >= applied)
-    })
-    .await?;
-    let pid = cluster.nodes.node(node)?.pid();
-    Ok(Restart {
-        seconds: begun.elapsed().as_secs_f64(),
-        cpu_seconds: cpu::used(pid)?.as_secs_f64(),
-        resident_bytes: cpu::resident(pid)?,
-    })
-}
-
 /// A small memory is worth nothing if the nodes have forgotten a payment.
 async fn check_first_invoice_is_refused(cluster: &BenchCluster) -> Result<()> {
     let (client, id) = (&cluster.nodes.client, invoices::id(0));
@@ -187,18 +148,4 @@ async fn check_first_invoice_is_refused(cluster: &BenchCluster) -> Result<()> {
 fn largest(cluster: &mut BenchCluster, bytes_of: fn(u32) -> Result<u64>) -> Result<u64> {
     let mut pids = cluster.pids()?.into_iter();
     pids.try_fold(0, |largest, pid| Ok(bytes_of(pid)?.max(largest)))
-}
-
-fn bytes_on_disk(folder: &Path) -> Result<u64> {
-    let mut bytes = 0;
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        bytes += match entry.metadata() {
-            Ok(found) if found.is_dir() => bytes_on_disk(&entry.path())?,
-            Ok(found) => found.blocks() * 512,
-            // The node has just removed the file.
-            Err(_) => 0,
-        };
-    }
-    Ok(bytes)
 }

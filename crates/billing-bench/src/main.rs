@@ -23,6 +23,8 @@ mod peers;
 mod plain;
 mod provider;
 mod report;
+mod restart;
+mod short_leases;
 mod source;
 mod stats;
 mod tls;
@@ -77,6 +79,8 @@ enum Bench {
     Failover(failover::Args),
     /// Millions of invoices: the cost of a charge, memory, disk, and the start of a killed node
     Large(large::Args),
+    /// Millions of leases that have ended: where memory and disk level off
+    ShortLeases(short_leases::Args),
     /// Very many sessions, waiters and expiring leases: order, losses, memory
     Crowd(crowd::Args),
     /// A node that joins a cluster of many invoices by snapshot, while acquires go on
@@ -174,6 +178,7 @@ async fn measure(common: &Common, bench: &Bench) -> Result<Report> {
         Bench::Source(args) => source::run(common, args).await,
         Bench::Failover(args) => failover::run(common, args).await,
         Bench::Large(args) => large::run(common, args).await,
+        Bench::ShortLeases(args) => short_leases::run(common, args).await,
         Bench::Crowd(args) => crowd::run(common, args).await,
         Bench::Join(args) => join::run(common, args).await,
     }

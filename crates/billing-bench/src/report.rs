@@ -47,6 +47,10 @@ impl Report {
     }
 }
 
+pub fn megabytes(bytes: u64) -> String {
+    number(bytes as f64 / 1e6)
+}
+
 /// Formats `12345.6` as `12,346`, numbers below 100 with one decimal and below 1 with two.
 pub fn number(value: f64) -> String {
     if value.abs() < 1.0 {

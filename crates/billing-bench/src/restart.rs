@@ -1,0 +1,78 @@
+//! Measures the start of a killed node: as the load has left it, and from a new snapshot alone.
+
+use std::time::Instant;
+
+use anyhow::Result;
+use billing_testkit::harness::{TIMEOUT, wait_until};
+use serde::Serialize;
+
+use crate::{
+    cluster::BenchCluster,
+    cpu,
+    report::{Report, megabytes},
+};
+
+#[derive(Debug, Serialize)]
+struct Restart {
+    seconds: f64,
+    cpu_seconds: f64,
+    resident_bytes: u64,
+}
+
+/// Two starts of the same node.
+pub struct Restarts {
+    with_replay: Restart,
+    from_snapshot: Restart,
+}
+
+/// Restarts a follower, if there is one.
+pub async fn measure(cluster: &mut BenchCluster) -> Result<Restarts> {
+    let node = cluster.leader().await? % cluster.pids()?.len() + 1;
+    let with_replay = restart(cluster, node).await?;
+    let endpoint = cluster.nodes.endpoint(node);
+    let snapshot = ["cluster", "snapshot", &endpoint];
+    cluster.nodes.billingctl(&snapshot).await?.expect(0, &[])?;
+    Ok(Restarts {
+        with_replay,
+        from_snapshot: restart(cluster, node).await?,
+    })
+}
+
+async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
+    let applied = cluster.nodes.view(node).await?.applied_index;
+    cluster.nodes.kill(node)?;
+    let begun = Instant::now();
+    cluster.nodes.start_node(node)?;
+    wait_until("the node has applied its log", TIMEOUT, async || {
+        Ok(cluster.nodes.view(node).await?.applied_index >= applied)
+    })
+    .await?;
+    let pid = cluster.nodes.node(node)?.pid();
+    Ok(Restart {
+        seconds: begun.elapsed().as_secs_f64(),
+        cpu_seconds: cpu::used(pid)?.as_secs_f64(),
+        resident_bytes: cpu::resident(pid)?,
+    })
+}
+
+impl Restarts {
+    pub fn add_to(&self, report: &mut Report) -> Result<()> {
+        for (fact, when, restart) in [
+            ("restart", "after the load", &self.with_replay),
+            (
+                "restart_from_snapshot",
+                "after a snapshot",
+                &self.from_snapshot,
+            ),
+        ] {
+            report.line(format!(
+                "killed {when}, a node has caught up after {:.1} s and {:.1} s of CPU time, with {} MB of memory",
+                restart.seconds,
+                restart.cpu_seconds,
+                megabytes(restart.resident_bytes)
+            ));
+            report.fact(fact, serde_json::to_value(restart)?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Shows where a node's memory and disk level off under many short leases. Each lease has a new id
+//! and no session, which leaves the most behind: the ledger remembers both for a while.
+
+use std::ops::Range;
+
+use anyhow::Result;
+use billing_client::{AcquireOptions, Client};
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+
+use crate::{
+    cluster::{BenchCluster, bytes_on_disk},
+    common::Common,
+    cpu,
+    report::{Report, megabytes, number},
+    restart,
+};
+
+/// The leases are taken in this many runs, each with figures of its own.
+const RUNS: u64 = 10;
+const CALLERS: usize = 256;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Leases that are acquired and released. The archive stops growing at 50 million
+    #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000_000))]
+    leases: u64,
+}
+
+/// One node after a run.
+#[derive(Debug, Serialize)]
+struct Sample {
+    /// With those of the earlier runs.
+    leases: u64,
+    resident_bytes: u64,
+    log_bytes: u64,
+    snapshots_bytes: u64,
+    archive_bytes: u64,
+}
+
+pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+    let mut cluster = BenchCluster::with_nodes(common, 1, &[]).await?;
+    let mut samples = Vec::new();
+    for run in 0..RUNS {
+        let (from, to) = (args.leases * run / RUNS, args.leases * (run + 1) / RUNS);
+        acquire_and_release(&cluster.nodes.client, from..to).await?;
+        samples.push(sample(&mut cluster, to)?);
+        eprintln!("{} leases have ended", number(to as f64));
+    }
+    let restarts = restart::measure(&mut cluster).await?;
+    cluster.stop().await?;
+
+    let row = |it: &Sample| {
+        let bytes = [
+            it.resident_bytes,
+            it.log_bytes,
+            it.snapshots_bytes,
+            it.archive_bytes,
+        ];
+        let leases = std::iter::once(number(it.leases as f64));
+        leases.chain(bytes.map(megabytes)).collect()
+    };
+    let mut report = Report::default();
+    report.table(
+        &["ended leases", "memory, MB", "log", "snapshots", "archive"],
+        &samples.iter().map(row).collect::<Vec<_>>(),
+    );
+    report.fact("samples", serde_json::to_value(samples)?);
+    restarts.add_to(&mut report)?;
+    Ok(report)
+}
+
+async fn acquire_and_release(client: &Client, numbers: Range<u64>) -> Result<()> {
+    let pair = async |number: u64| {
+        // Like the ids of real locks, these come in no order.
+        let id = format!("lock-{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let lease = client.acquire(&id, "bench", AcquireOptions::default());
+        lease.await?.release().await?;
+        anyhow::Ok(())
+    };
+    let pairs = stream::iter(numbers).map(pair).buffer_unordered(CALLERS);
+    pairs.try_collect().await
+}
+
+fn sample(cluster: &mut BenchCluster, leases: u64) -> Result<Sample> {
+    let data = cluster.nodes.data(1);
+    let log_bytes = bytes_on_disk(&data.join("log"))?;
+    let snapshots_bytes = bytes_on_disk(&data.join("snapshots"))?;
+    let mut archive_bytes = 0;
+    for name in ["archive", "archive.sums"] {
+        archive_bytes += bytes_on_disk(&data.join(name))?;
+    }
+    Ok(Sample {
+        leases,
+        resident_bytes: cpu::resident(cluster.nodes.node(1)?.pid())?,
+        log_bytes,
+        snapshots_bytes,
+        archive_bytes,
+    })
+}
