@@ -18,6 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::common::{self, python_with};
+use crate::source::shop::Shop;
 
 const SECRET: &str = "whsec_new";
 const INVOICE: &str = "inv-1";
@@ -41,23 +42,7 @@ impl TestBed {
     /// Charges one invoice to `method`, and waits until it has `status`.
     async fn start(profile: &str, method: &str, status: Status) -> Result<TestBed> {
         let bed = common::TestBed::start(&["--processing-ms", "50"]).await?;
-        let secrets = bed.write("secrets", &format!("whsec_old\n{SECRET}\n"))?;
-        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
-        let flags = [
-            ["--webhook-listen", &address],
-            ["--webhook-secret-file", &secrets],
-            ["--provider", profile],
-            ["--payers", "stripe"],
-        ];
-        let worker = bed.start_worker("w", flags.as_flattened())?;
-        let test = TestBed {
-            cluster: bed.cluster,
-            provider: bed.provider,
-            worker,
-            address,
-            events: Vec::new(),
-            _folder: bed.folder,
-        };
+        let test = TestBed::with_worker(bed, &["--provider", profile, "--payers", "stripe"])?;
         test.stripe("/_config/customers", "id=cus_1").await?;
         test.pay_with(method).await?;
         test.cluster
@@ -65,6 +50,25 @@ impl TestBed {
             .await?;
         test.wait_for(status).await?;
         Ok(test)
+    }
+
+    fn with_worker(bed: common::TestBed, flags: &[&str]) -> Result<TestBed> {
+        let secrets = bed.write("secrets", &format!("whsec_old\n{SECRET}\n"))?;
+        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
+        let own = [
+            "--webhook-listen",
+            &address,
+            "--webhook-secret-file",
+            &secrets,
+        ];
+        Ok(TestBed {
+            worker: bed.start_worker("w", &[&own, flags].concat())?,
+            cluster: bed.cluster,
+            provider: bed.provider,
+            address,
+            events: Vec::new(),
+            _folder: bed.folder,
+        })
     }
 
     async fn stripe(&self, path: &str, form: &str) -> Result<Value> {
@@ -394,6 +398,46 @@ async fn a_payment_that_lists_two_invoices_is_recorded_once_and_stops_the_other(
     test.check(&both, "200 recorded", Status::Review).await?;
     test.check(&both, "200 ignored", Status::Review).await?;
     assert!(test.invoice().await?.charge_references.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Result<()> {
+    let bed = common::TestBed::start(&["--create-payers", "all"]).await?;
+    let shop = Shop::sqlite()?;
+    shop.sql(&format!(
+        "CREATE TABLE invoices (id TEXT PRIMARY KEY, method TEXT, status TEXT DEFAULT 'open');
+         INSERT INTO invoices (id, method) VALUES ('inv-1', '{SECURE_CARD}'), ('inv-2', 'pm_card_visa')"
+    ))
+    .await?;
+    let source = r#"
+        version = 2
+        amounts = "minor"
+        owed = """SELECT id, 'ana' AS customer, 4200 AS amount, 'EUR' AS currency,
+            'cus_1' AS provider_customer, method AS payment_method FROM invoices WHERE status = 'open'"""
+        state = "SELECT status AS state FROM invoices WHERE id = :id"
+        on_paid = ["UPDATE invoices SET status = 'paid' WHERE id = :id"]
+        database.sqlite = "PATH""#;
+    let source = bed.write("billing.toml", &source.replace("PATH", &shop.url))?;
+    let mut test = TestBed::with_worker(bed, &["--source", &source, "--yes"])?;
+    let open = "SELECT count(*) FROM invoices WHERE status = 'open'";
+    let is_booked = async || Ok(shop.sql(open).await? == "1");
+    wait_until("billingd has charged inv-2", TIMEOUT, is_booked).await?;
+    test.wait_for(Status::Failed).await?;
+    for (id, customer, answer, status) in [
+        (INVOICE, "cus_2", "200 ignored", Status::Failed),
+        // The row's amount may count this payment already.
+        (INVOICE, "cus_1", "200 recorded", Status::Review),
+        ("inv-2", "cus_2", "200 ignored", Status::Review),
+        ("inv-2", "cus_1", "200 recorded", Status::Review),
+    ] {
+        let fields =
+            format!("customer={customer}&metadata[invoice_id]={id}&metadata[customer_id]=7");
+        let event = test.pay_the_shop(4_200, &fields).await?;
+        test.check(&event, answer, status).await?;
+    }
+    let paid_twice = test.cluster.client.get_invoice("inv-2", false).await?;
+    assert_eq!(paid_twice.status(), Status::Review);
     Ok(())
 }
 

@@ -55,6 +55,7 @@ pub fn answer(bytes: &[u8]) {
     let query = PaymentsQuery {
         customer: "cus_1".to_owned(),
         created_from: 0,
+        created_to: None,
         after: None,
         size: 100,
     };

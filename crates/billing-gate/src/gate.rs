@@ -8,6 +8,7 @@
 //! `orders.rs` charges for applications, and `customer.rs` lets the customer pay. `several.rs`
 //! finds the invoices of a payment that may be meant for more than one.
 
+mod account_list;
 mod books;
 mod closing;
 mod customer;
@@ -16,6 +17,7 @@ mod entries;
 pub(crate) mod events;
 mod exchange;
 mod keys;
+mod lists;
 mod looks;
 mod objects;
 mod orders;
@@ -80,8 +82,9 @@ pub struct Gate {
     pace: RequestPace,
     metrics: GateMetrics,
     payers: RwLock<Payers>,
-    payments: payments_cache::PaymentsCache,
-    direct_charges: looks::DirectCharges,
+    /// By the kind of payment.
+    payments: [payments_cache::PaymentsCache; 2],
+    account_lists: account_list::AccountLists,
     searches: shared_search::SharedSearches,
     terms: Terms,
     refusals: refusals::RecentRefusals,
@@ -228,9 +231,9 @@ impl Gate {
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
             payers: RwLock::new(config.payers.clone()),
-            payments: payments_cache::PaymentsCache::default(),
+            payments: Default::default(),
             searches: shared_search::SharedSearches::default(),
-            direct_charges: looks::DirectCharges::default(),
+            account_lists: account_list::AccountLists::default(),
             refusals: refusals::RecentRefusals::default(),
             looks,
             env,

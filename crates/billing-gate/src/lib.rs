@@ -62,4 +62,4 @@ pub use provider::{
 };
 pub use secret::{KeyMode, SecretError, SecretKey};
 pub use urgent::urgently;
-pub use webhooks::{BadSignature, EventError, Receipt, WebhookSecrets, WebhookSender};
+pub use webhooks::{BadSignature, EventError, Receipt, RowPayers, WebhookSecrets, WebhookSender};

@@ -40,7 +40,7 @@ pub struct GateMetrics {
     pub request_seconds: Histogram,
     /// How long all requests together have waited for the rate limit or for a pause.
     pub wait_seconds: Counter<f64, AtomicU64>,
-    /// Searches that the provider has refused. Their charges went on without them.
+    /// Searches that the provider has refused. The gate lists the account's payments instead.
     pub searches_refused: Counter,
 }
 

@@ -127,3 +127,14 @@ impl From<Failure> for EventError {
         EventError::TryLater(failure.to_string())
     }
 }
+
+/// Reads the payers that only the rows of a table know.
+pub trait RowPayers: Send + Sync {
+    /// The provider's id of the customer of this debt from `source`. None: no row names one. The
+    /// error says why the row cannot be read now.
+    fn provider_customer<'a>(
+        &'a self,
+        source: &'a str,
+        debt: &'a billing_proto::v1::Invoice,
+    ) -> futures::future::BoxFuture<'a, Result<Option<String>, String>>;
+}

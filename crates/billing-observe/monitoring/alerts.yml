@@ -280,10 +280,10 @@ groups:
         expr: increase(billingd_gate_searches_refused_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} may charge an invoice that a guest has paid."
+          summary: "{{ $labels.instance }} cannot search for the payments of guests."
           description: >-
-            Stripe refuses its search, and its log says why. If the account has no search, pass
-            --skip-search.
+            Stripe refuses its search, so it lists the account's newest 10,000 payments instead.
+            Its log says why. If no guest pays your invoices, pass --skip-search.
 
       - alert: BillingdWorkerNotReady
         expr: billingd_worker_ready == 0

@@ -79,7 +79,9 @@ impl Method {
             kind, brand, last4, ..
         } = self.traits;
         let details = match kind {
-            "card" => json!({ "brand": brand, "last4": last4, "exp_month": 12, "exp_year": 2040 }),
+            "card" => json!({
+                "brand": brand, "last4": last4, "exp_month": 12, "exp_year": 2040, "fingerprint": format!("{brand}{last4}"),
+            }),
             "paypal" | "customer_balance" => json!({}),
             _ => json!({ "bank_name": brand, "last4": last4 }),
         };

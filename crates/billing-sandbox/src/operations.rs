@@ -104,7 +104,12 @@ pub fn delete_customer(context: &mut Context<'_>, id: &str, params: Params) -> A
 
 pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
     params.finish()?;
-    context.provider.method(id)
+    // The name of a test method creates a new method, as at Stripe.
+    let Some(traits) = cards::by_name(id).filter(|_| context.provider.method(id).is_err()) else {
+        return context.provider.method(id);
+    };
+    let (fresh, now) = (context.id("pm"), context.now);
+    Ok((context.provider).create_method(fresh, traits, Default::default(), now))
 }
 
 pub fn attach_method(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {

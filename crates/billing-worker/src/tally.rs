@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use billing_gate::Outcome;
+use billing_gate::{Outcome, RefusalKind, refusal_kind};
 use parking_lot::Mutex;
 
 use crate::account::AccountHealth;
@@ -34,7 +34,10 @@ pub enum RunPhase {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     pub charged: u64,
+    /// A bank has declined.
     pub declined: u64,
+    /// The provider or the gate has refused the request, and asked no bank.
+    pub rejected: u64,
     pub pending: u64,
     pub in_doubt: u64,
     /// The provider charged, and the worker could not record it in the ledger. The next lease
@@ -66,7 +69,10 @@ impl Tally {
                 totals.earlier += u64::from(*earlier);
                 &mut totals.charged
             }
-            Outcome::Declined { .. } => &mut totals.declined,
+            Outcome::Declined { code, .. } => match refusal_kind(code.as_str(), true) {
+                RefusalKind::Bank => &mut totals.declined,
+                _ => &mut totals.rejected,
+            },
             Outcome::Postponed { .. } | Outcome::NotHandled { .. } => &mut totals.postponed,
             Outcome::Pending { .. } => &mut totals.pending,
             Outcome::NothingFound { .. }
@@ -116,8 +122,29 @@ impl fmt::Display for Totals {
         )?;
         write!(
             f,
-            " not_begun={} sessions_lost={} postponed={} earlier={}",
-            self.not_begun, self.sessions_lost, self.postponed, self.earlier
+            " not_begun={} sessions_lost={} postponed={} earlier={} rejected={}",
+            self.not_begun, self.sessions_lost, self.postponed, self.earlier, self.rejected
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use billing_core::{DeclineCode, InvoiceStatus, OutOfBounds};
+
+    use super::*;
+
+    #[test]
+    fn only_a_bank_declines() -> Result<(), OutOfBounds> {
+        let tally = Tally::default();
+        for code in ["stolen_card", "amount_too_small", "payment_method_detached"] {
+            tally.count(&Outcome::Declined {
+                code: DeclineCode::new(code)?,
+                reason: None,
+                status: InvoiceStatus::Failed,
+            });
+        }
+        assert_eq!((tally.totals().declined, tally.totals().rejected), (1, 2));
+        Ok(())
     }
 }

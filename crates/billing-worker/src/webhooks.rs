@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_env::{BoxIo, Clock, ConnectionLimit, ConnectionState, Listener, WhenBusy};
-use billing_gate::{EventError, EventRecorder, Receipt};
+use billing_gate::{EventError, EventRecorder, Receipt, RowPayers};
 
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
@@ -42,6 +42,7 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 
 struct WebhookServer {
     recorder: EventRecorder,
+    rows: Option<Arc<dyn RowPayers>>,
     clock: Arc<dyn Clock>,
     /// The monotonic time from which the next bad signature is logged.
     warn_from_ns: AtomicU64,
@@ -51,11 +52,22 @@ struct WebhookServer {
 pub async fn serve_webhooks(
     listener: Box<dyn Listener>,
     recorder: EventRecorder,
+    stop: StopSignal,
+) {
+    serve_with_rows(listener, recorder, None, stop).await;
+}
+
+/// As [`serve_webhooks`]. `rows`: those of the worker's table.
+pub async fn serve_with_rows(
+    listener: Box<dyn Listener>,
+    recorder: EventRecorder,
+    rows: Option<Arc<dyn RowPayers>>,
     mut stop: StopSignal,
 ) {
     let server = Arc::new(WebhookServer {
         clock: recorder.client.env().clock.clone(),
         recorder,
+        rows,
         warn_from_ns: AtomicU64::new(0),
     });
     let limit = ConnectionLimit::new(CONNECTIONS_MAX, WhenBusy::Wait, server.clock.clone());
@@ -138,8 +150,9 @@ impl WebhookServer {
         state.set_busy(true);
         let signature = sender.and_then(|sender| head.headers.get(sender.signature_header));
         let signature = signature.and_then(|value| value.to_str().ok());
+        let (signature, rows) = (signature.unwrap_or_default(), self.rows.as_deref());
         let received = tokio::select! {
-            received = self.recorder.receive(signature.unwrap_or_default(), &body) => received,
+            received = self.recorder.receive_with(signature, &body, rows) => received,
             () = self.clock.sleep(RECORD_TIMEOUT) => {
                 Err(EventError::TryLater("no answer from the cluster or the provider".to_owned()))
             }

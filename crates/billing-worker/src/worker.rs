@@ -7,7 +7,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
 use billing_env::{Env, Listener};
-use billing_gate::{EventRecorder, Gate, GateConfig, LookSettings, Payers, WebhookSecrets};
+use billing_gate::{
+    EventRecorder, Gate, GateConfig, LookSettings, Payers, RowPayers, WebhookSecrets,
+};
 use tokio::task::JoinSet;
 
 use crate::api::{Api, CallQueue};
@@ -16,7 +18,7 @@ use crate::run::{Ending, Run, RunOptions};
 use crate::source::{Health, Source, SourceOptions};
 use crate::stop::{StopSignal, Stopper};
 use crate::tally::Tally;
-use crate::webhooks::serve_webhooks;
+use crate::webhooks::serve_with_rows;
 use crate::without_payer::InvoicesWithoutPayer;
 
 /// All that a worker needs to know.
@@ -217,7 +219,13 @@ impl OpenWorker {
             listener, recorder, ..
         }) = self.webhooks
         {
-            server.spawn(serve_webhooks(listener, recorder, server_stop.clone()));
+            let rows = self.source.clone().map(|it| it as Arc<dyn RowPayers>);
+            server.spawn(serve_with_rows(
+                listener,
+                recorder,
+                rows,
+                server_stop.clone(),
+            ));
         }
         let mut run = Run::new(
             client,

@@ -64,6 +64,53 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
 }
 
 #[tokio::test]
+async fn a_job_gets_another_program_s_payment_only_if_that_is_no_deposit() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let ask = async |id, more: &str| {
+        let form = CHARGE.replace("inv-1", id).replace("4900", "1000") + more;
+        test.send(Request::new(CREATE).form(&form)).await
+    };
+    let (visa, other_card) = ("&payment_method=pm_card_visa", "pm_card_mastercard");
+    let debt = json!({"amount_minor": 1000, "currency": "EUR", "customer": "cus_42"});
+    let put = Request::new("PUT /v1/invoices/stated").json(&debt);
+    test.send(put).await?.ok()?;
+    let poor = format!("&payment_method={POOR}");
+    ask("declined", &poor).await?.is(402, json!({}));
+    for (id, card, more, is_its_payment) in [
+        ("same-request", "pm_card_visa", "", true),
+        ("stated", other_card, "", true),
+        ("declined", other_card, "", true),
+        ("other-card", other_card, "", false),
+        ("other-text", "pm_card_visa", "&description=Rest", false),
+        ("other-metadata", "pm_card_visa", "&metadata[part]=2", false),
+    ] {
+        let payment = test.pay_in_shop(id, card).await?["id"].clone();
+        for _ in 0..2 {
+            let answer = ask(id, &format!("{visa}{more}")).await?;
+            if is_its_payment {
+                answer.is(200, json!({"id": payment}));
+            } else {
+                answer.is(400, json!({"error": {"next_step": "ask_operator"}}));
+                assert_names(
+                    &answer,
+                    400,
+                    &[payment.as_str().context("no id")?, "new id"],
+                );
+            }
+        }
+        assert_eq!(test.books(id).await?.0, [1000], "{id}");
+    }
+    ask("other-card-rest", visa).await?.ok()?;
+    assert_eq!(test.books("other-card-rest").await?.0, [1000]);
+
+    let transfer = json!({"kind": "transfer", "amount_minor": 1000, "currency": "EUR"});
+    let put = Request::new("PUT /v1/invoices/transferred/credits/t-1").json(&transfer);
+    test.send(put).await?.ok()?;
+    assert_names(&ask("transferred", visa).await?, 400, &["t-1", "new id"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let mut debit = json!({"payment_method": "pm_sandbox_acssDebit", "currency": "CAD"});

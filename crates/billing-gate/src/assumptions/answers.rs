@@ -59,6 +59,7 @@ async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState
     let query = PaymentsQuery {
         customer: probe.customer.clone().unwrap_or_default(),
         created_from: 1,
+        created_to: None,
         after: None,
         size: 10,
     };

@@ -500,7 +500,8 @@ impl Probe {
     }
 
     pub fn failed(&self, response: &HttpResponse) -> Shortfall {
-        let error = self.provider.error_text(response);
+        let mut error = self.provider.error_text(response);
+        error.extend((self.provider.hints(response).message).map(|it| format!(": {it}")));
         Shortfall::Unknown(error.replace(char::is_control, " "))
     }
 }

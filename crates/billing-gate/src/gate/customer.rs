@@ -82,7 +82,7 @@ impl Gate {
             Err(refusal) => (ChargeParams::of_any_amount(bill), Some(refusal)),
         };
         let details = ChargeDetails::decode(details).unwrap_or_default();
-        details.add_to(&mut params);
+        details.without_line_items().add_to(&mut params);
         params.confirm.clear();
         let job = ChargeJob {
             ledger,

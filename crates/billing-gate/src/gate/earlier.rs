@@ -13,7 +13,8 @@ use futures::FutureExt;
 use futures::future::{join, try_join};
 
 use super::entries::{FoundPayment, Ignored, id_among};
-use super::looks::{NotListed, PaymentKind, merged, or_unknown_customer};
+use super::lists::{NotListed, PaymentKind};
+use super::looks::{merged, or_unknown_customer};
 use super::several::{Target, meant_for};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};

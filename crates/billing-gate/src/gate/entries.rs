@@ -13,11 +13,11 @@ use billing_proto::{Failure, v1};
 use super::Gate;
 use super::several::{Target, target_of};
 use crate::books::{
-    BooksError, ChargeState, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    BooksError, ChargeState, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
 use crate::recorded::{debt, entries, is_known};
-use crate::webhooks::{EventError, Receipt, try_later, unusable};
+use crate::webhooks::{EventError, Receipt, RowPayers, try_later, unusable};
 
 /// Why a payment or an event has changed nothing in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,15 @@ impl Gate {
         ledger: &impl LedgerPort,
         payment: &str,
     ) -> Result<Receipt, EventError> {
+        self.record_payment_with(ledger, payment, None).await
+    }
+
+    pub(super) async fn record_payment_with(
+        &self,
+        ledger: &impl LedgerPort,
+        payment: &str,
+        rows: Option<&dyn RowPayers>,
+    ) -> Result<Receipt, EventError> {
         let Some(mut charge) = self.find_named_charge(payment).await.map_err(try_later)? else {
             return Ok(Receipt::Ignored("the provider shows no such payment"));
         };
@@ -96,13 +105,42 @@ impl Gate {
         target.provider_customer = charge.paid_by.at_provider().and_then(|it| it.parse().ok());
         let mut read = target.recorded.invoice.iter();
         let is_new = read.all(|read| id_among(&read.charge_references, &charge).is_none());
-        let payer_ids = self.payer_ids(&target.recorded);
-        if is_new && debt(&target.recorded).is_some() && !charge.paid_by.is_among(&payer_ids) {
+        if is_new
+            && !self
+                .is_payer(&charge.paid_by, &target.recorded, rows)
+                .await?
+        {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
         let returns = self.returns_of(&charge).await.map_err(try_later)?;
         self.record_without_lease(ledger, &target, &charge, &returns)
             .await
+    }
+
+    /// Whether a payment of this customer counts for the invoice.
+    ///
+    /// A job's 80 carry its own `customer_id`, and only the invoice's row names Stripe's `cus_ana`.
+    /// Once we have charged 80 too, that row is closed, but our payment shows the same customer.
+    async fn is_payer(
+        &self,
+        paid_by: &PaidBy,
+        recorded: &v1::InvoiceBalance,
+        rows: Option<&dyn RowPayers>,
+    ) -> Result<bool, EventError> {
+        let mut payer_ids = self.payer_ids(recorded);
+        let Some(debt) = debt(recorded).filter(|_| !paid_by.is_among(&payer_ids)) else {
+            return Ok(true);
+        };
+        if let Some(rows) = rows {
+            let in_row = rows.provider_customer(&recorded.source, debt).await;
+            payer_ids.extend(in_row.map_err(try_later)?);
+        }
+        for own in entries(recorded).filter(|entry| entry.own) {
+            let charge = self.find_named_charge(&own.entry_id).await;
+            let charge = charge.map_err(try_later)?;
+            payer_ids.extend(charge.and_then(|it| it.paid_by.at_provider().map(str::to_owned)));
+        }
+        Ok(paid_by.is_among(&payer_ids))
     }
 
     /// Records the payment with its date, refunds and lost disputes, and strikes a recorded refund

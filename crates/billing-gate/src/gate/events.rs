@@ -16,7 +16,8 @@ use crate::client::bill_of;
 use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
 use crate::provider::ChargeParams;
 use crate::webhooks::{
-    Event, EventError, PaymentChange, Receipt, ReportedPayment, WebhookSecrets, try_later,
+    Event, EventError, PaymentChange, Receipt, ReportedPayment, RowPayers, WebhookSecrets,
+    try_later,
 };
 
 const NOT_WAITING: Receipt = Receipt::Ignored("the invoice does not wait for this payment");
@@ -36,6 +37,16 @@ impl EventRecorder {
     /// Handles one delivery. `signature` is the header that [`Gate::webhook_sender`] names. Safe to
     /// cancel.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
+        self.receive_with(signature, body, None).await
+    }
+
+    /// As [`EventRecorder::receive`], for a worker that may have a table.
+    pub async fn receive_with(
+        &self,
+        signature: &str,
+        body: &[u8],
+        rows: Option<&dyn RowPayers>,
+    ) -> Result<Receipt, EventError> {
         let Some(format) = self.gate.provider.webhooks() else {
             let why = "the gate reads no events of this provider";
             return Err(EventError::Unusable(why.to_owned()));
@@ -62,13 +73,15 @@ impl EventRecorder {
         }
         let (payment, receipt) = match &change {
             PaymentChange::Returned(charge) => {
-                let recorded = self.gate.record_payment(&self.client, charge.as_str());
+                let recorded = self
+                    .gate
+                    .record_payment_with(&self.client, charge.as_str(), rows);
                 (charge, recorded.await?)
             }
             PaymentChange::Succeeded(payment)
             | PaymentChange::Failed(payment)
             | PaymentChange::Cancelled(payment) => {
-                (&payment.id, self.record(&change, payment).await?)
+                (&payment.id, self.record(&change, payment, rows).await?)
             }
         };
         match receipt {
@@ -82,6 +95,7 @@ impl EventRecorder {
         &self,
         change: &PaymentChange,
         payment: &ReportedPayment,
+        rows: Option<&dyn RowPayers>,
     ) -> Result<Receipt, EventError> {
         // A restore may have lost the invoice. The ledger still records a payment with its key.
         let recorded = read_or_empty(&self.client, &payment.invoice).await?;
@@ -92,7 +106,7 @@ impl EventRecorder {
             PaymentChange::Failed(_) => self.failed(payment, &invoice).await,
             PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await,
             PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
-                self.succeeded(payment, &invoice).await
+                self.succeeded(payment, &invoice, rows).await
             }
         }
     }
@@ -102,6 +116,7 @@ impl EventRecorder {
         &self,
         payment: &ReportedPayment,
         invoice: &GetInvoiceResponse,
+        rows: Option<&dyn RowPayers>,
     ) -> Result<Receipt, EventError> {
         // Most events are of this kind, and cost no request. Refunds and disputes have their own.
         if lists(&invoice.charge_references, payment) {
@@ -114,7 +129,9 @@ impl EventRecorder {
         if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
             return Ok(Ignored::NotOurs.receipt());
         }
-        let recorded = self.gate.record_payment(&self.client, payment.id.as_str());
+        let recorded = self
+            .gate
+            .record_payment_with(&self.client, payment.id.as_str(), rows);
         recorded.await
     }
 

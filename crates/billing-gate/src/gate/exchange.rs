@@ -13,7 +13,7 @@ use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::pace::{PacedRequest, WINDOW};
 use crate::port::{HeldLease, LedgerPort};
 use crate::provider::{
-    CallContext, MoneyCall, ProviderAnswer, ProviderCall, ResponseHints, SafeCall,
+    CallContext, MoneyCall, ProviderAnswer, ProviderCall, Refusal, ResponseHints, SafeCall,
 };
 
 /// The longest pause before the next try to connect.
@@ -144,6 +144,7 @@ impl Gate {
         };
         if let Some(obstacle) = self.turned_away(&response, &hints) {
             self.metrics.answers.count(obstacle.kind.code());
+            self.refusals.log_message(response.status, &hints);
             return Err(E::from(obstacle));
         }
         match response
@@ -157,10 +158,14 @@ impl Gate {
             None => self.pace.reset_pauses(),
         }
         let mut answer = self.provider.interpret(call, context, &response);
-        if let ProviderAnswer::Refused(refusal) = &mut answer
-            && let Some(error) = &mut refusal.error
-        {
-            error.request_id = hints.request_id;
+        match &mut answer {
+            ProviderAnswer::Refused(Refusal {
+                error: Some(error), ..
+            }) => error.request_id = hints.request_id,
+            // The message may quote what the application has sent.
+            ProviderAnswer::Read(_) => {}
+            _ if context.charge.by_application || response.status == StatusCode::NOT_FOUND => {}
+            _ => self.refusals.log_message(response.status, &hints),
         }
         self.metrics.count_answer(&answer);
         Ok(ProviderReply {

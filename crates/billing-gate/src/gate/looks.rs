@@ -3,84 +3,20 @@
 
 use std::collections::BTreeSet;
 use std::slice;
-use std::time::Duration;
 
 use billing_core::{Bill, InvoiceId};
-use billing_env::BootTime;
-use billing_proto::{Failure, v1};
+use billing_proto::v1;
 use futures::future::{try_join, try_join_all};
 
 use super::Gate;
-use super::payments_cache::PaymentsCache;
+use super::lists::{LOOK_BACK_S, Listed, NotListed, PAGE_SIZES, PaymentKind, first_page};
 use super::several::is_for_second;
-use crate::obstacle::Obstacle;
 use crate::port::{LedgerPort, read_or_empty};
-use crate::provider::{
-    CallContext, Payment, PaymentsQuery, ProviderAnswer, Refusal, RetryAdvice, SafeCall,
-};
+use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
 
-/// How long before the due date to look. An invoice without a due date is due when it is submitted,
-/// and another ledger may have charged it long before.
-const LOOK_BACK_S: u64 = 366 * 86_400;
-/// Payments of one listing. A customer with more is only charged with --skip-earlier-payments.
-const PAYMENTS_MAX: usize = 20_000;
-/// Stripe's largest page first. The next size follows a page that could not be read, because it
-/// may have exceeded `ANSWER_BYTES_MAX`.
-const PAGE_SIZES: [u32; 3] = [100, 25, 5];
-/// How often a busy gate reads the account's newest charges.
-const SAMPLE_EVERY: Duration = Duration::from_secs(10);
-/// A search may lack a charge of this age. Stripe's lag is under a minute, but an hour in outages.
-const SEARCH_LAG_S: u64 = 3_600;
-const SEARCH_REFUSED: &str = "the provider refuses the search, so an invoice that a guest has paid \
-    may be charged again: let the key search, or accept that with --skip-search";
-
-type Listed = Result<Vec<Payment>, NotListed>;
-
-/// Why the gate has no list of a customer's payments.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NotListed {
-    #[error(transparent)]
-    Ledger(#[from] Failure),
-    #[error("{}", .0.why)]
-    Hindered(Obstacle),
-    #[error("the provider refuses to list payments: {}", .0.code)]
-    Refused(Refusal),
-    #[error("{0}")]
-    Unreadable(String),
-}
-
-/// The provider lists and searches each kind apart.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum PaymentKind {
-    /// The kind that this gate makes.
-    Usual,
-    /// A charge without a single-use object, as older jobs make through Stripe's Charges API.
-    Direct,
-}
-
-impl PaymentKind {
-    pub fn search(self, invoices: &[InvoiceId], size: u32) -> SafeCall<'_> {
-        match self {
-            PaymentKind::Usual => SafeCall::FindPayments(invoices, size),
-            PaymentKind::Direct => SafeCall::FindDirectCharges(invoices, size),
-        }
-    }
-}
-
-/// What the gate has seen of direct charges.
-#[derive(Default)]
-pub(super) struct DirectCharges {
-    cache: PaymentsCache,
-    sample: tokio::sync::Mutex<Sample>,
-}
-
-#[derive(Default)]
-struct Sample {
-    next_at: BootTime,
-    /// The Unix second of the newest direct charge that names an invoice.
-    newest: u64,
-}
+const SEARCH_REFUSED: &str = "the provider refuses the search, so the worker lists the account's \
+    payments to find those of guests. That is slower: let the key search, or pass --skip-search";
 
 impl Gate {
     /// The ids by which a payment may name a payer of the invoice, present or former: those of the
@@ -169,7 +105,7 @@ impl Gate {
         let kinds = self.payment_kinds();
         let list = |is_busy: bool| async move {
             if !kinds.contains(&PaymentKind::Direct)
-                || (is_busy && !self.has_new_direct_charges().await)
+                || (is_busy && !self.may_have_new_direct_charges().await)
             {
                 return Ok(Vec::new());
             }
@@ -187,26 +123,6 @@ impl Gate {
         }
         let (found, direct) = try_join(try_join_all(searches), list(false)).await?;
         Ok((found.concat(), direct))
-    }
-
-    /// Goes by one page of the account's newest charges. True if that cannot be read.
-    async fn has_new_direct_charges(&self) -> bool {
-        let mut sample = self.direct_charges.sample.lock().await;
-        if self.env.clock.boottime() >= sample.next_at {
-            let now_s = self.env.clock.wall_ms() / 1_000;
-            let query = first_page("", now_s.saturating_sub(SEARCH_LAG_S));
-            let call = SafeCall::ListDirectCharges(&query);
-            let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-            sample.newest = match reply.map(|reply| reply.answer) {
-                Ok(ProviderAnswer::Payments(page)) => {
-                    let direct = page.payments.iter().find(|it| !it.invoice.is_empty());
-                    direct.map_or(sample.newest, |it| it.created)
-                }
-                Ok(_) | Err(_) => now_s,
-            };
-            sample.next_at = self.env.clock.boottime() + SAMPLE_EVERY;
-        }
-        self.age_s(sample.newest) < SEARCH_LAG_S
     }
 
     async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> Listed {
@@ -228,18 +144,11 @@ impl Gate {
             if self.metrics.searches_refused.inc() == 0 {
                 tracing::warn!(why = refusal, "{SEARCH_REFUSED}");
             }
-            return Ok(Vec::new());
+            return self.find_in_account(kind, invoice).await;
         }
         Err(NotListed::Unreadable(format!(
             "the search for other payments has failed, and --skip-search charges without it: {why}"
         )))
-    }
-
-    fn cache(&self, kind: PaymentKind) -> &PaymentsCache {
-        match kind {
-            PaymentKind::Usual => &self.payments,
-            PaymentKind::Direct => &self.direct_charges.cache,
-        }
     }
 
     /// The Unix second from which payments of the bill are looked for.
@@ -254,71 +163,17 @@ impl Gate {
         customer: &str,
         bill: &Bill,
     ) -> Listed {
-        let wanted = self.look_from(bill);
+        let (cache, wanted) = (&self.payments[kind as usize], self.look_from(bill));
         loop {
-            self.list_payments(kind, customer, bill, wanted).await?;
+            let now = self.env.clock.boottime();
+            let from = cache.list_from(customer, bill, wanted, now);
+            let listed = self.all_pages(kind, first_page(customer, from)).await?;
+            cache.add(customer, from, listed, now);
             // None: another charge has emptied the cache meanwhile.
-            if let Some(payments) = self.cache(kind).of_bill(customer, bill, wanted) {
+            if let Some(payments) = cache.of_bill(customer, bill, wanted) {
                 return Ok(payments);
             }
         }
-    }
-
-    /// Brings the cache up to date.
-    async fn list_payments(
-        &self,
-        kind: PaymentKind,
-        customer: &str,
-        bill: &Bill,
-        wanted: u64,
-    ) -> Result<(), NotListed> {
-        let now = self.env.clock.boottime();
-        let from = self.cache(kind).list_from(customer, bill, wanted, now);
-        let mut query = first_page(customer, from);
-        let mut listed = Vec::new();
-        while listed.len() < PAYMENTS_MAX {
-            let call = match kind {
-                PaymentKind::Usual => SafeCall::ListPayments(&query),
-                PaymentKind::Direct => SafeCall::ListDirectCharges(&query),
-            };
-            let page = match self.send_without_lease(call, CallContext::NO_CHARGE).await {
-                Ok(reply) => reply.answer,
-                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
-            };
-            let page = match page {
-                ProviderAnswer::Payments(page) => page,
-                ProviderAnswer::Refused(refusal) => {
-                    return Err(NotListed::Refused(refusal));
-                }
-                other => {
-                    if let Some(smaller) = PAGE_SIZES.into_iter().find(|size| *size < query.size) {
-                        query.size = smaller;
-                        continue;
-                    }
-                    let why = format!("the customer's earlier payments cannot be read: {other:?}");
-                    return Err(NotListed::Unreadable(why));
-                }
-            };
-            listed.extend(page.payments);
-            query.after = page.more_after;
-            if query.after.is_none() {
-                self.cache(kind).add(customer, from, listed, now);
-                return Ok(());
-            }
-        }
-        let why = format!(
-            "customer {customer} has more than {PAYMENTS_MAX} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them"
-        );
-        Err(NotListed::Unreadable(why))
-    }
-}
-
-fn first_page(customer: &str, created_from: u64) -> PaymentsQuery {
-    PaymentsQuery {
-        customer: customer.to_owned(),
-        created_from,
-        after: None,
-        size: PAGE_SIZES[0],
     }
 }
 

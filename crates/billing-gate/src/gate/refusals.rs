@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use billing_core::{AttemptNumber, CustomerId, InvoiceId};
+use billing_core::{AttemptNumber, CustomerId, Detail, InvoiceId};
+use http::StatusCode;
 use parking_lot::Mutex;
 
 use super::{ChargeJob, Gate};
-use crate::provider::{ProviderError, Refusal, RetryAdvice};
+use crate::provider::{ProviderError, Refusal, ResponseHints, RetryAdvice};
 
 /// Unexplained rejections of this many customers in a row count as an error of the account.
 const CUSTOMERS_IN_A_ROW_MAX: usize = 10;
@@ -18,9 +19,20 @@ const ERRORS_KEPT_MAX: usize = 1_024;
 pub(super) struct RecentRefusals {
     errors: Mutex<VecDeque<(InvoiceId, ProviderError)>>,
     customers_in_a_row: Mutex<BTreeSet<CustomerId>>,
+    logged: Mutex<Option<Detail>>,
 }
 
 impl RecentRefusals {
+    /// Logs the provider's words about an error, unless they repeat the last ones.
+    pub fn log_message(&self, status: StatusCode, hints: &ResponseHints) {
+        if let Some(words) = &hints.message
+            && self.logged.lock().replace(words.clone()).as_ref() != Some(words)
+        {
+            let (status, request) = (status.as_u16(), hints.request_id.as_deref());
+            tracing::warn!(status, request, "the provider says: {words}");
+        }
+    }
+
     /// A charge has reached a bank, so the account works.
     pub fn end_row(&self) {
         self.customers_in_a_row.lock().clear();

@@ -22,6 +22,10 @@ use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
 
+/// From this attempt on, a wrong payer fails the invoice. The waits before it add up to two weeks,
+/// as those after declines do.
+const WRONG_PAYER_ATTEMPTS_MAX: u32 = 31;
+
 /// What the gate tells the ledger about an attempt.
 enum Report<'a> {
     Outcome(Settlement),
@@ -265,6 +269,9 @@ impl Gate {
             RetryAdvice::Stop => Retry::Never,
             RetryAdvice::TryLater => after(waits.collect()),
             RetryAdvice::RepeatDebit => after(waits.take(DEBIT_REPEATS_MAX).collect()),
+            RetryAdvice::CorrectPayer if attempt.key.number.get() >= WRONG_PAYER_ATTEMPTS_MAX => {
+                Retry::Never
+            }
             RetryAdvice::CorrectPayer
             | RetryAdvice::NotOffered
             | RetryAdvice::CorrectAccount

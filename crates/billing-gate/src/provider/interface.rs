@@ -37,7 +37,7 @@ pub trait Provider: Send + Sync {
     /// None: this provider has no such call.
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest>;
 
-    /// The error in a response, for operators.
+    /// The error in a response, for operators. The ledger may store it.
     fn error_text(&self, response: &HttpResponse) -> String {
         response.describe_unreadable()
     }
@@ -76,6 +76,9 @@ pub struct ResponseHints {
     pub rate_limit: Option<String>,
     /// The id under which the provider has logged the request.
     pub request_id: Option<String>,
+    /// The provider's words about an error. They may quote personal data, so the ledger never gets
+    /// them.
+    pub message: Option<Detail>,
 }
 
 /// A call to the provider's API. When in doubt, make a new call a `MoneyCall`.
@@ -173,6 +176,10 @@ impl ReadQuery {
     pub fn payment_intent(id: &str) -> ReadQuery {
         ReadQuery::new(format!("/v1/payment_intents/{}", path_segment(id)))
     }
+
+    pub fn payment_method(id: &str) -> ReadQuery {
+        ReadQuery::new(format!("/v1/payment_methods/{}", path_segment(id)))
+    }
 }
 
 /// The answer to a [`ReadQuery`]. `Debug` hides the body, which has personal data and secrets.
@@ -196,6 +203,8 @@ pub struct PaymentsQuery {
     pub customer: String,
     /// Unix seconds by the provider's clock.
     pub created_from: u64,
+    /// The last second that counts. None: until now.
+    pub created_to: Option<u64>,
     /// The last payment of the previous page.
     pub after: Option<String>,
     /// The most payments on the page.
@@ -334,18 +343,20 @@ pub struct ProviderError {
 }
 
 impl Refusal {
-    /// The text for the ledger. The message of a rejected request may quote personal data, which
-    /// the audit log could never forget.
+    /// The text for the ledger. The provider's message may quote personal data, which the audit log
+    /// could never forget.
     pub fn reason(&self) -> Option<Detail> {
-        let Some(error) = self.error.as_ref().filter(|_| !self.by_bank) else {
+        let Some(error) = &self.error else {
             return self.message.clone();
         };
         let rejected = error.param.as_deref().unwrap_or("the request");
+        let what = match self.by_bank {
+            true => "the bank has declined the payment".to_owned(),
+            false => format!("the provider rejects {rejected}"),
+        };
         let request = error.request_id.iter().map(|id| format!(", request {id}"));
         let (code, request) = (&self.code, String::from_iter(request));
-        bounded_detail(&format!(
-            "the provider rejects {rejected} ({code}{request})"
-        ))
+        bounded_detail(&format!("{what} ({code}{request})"))
     }
 
     /// Whether the provider does not know the customer.

@@ -113,6 +113,53 @@ async fn at_the_rate_limit_a_direct_charge_is_found_whether_it_is_new_or_old() {
 }
 
 #[tokio::test]
+async fn at_the_rate_limit_a_direct_charge_is_found_behind_many_newer_charges() {
+    // The second count needs more pages than one charge reads.
+    for newer in [110, 410] {
+        let (world, gate) = shop(600, Some(200.0)).await;
+        let invoices = Vec::from_iter((2..14).map(|number| format!("inv-{number}")));
+        for invoice in &invoices {
+            world.submit(invoice);
+            pay(&world, "charges", &format!("cus_ana order_id={invoice}")).await;
+        }
+        for _ in 0..newer {
+            pay(&world, "charges", "cus_ben").await;
+        }
+        let outcomes = join_all(invoices.iter().map(|it| world.run(&gate, it))).await;
+        assert_eq!(
+            Vec::from_iter(outcomes.iter().map(summary)),
+            ["charged earlier: PAID"; 12]
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_refused_search_hides_no_payment_of_a_guest() {
+    let (world, gate) = shop(0, None).await;
+    world.faults("refuse_search=403");
+    pay(&world, "payment_intents", "order_id=inv-1").await;
+    let page = "amount=1500&currency=eur&metadata[invoice_id]=open-page";
+    let page = world.create("/v1/payment_intents", page).await;
+    world.clock.advance(Duration::from_secs(86_400));
+    for _ in 0..101 {
+        pay(&world, "payment_intents", "cus_ben").await;
+    }
+    world.check(&gate, "inv-1", "charged earlier: PAID").await;
+    // These two are paid after the gate has read the account's lists.
+    let confirm = format!("/v1/payment_intents/{page}/confirm");
+    world.create(&confirm, "payment_method=pm_card_visa").await;
+    pay(&world, "charges", "invoice_id=direct").await;
+    for (invoice, outcome) in [
+        ("open-page", "charged earlier: PAID"),
+        ("direct", "charged earlier: PAID"),
+        ("unpaid", "charged: PAID"),
+    ] {
+        world.submit(invoice);
+        world.check(&gate, invoice, outcome).await;
+    }
+}
+
+#[tokio::test]
 async fn a_former_payer_who_pays_after_the_change_spares_the_new_one() {
     for (api, fields, search_lag_s) in [
         ("payment_intents", "cus_ana invoice_id=inv-1", 600),

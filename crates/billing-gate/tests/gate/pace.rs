@@ -87,9 +87,9 @@ impl Net for MemoryNet {
     }
 }
 
-/// Charges one invoice to the default payment method of each customer. Returns the used
+/// Charges one invoice of each customer, to `method` or else to their default. Returns the used
 /// share of Stripe's limit, from the first charge to the last, and the share of refused requests.
-async fn charge_all(gates: usize) -> (f64, f64) {
+async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
     let (world, mut env) = (World::new().await, Env::real());
     env.clock = Arc::new(PausedClock(Instant::now(), env.clock.boottime()));
     env.random = Arc::new(Seeded(Mutex::new(StdRng::seed_from_u64(0))));
@@ -107,7 +107,7 @@ async fn charge_all(gates: usize) -> (f64, f64) {
     (config.rate, config.profile.rate_test) = (Some(100.0), config.profile.rate_live);
     let payer = |id: &String| Payer {
         provider_customer: Some(id.clone()),
-        payment_method: String::new(),
+        payment_method: method.to_owned(),
     };
     let payers = ids.iter().map(|id| (id.parse().expect("an id"), payer(id)));
     config.payers = Payers::Listed(payers.collect());
@@ -156,12 +156,18 @@ async fn charge_all(gates: usize) -> (f64, f64) {
 /// A charge takes 4.2 of the account's 100 requests a second, which allows 95.2 % without any margin.
 #[tokio::test(start_paused = true)]
 async fn a_run_with_default_methods_uses_93_percent_of_the_limit_and_is_never_refused() {
-    let (used, refused) = charge_all(1).await;
+    let (used, refused) = charge_all(1, "").await;
     assert!(used >= 0.93 && refused == 0.0, "{used}, {refused} refused");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_at_three_gates_uses_85_percent_with_under_1_percent_refused() {
-    let (used, refused) = urgently(charge_all(3)).await;
+    let (used, refused) = urgently(charge_all(3, "")).await;
     assert!(used >= 0.85 && refused < 0.01, "{used}, {refused} refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_with_named_methods_uses_95_percent_of_the_limit_and_is_never_refused() {
+    let (used, refused) = charge_all(1, "pm_card_visa").await;
+    assert!(used >= 0.95 && refused == 0.0, "{used}, {refused} refused");
 }

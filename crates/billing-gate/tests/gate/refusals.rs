@@ -62,6 +62,40 @@ async fn an_amount_below_the_minimum_fails_at_once_and_only_the_caller_gets_the_
 }
 
 #[tokio::test]
+async fn no_message_of_the_provider_reaches_the_ledger() {
+    for (path, status, kind) in [
+        ("/confirm", 402, "card_error"),
+        ("/confirm", 403, "invalid_request_error"),
+        ("/confirm", 429, "invalid_request_error"),
+        ("/confirm", 500, "api_error"),
+        ("/payment_intents", 409, "idempotency_error"),
+        ("/search", 500, "api_error"),
+    ] {
+        let world = World::with_invoice().await;
+        world.clock.skip_pauses();
+        let error = json!({ "type": kind, "code": "some_code", "message": "Ana Lima" });
+        let proxy = Proxy::start(&world, Script::Reject(path, status, error)).await;
+        let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
+        world.run(&gate, "inv-1").await;
+        let stored = format!("{:?}", world.desk.reports.lock().expect("the reports"));
+        let is_clean = stored.contains("some_code") && !stored.contains("Ana Lima");
+        assert!(is_clean, "{status}: {stored}");
+    }
+}
+
+#[tokio::test]
+async fn a_removed_card_fails_its_invoice_after_two_weeks() {
+    let world = World::with_invoice().await;
+    let (gate, mut waited_ms) = (world.gate("pm_sandbox_detached"), 0);
+    for _ in 0..30 {
+        world.check(&gate, "inv-1", "declined: PENDING").await;
+        waited_ms += world.view("inv-1").next_try_in_ms;
+    }
+    world.check(&gate, "inv-1", "declined: FAILED").await;
+    assert_eq!(waited_ms / 86_400_000, 14);
+}
+
+#[tokio::test]
 async fn a_typing_error_among_the_payers_costs_a_minute() {
     let world = World::with_invoice().await;
     let gate = world.gate_of_customer("cus_typo", VISA);

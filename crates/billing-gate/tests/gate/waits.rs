@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use billing_core::InvoiceStatus::Failed;
 use billing_env::Clock;
 
 use crate::proxy::{Proxy, Script};
@@ -21,7 +22,7 @@ async fn an_invoice_that_waits_for_a_month_takes_few_reads() {
         let customer = world.customer_with(default).await;
         world.submit("inv-1");
         let end = world.clock.monotonic() + MONTH;
-        while world.clock.monotonic() < end {
+        while world.clock.monotonic() < end && world.status("inv-1") != Failed {
             // A new gate remembers nothing of the earlier tries.
             world
                 .run(&proxy.gate(&world, "stripe", &customer, method), "inv-1")
@@ -31,5 +32,6 @@ async fn an_invoice_that_waits_for_a_month_takes_few_reads() {
             assert!(reads.count() <= reads_max, "{default}{method}");
             world.wait_until_claimable("inv-1");
         }
+        assert_eq!(world.status("inv-1") == Failed, method == "pm_typo");
     }
 }

@@ -122,6 +122,8 @@ pub struct Desk {
     leases: AtomicU64,
     /// How many of the next answers to the gate are lost.
     pub lost_answers: Arc<AtomicU64>,
+    /// The commands that gates have sent.
+    pub reports: Mutex<Vec<Command>>,
 }
 
 impl Desk {
@@ -147,6 +149,8 @@ impl Desk {
 
 impl LocalLedger for Desk {
     fn execute(&self, command: Command) -> Result<Reply, Failure> {
+        let sent = command.clone();
+        self.reports.lock().expect("the reports").push(sent);
         let result = self.apply(command);
         let one_less = |left: u64| left.checked_sub(1);
         let lose = self
@@ -258,6 +262,7 @@ impl World {
             clock: clock.clone(),
             leases: AtomicU64::new(0),
             lost_answers: Arc::default(),
+            reports: Mutex::default(),
         };
         desk.accept(Command::Bootstrap(Bootstrap {
             ledger_id: LedgerId::new(ledger_id).expect("an id"),

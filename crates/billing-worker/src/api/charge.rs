@@ -4,7 +4,8 @@
 use billing_client::{Failure, Rejection, v1};
 use billing_core::{AuditRecord, InvoiceId, MethodId, What, release};
 use billing_env::within;
-use billing_gate::Outcome;
+use billing_gate::{Outcome, ReadQuery};
+use serde_json::Value;
 
 use super::call::{Call, due_invoice};
 use super::error::{ApiError, Reason};
@@ -31,16 +32,21 @@ impl Call {
             ended_before: ended_attempts(&state),
             ..Progress::default()
         };
-        match self
-            .charge_until_answered(&call, &mut state, &mut progress)
-            .await
-        {
+        let answered = async {
+            self.charge_until_answered(&call, &mut state, &mut progress)
+                .await?;
+            match call.exact_amount && status(&state) == v1::InvoiceStatus::Paid {
+                true => Box::pin(self.check_payment_is_for(&call, &state)).await,
+                false => Ok(()),
+            }
+        };
+        match answered.await {
             Ok(()) => Ok(Charged {
                 replayed: match progress.granted_after {
                     Some(attempt) => !self.is_only_request(id, &state, attempt).await,
                     None => true,
                 },
-                payment: exact::payment_of(&state, call.amount).map(str::to_owned),
+                payment: exact::payment_of(&state, call.amount).map(|it| it.entry_id.clone()),
                 invoice: state,
             }),
             Err(mut error) => {
@@ -56,6 +62,74 @@ impl Call {
         }
     }
 
+    /// Fails unless a call for an exact amount may book a payment of its paid invoice. After a deposit
+    /// of 40, a job that asks for the other 40 must not get the deposit.
+    async fn check_payment_is_for(
+        &self,
+        call: &ChargeCall,
+        state: &v1::InvoiceBalance,
+    ) -> Result<(), ApiError> {
+        let payment = exact::payment_of(state, call.amount);
+        if payment.is_some_and(|it| it.own) {
+            return Ok(());
+        }
+        let is_whole = exact::is_whole_debt(&self.history(&call.invoice).await?);
+        match payment {
+            Some(payment) if is_whole || self.repeats(call, &payment.entry_id).await? => Ok(()),
+            _ => Err(exact::paid_otherwise(state, call.amount, is_whole)),
+        }
+    }
+
+    /// Whether the call repeats the request that has made this PaymentIntent, as a job does that ran
+    /// without billingd before.
+    async fn repeats(&self, call: &ChargeCall, payment: &str) -> Result<bool, ApiError> {
+        let mut query = ReadQuery::payment_intent(payment);
+        query.path += "?expand[]=payment_method";
+        let intent = self.read_object(&query).await?;
+        let (invoice, customer) = (call.invoice.as_str(), call.customer.as_str());
+        if !call.details.are_those_of(&intent, invoice, customer) {
+            return Ok(false);
+        }
+        let method = match &call.method {
+            Some(named) => Some(named.clone()),
+            None => self.default_method(&call.customer).await?,
+        };
+        let (Some(method), used) = (method, &intent["payment_method"]) else {
+            return Ok(false);
+        };
+        if used["id"] == method.as_str() {
+            return Ok(true);
+        }
+        // One card can be saved under several ids.
+        let query = ReadQuery::payment_method(method.as_str());
+        let (named, card) = (
+            self.read_object(&query).await?,
+            &used["card"]["fingerprint"],
+        );
+        Ok(card.is_string() && *card == named["card"]["fingerprint"])
+    }
+
+    /// Null if the provider has no such object.
+    async fn read_object(&self, query: &ReadQuery) -> Result<Value, ApiError> {
+        let why = match self.worker.charger.gate.read(query).await {
+            Ok(read) if read.status.is_success() => return Ok(read.body),
+            Ok(read) if read.status.is_client_error() => return Ok(Value::Null),
+            Ok(read) => format!("the provider has answered a read with {}", read.status),
+            Err(why) => why,
+        };
+        Err(ApiError::new(Reason::Unavailable, why))
+    }
+
+    /// The records that the ledger still has, the oldest first.
+    async fn history(&self, id: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
+        let client = &self.worker.charger.client;
+        let sent = client.get_invoice_history(id.as_str(), false).await?;
+        let records = sent.iter().map(|it| &it.canonical);
+        Ok(Vec::from_iter(records.filter_map(|it| {
+            AuditRecord::from_canonical(it, [0; 32]).ok()
+        })))
+    }
+
     /// Whether the ledger has granted only this call's request since attempt `after`. If our card was
     /// declined and another call's card has then paid the 80, only that call may report them as new.
     async fn is_only_request(
@@ -67,14 +141,12 @@ impl Call {
         if state.invoice.iter().any(|it| it.attempts == after + 1) {
             return true;
         }
-        let client = &self.worker.charger.client;
-        let history = client.get_invoice_history(id.as_str(), false);
+        let history = self.history(id);
         let Some(Ok(history)) = within(self.clock(), self.time_left() / 2, history).await else {
             return false;
         };
         let requests = history
             .iter()
-            .filter_map(|sent| AuditRecord::from_canonical(&sent.canonical, [0; 32]).ok())
             .skip_while(|record| record.key.as_ref().map_or(0, |key| key.number.get()) < after)
             .fold(0, |requests, record| match record.what {
                 What::ChargeRequested => requests + 1,
@@ -154,14 +226,7 @@ impl Call {
                 }
                 // A step that has changed nothing must not be repeated without a pause.
                 Step::Request | Step::Charge | Step::Wait => {
-                    // A run may have claimed this call's order. That charge still uses the rate
-                    // limit, so it keeps the turn. A wait for a later attempt does not.
-                    let is_claimed = requests > 0
-                        && matches!(
-                            status(state),
-                            v1::InvoiceStatus::Processing | v1::InvoiceStatus::Charging
-                        );
-                    turn = turn.filter(|_| is_claimed || !matches!(step, Step::Wait));
+                    turn = turn.filter(|_| keeps_turn(&step, status(state), requests));
                     self.pause().await?;
                     has_acted = false;
                 }
@@ -248,6 +313,37 @@ impl Call {
                 | Rejection::ClocksDisagree { .. }),
             ) => Err(refusal.into()),
             _ => Ok(()),
+        }
+    }
+}
+
+/// Whether a call that pauses still counts as a running charge. A run may have claimed this call's
+/// order, and that charge uses the rate limit too. A wait for another call or a later attempt does not.
+fn keeps_turn(step: &Step, status: v1::InvoiceStatus, requests: u32) -> bool {
+    let is_leased = matches!(
+        status,
+        v1::InvoiceStatus::Processing | v1::InvoiceStatus::Charging
+    );
+    !matches!(step, Step::Wait) || (requests > 0 && is_leased)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_keeps_its_turn_only_while_its_own_order_is_charged() {
+        use v1::InvoiceStatus::*;
+        for (step, status, requests, keeps) in [
+            (Step::Wait, Processing, 1, true),
+            (Step::Wait, Charging, 1, true),
+            (Step::Charge, Pending, 1, true),
+            (Step::Wait, Charging, 0, false),
+            (Step::Wait, InDoubt, 1, false),
+            (Step::Wait, Failed, 1, false),
+        ] {
+            let found = keeps_turn(&step, status, requests);
+            assert_eq!(found, keeps, "{step:?}, {status:?}, {requests}");
         }
     }
 }

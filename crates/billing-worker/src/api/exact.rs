@@ -2,14 +2,19 @@
 //! that it asked for, so no other amount may succeed. Pure.
 
 use billing_client::v1::{self, EntryKind, InvoiceStatus};
-use billing_core::AmountMinor;
+use billing_core::{AmountMinor, AuditRecord, What};
 
-use super::error::{ApiError, Reason};
+use super::error::{ApiError, NextStep, Reason};
 use super::next_step::{Debt, due_minor, status, submitted};
 
 /// A job asks for the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
 const IN_REVIEW: &str = "the invoice is in review. If the call is for the rest of a larger invoice, \
     refund nothing: send the whole invoice to PUT /v1/invoices/{id}, and have an operator retry it";
+
+/// A paid invoice is never raised, and no worker charges it again, so a second id is safe here.
+const MAY_BE_DEPOSIT: &str = "billingd has charged nothing. Other payments cover this amount, and \
+    billingd does not know the whole invoice. If they are all of it, book them and collect nothing. \
+    If they are a deposit, charge the rest as an invoice of its own, under a new id";
 
 /// The debt under which the call goes on.
 ///
@@ -22,24 +27,52 @@ pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiErro
     let Some(known) = known.filter(|_| entries(state).next().is_some()) else {
         return Ok(asked);
     };
-    let (reason, fact) = match status(state) {
-        InvoiceStatus::Paid if payment_of(state, asked.amount).is_none() => {
-            if known.amount_minor != wanted.amount_minor {
-                return Ok(asked);
-            }
-            (Reason::AlreadyPaid, "the invoice was paid another way")
-        }
+    match status(state) {
+        InvoiceStatus::Paid if payment_of(state, asked.amount).is_none() => Ok(asked),
         InvoiceStatus::Pending | InvoiceStatus::Failed
             if due_minor(state) != wanted.amount_minor =>
         {
-            (Reason::AmountNotDue, "another amount is due")
+            let fact = "another amount is due";
+            Err(refusal(state, asked.amount, Reason::AmountNotDue, fact))
         }
-        InvoiceStatus::Review => (Reason::InReview, IN_REVIEW),
+        InvoiceStatus::Review => Err(refusal(state, asked.amount, Reason::InReview, IN_REVIEW)),
         _ => {
             let amount = AmountMinor::new(known.amount_minor.unsigned_abs())?;
-            return Ok(Debt { amount, ..asked });
+            Ok(Debt { amount, ..asked })
         }
+    }
+}
+
+/// Whether the invoice's history shows that its debt is no rest after a deposit.
+///
+/// A job's first call for 40 states a debt of 40, also if a deposit has paid another 40 of 80. The
+/// debt is the whole invoice if it was stated apart from a charge call, or corrected. It is also
+/// owed in full if an attempt got its object, because the look before that has left it due.
+pub fn is_whole_debt(history: &[AuditRecord]) -> bool {
+    let is_stated_apart = history.first().is_some_and(|first| {
+        let is_its_call = |it: &AuditRecord| it.what == What::ChargeRequested && it.at == first.at;
+        matches!(first.what, What::Submitted { .. }) && !history.iter().any(is_its_call)
+    });
+    let is_proof = |it: &AuditRecord| {
+        matches!(
+            it.what,
+            What::Corrected { .. } | What::ObjectAttached { .. }
+        )
     };
+    is_stated_apart || history.iter().any(is_proof)
+}
+
+/// The refusal of a call whose invoice is paid, but not by a payment that the call may book.
+pub fn paid_otherwise(state: &v1::InvoiceBalance, asked: AmountMinor, is_whole: bool) -> ApiError {
+    let paid = |fact| refusal(state, asked, Reason::AlreadyPaid, fact);
+    match is_whole {
+        true => paid("the invoice was paid another way"),
+        false => paid(MAY_BE_DEPOSIT).advise(NextStep::AskOperator),
+    }
+}
+
+/// Names the sums and all entries.
+fn refusal(state: &v1::InvoiceBalance, asked: AmountMinor, reason: Reason, fact: &str) -> ApiError {
     let named = entries(state).map(|entry| {
         let kind = entry.kind().as_str_name().trim_start_matches("ENTRY_KIND_");
         format!(
@@ -51,24 +84,23 @@ pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiErro
     });
     let why = format!(
         "{fact}. In minor units, the call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
-        wanted.amount_minor,
+        asked.get(),
         state.revision,
-        known.amount_minor,
+        submitted(state).map_or(0, |it| it.amount_minor),
         due_minor(state),
         Vec::from_iter(named).join(", ")
     );
-    Err(ApiError::new(reason, why))
+    ApiError::new(reason, why)
 }
 
 /// The newest PaymentIntent that has paid this amount. Another program's payment counts only if it
 /// is for the whole debt: the shop's deposit of 30 on an invoice of 80 is no job's payment of 30.
-pub fn payment_of(state: &v1::InvoiceBalance, amount: AmountMinor) -> Option<&str> {
+pub fn payment_of(state: &v1::InvoiceBalance, amount: AmountMinor) -> Option<&v1::Entry> {
     let debt_minor = submitted(state)?.amount_minor;
     entries(state)
         .filter(|it| it.own || it.amount_minor == debt_minor)
         .filter(|it| it.kind() == EntryKind::Payment && it.entry_id.starts_with("pi_"))
         .rfind(|it| it.amount_minor == amount.get().cast_signed())
-        .map(|it| it.entry_id.as_str())
 }
 
 fn entries(state: &v1::InvoiceBalance) -> impl DoubleEndedIterator<Item = &v1::Entry> {

@@ -11,12 +11,14 @@ use super::error::{ApiError, NextStep, Reason, from_table, processing};
 /// A call waits for an attempt that begins within this time. Otherwise it answers at once.
 const WAIT_FOR_ATTEMPT_MS_MAX: u64 = 15_000;
 
-/// Declines for a missing or withdrawn consent of the customer, which a new mandate can give.
-const LIFTED_BY_MANDATE: [&str; 8] = [
+/// Declines for a missing or withdrawn consent of the customer, which a new mandate can give. See
+/// the failure codes in docs.stripe.com/payments/sepa-debit and /india-recurring-payments.
+const LIFTED_BY_MANDATE: [&str; 9] = [
     "authentication_required",
     "authorization_revoked",
     "debit_authorization_not_match",
     "debit_not_authorized",
+    "incorrect_account_holder_name",
     "india_recurring_payment_mandate_canceled",
     "recurring_authorization_revoked",
     "revocation_of_authorization",

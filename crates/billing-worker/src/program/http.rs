@@ -108,6 +108,7 @@ fn add_run(scrape: &mut Scrape, tally: &Tally, source: Option<&Health>) {
             ("charged", totals.charged - totals.earlier),
             ("earlier", totals.earlier),
             ("declined", totals.declined),
+            ("rejected", totals.rejected),
             ("pending", totals.pending),
             ("in_doubt", totals.in_doubt),
             ("unsettled", totals.unsettled),

@@ -115,7 +115,7 @@ impl Progress {
 
     fn done(&self) -> u64 {
         let totals = self.tally.totals();
-        totals.charged + totals.declined + totals.pending
+        totals.charged + totals.declined + totals.rejected + totals.pending
     }
 
     fn line(&self) -> String {

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::LeaseGuard;
+use billing_client::{LeaseGuard, v1};
 use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
-use billing_gate::{Payer, PayerChoice};
+use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row};
 use futures::future::BoxFuture;
 
@@ -160,5 +160,27 @@ impl RowCheck {
         let (client, id, token) = (&self.source.client, lease.invoice_id(), lease.token());
         client.postpone_invoice(id, token, why, wait).await?;
         Ok(None)
+    }
+}
+
+impl RowPayers for Source {
+    fn provider_customer<'a>(
+        &'a self,
+        source: &'a str,
+        debt: &'a v1::Invoice,
+    ) -> BoxFuture<'a, Result<Option<String>, String>> {
+        Box::pin(async move {
+            if source != self.database.source_name() {
+                return Ok(None);
+            }
+            let rows = self.database.rows(&[&debt.invoice_id]).await;
+            let row = rows.map_err(|error| error.to_string())?.pop();
+            // The row may have got another customer since its last report.
+            let is_same = |row: &Row| {
+                let mut of_row = row.debt.iter();
+                of_row.all(|it| it.customer.as_str() == debt.customer_id)
+            };
+            Ok(row.filter(is_same).and_then(|row| row.provider_customer))
+        })
     }
 }

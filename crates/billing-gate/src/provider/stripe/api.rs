@@ -38,20 +38,23 @@ pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, h
     Ok(headers)
 }
 
-/// What Stripe says about a response in its headers, and in the error of a 429.
+/// What Stripe says about a response in its headers, and in its error.
 pub fn hints(response: &HttpResponse) -> ResponseHints {
-    let is_lock_timeout = || {
-        serde_json::from_slice::<serde_json::Value>(&response.body)
-            .is_ok_and(|body| body["error"]["code"] == "lock_timeout")
+    let body = match response.status.is_success() {
+        true => serde_json::Value::Null,
+        false => serde_json::from_slice(&response.body).unwrap_or_default(),
     };
+    let error = &body["error"];
     ResponseHints {
         replayed: response.header("idempotent-replayed") == Some("true"),
         should_not_retry: response.header("stripe-should-retry") == Some("false"),
-        object_locked: response.status == StatusCode::TOO_MANY_REQUESTS && is_lock_timeout(),
+        object_locked: response.status == StatusCode::TOO_MANY_REQUESTS
+            && error["code"] == "lock_timeout",
         rate_limit: response
             .header("stripe-rate-limited-reason")
             .map(str::to_owned),
         request_id: request_id(response).map(str::to_owned),
+        message: error["message"].as_str().and_then(bounded_detail),
     }
 }
 
@@ -105,6 +108,9 @@ pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     query
         .append_pair("created[gte]", &payments.created_from.to_string())
         .append_pair("limit", &payments.size.to_string());
+    if let Some(created_to) = payments.created_to {
+        query.append_pair("created[lte]", &created_to.to_string());
+    }
     if let Some(after) = &payments.after {
         query.append_pair("starting_after", after);
     }

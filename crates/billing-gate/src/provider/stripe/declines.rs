@@ -277,12 +277,11 @@ impl RawError {
         }
     }
 
-    /// One line for operators.
+    /// One line for operators, without the message.
     pub fn to_text(&self, status: u16, request_id: Option<&str>) -> String {
         let request = request_id.map_or(String::new(), |id| format!(", request {id}"));
         let code = self.code.as_deref().unwrap_or("no code");
-        let message = self.message.as_deref().unwrap_or_default();
-        format!("{status} {} ({code}{request}): {message}", self.kind)
+        format!("{status} {} ({code}{request})", self.kind)
     }
 }
 

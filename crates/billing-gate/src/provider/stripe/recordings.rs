@@ -140,13 +140,10 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
     };
     let books = |query, body: &Value| read(Safe(SafeCall::ReadBooks(&query)), body);
     let body = &answer.body;
+    let message = stripe.hints(&response(body)).message;
     let list = match (name.split('-').next().unwrap_or(name), answer.status) {
         _ if stripe.hints(&response(body)).object_locked => return "locked".to_owned(),
-        (_, 401)
-            if stripe
-                .error_text(&response(body))
-                .contains("Invalid API Key") =>
-        {
+        (_, 401) if message.is_some_and(|it| it.as_str().contains("Invalid API Key")) => {
             return "turned away".to_owned();
         }
         ("charge" | "charges", 200) => List::Charges,

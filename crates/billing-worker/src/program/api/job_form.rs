@@ -213,8 +213,6 @@ impl Form {
         for (name, value) in std::mem::take(&mut self.pairs) {
             match name.split_once('[') {
                 Some(("expand", _)) => _ = expand.append_pair("expand[]", &value),
-                // Line items for the card's issuer. An order has no room for them.
-                Some(("level3", _)) => {}
                 _ => self.pass_on(details, &name, &value),
             }
         }

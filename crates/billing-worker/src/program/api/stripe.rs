@@ -123,9 +123,6 @@ async fn charge(
         ),
     };
     let refuse = |reason, why: &str| Err(Problem::of(ApiError::new(reason, why), api.now_ms()));
-    if invoice.status == Status::Paid && object.is_none() {
-        return refuse(Reason::AlreadyPaid, "the invoice was paid another way");
-    }
     // A job may take every 200 for a success, and a debit may have failed since the last look.
     let intent = read_intent(api, object, &expand, version).await;
     let Some(intent) = intent.filter(|it| statuses.iter().any(|status| it["status"] == *status))

@@ -1,0 +1,102 @@
+//! Reads the provider's lists of payments, page by page. Remembers and changes nothing.
+
+use billing_core::InvoiceId;
+use billing_proto::Failure;
+
+use super::Gate;
+use crate::obstacle::Obstacle;
+use crate::provider::{CallContext, Payment, PaymentsQuery, ProviderAnswer, Refusal, SafeCall};
+
+/// How long before the due date to look. An invoice without a due date is due when it is submitted,
+/// and another ledger may have charged it long before.
+pub(super) const LOOK_BACK_S: u64 = 366 * 86_400;
+/// Payments of one listing. A customer with more is only charged with --skip-earlier-payments.
+const PAYMENTS_MAX: usize = 20_000;
+/// Stripe's largest page first. The next size follows a page that could not be read, because it
+/// may have exceeded `ANSWER_BYTES_MAX`.
+pub(super) const PAGE_SIZES: [u32; 3] = [100, 25, 5];
+
+pub(super) type Listed = Result<Vec<Payment>, NotListed>;
+
+/// Why the gate has no list of a customer's payments.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotListed {
+    #[error(transparent)]
+    Ledger(#[from] Failure),
+    #[error("{}", .0.why)]
+    Hindered(Obstacle),
+    #[error("the provider refuses to list payments: {}", .0.code)]
+    Refused(Refusal),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// The provider lists and searches each kind apart.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PaymentKind {
+    /// The kind that this gate makes.
+    Usual,
+    /// A charge without a single-use object, as older jobs make through Stripe's Charges API.
+    Direct,
+}
+
+impl PaymentKind {
+    pub fn search(self, invoices: &[InvoiceId], size: u32) -> SafeCall<'_> {
+        match self {
+            PaymentKind::Usual => SafeCall::FindPayments(invoices, size),
+            PaymentKind::Direct => SafeCall::FindDirectCharges(invoices, size),
+        }
+    }
+}
+
+impl Gate {
+    pub(super) async fn all_pages(&self, kind: PaymentKind, mut query: PaymentsQuery) -> Listed {
+        let mut listed = Vec::new();
+        while listed.len() < PAYMENTS_MAX {
+            listed.extend(self.next_page(kind, &mut query).await?);
+            if query.after.is_none() {
+                return Ok(listed);
+            }
+        }
+        Err(NotListed::Unreadable(format!(
+            "customer {} has more than {PAYMENTS_MAX} payments in a year: start the worker with --skip-earlier-payments if no other ledger charges them",
+            query.customer
+        )))
+    }
+
+    /// Moves `query` on. After the last page its `after` is None.
+    pub(super) async fn next_page(&self, kind: PaymentKind, query: &mut PaymentsQuery) -> Listed {
+        loop {
+            let call = match kind {
+                PaymentKind::Usual => SafeCall::ListPayments(query),
+                PaymentKind::Direct => SafeCall::ListDirectCharges(query),
+            };
+            let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
+            let other = match reply.map_err(NotListed::Hindered)?.answer {
+                ProviderAnswer::Payments(page) => {
+                    query.after = page.more_after;
+                    return Ok(page.payments);
+                }
+                ProviderAnswer::Refused(refusal) => return Err(NotListed::Refused(refusal)),
+                other => other,
+            };
+            let smaller = PAGE_SIZES.into_iter().find(|size| *size < query.size);
+            query.size = smaller.ok_or_else(|| {
+                NotListed::Unreadable(format!(
+                    "the customer's earlier payments cannot be read: {other:?}"
+                ))
+            })?;
+        }
+    }
+}
+
+/// `customer`: empty for the whole account.
+pub(super) fn first_page(customer: &str, created_from: u64) -> PaymentsQuery {
+    PaymentsQuery {
+        customer: customer.to_owned(),
+        created_from,
+        created_to: None,
+        after: None,
+        size: PAGE_SIZES[0],
+    }
+}
