@@ -153,6 +153,35 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
     })
 }
 
+/// The invoice's row as it was last reported, with a payment that its open amount counts already.
+pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Row, OutOfBounds> {
+    if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {
+        let bound = "that of an open row, in an upgraded cluster";
+        return Err(OutOfBounds::new("invoice_id", bound));
+    }
+    let mut entries = found.balance.clone().unwrap_or_default().entries;
+    // Workers book our own payments. Only after a dispute does the shop book the rest of one.
+    let is_disputed = entries
+        .iter()
+        .any(|it| it.kind() == v1::EntryKind::Dispute && it.payment_id == entry_id && !it.struck);
+    let is_asked =
+        |it: &v1::Entry| it.doubtful && (!it.own || is_disputed) && it.payment_id.is_empty();
+    entries.retain(|it| it.counted_by_source || (it.entry_id == entry_id && is_asked(it)));
+    if entries.iter().all(|it| it.entry_id != entry_id) {
+        let bound = "that of a payment which the REVIEW asks about";
+        return Err(OutOfBounds::new("reference", bound));
+    }
+    let invoice = found.invoice.as_ref().and_then(|it| it.invoice.clone());
+    let mut row = v1::Row::new(v1::Invoice {
+        amount_minor: found.row_open_minor,
+        due_at: None,
+        ..invoice.unwrap_or_default()
+    });
+    row.remainder = true;
+    row.counted_payment_ids = entries.into_iter().map(|it| it.entry_id).collect();
+    Ok(row)
+}
+
 impl TryFrom<&v1::ProviderAccount> for ProviderAccount {
     type Error = OutOfBounds;
     fn try_from(account: &v1::ProviderAccount) -> Result<ProviderAccount, OutOfBounds> {

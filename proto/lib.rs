@@ -7,7 +7,7 @@ pub mod convert;
 pub mod debt;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod note;
+pub mod note;
 mod order;
 mod rejection;
 pub mod request;

@@ -2,7 +2,7 @@
 //! releases see no balance, so the note is all that they can show of it.
 
 use billing_core::{
-    EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
+    EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
 };
 
 /// The facts, separated by `; `. Clients read the code of a decline from the last one.
@@ -11,6 +11,8 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     // Such a payment may have exactly the sum that the row showed.
     let waits_for_table = view.entries.iter().any(|it| is_for_table(view, it));
     let step = view.next_step.as_ref();
+    let is_transfer = |it: &EntryView| it.kind == EntryKind::Transfer && !it.struck;
+    let has_transfer = view.entries.iter().any(is_transfer);
     if let Some(other) = step.and_then(|step| step.other_invoice.as_ref()) {
         notes.push(format!(
             "one payment may be meant for this invoice and for {other}"
@@ -20,13 +22,17 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     } else if let Some(reason) = view.review
         && !(waits_for_table && reason == ReviewReason::OtherSum)
     {
-        notes.push(reason.to_string());
+        notes.push(match has_transfer {
+            true => review_reason(reason),
+            false => reason.to_string(),
+        });
     }
     if let [_, others @ ..] = view.charge_references.as_slice()
         && !others.is_empty()
         && view.status == InvoiceStatus::Review
     {
-        notes.push(format!("other charges: {}", list(others)));
+        let kind = if has_transfer { "payments" } else { "charges" };
+        notes.push(format!("other {kind}: {}", list(others)));
     }
     notes.extend(about_balance(view));
     if let Some(object) = view.object.as_ref().filter(|_| view.closing_object) {
@@ -47,6 +53,18 @@ pub(crate) fn note(view: &InvoiceView) -> String {
         notes.push(format!("declined: {code}"));
     }
     notes.join("; ")
+}
+
+/// The reason of a REVIEW in words that hold for a transfer as well as for a charge.
+#[must_use]
+pub fn review_reason(reason: ReviewReason) -> String {
+    match reason {
+        ReviewReason::SecondCharge => "overpaid by several payments".into(),
+        ReviewReason::OtherSum => "paid with another sum than invoiced".into(),
+        ReviewReason::WasCancelled => "paid although cancelled".into(),
+        ReviewReason::NotSubmitted => "paid although never submitted".into(),
+        ReviewReason::Unanswered | ReviewReason::AttemptNotOpen => reason.to_string(),
+    }
 }
 
 fn about_balance(view: &InvoiceView) -> Vec<String> {

@@ -152,6 +152,11 @@ impl InvoiceState {
         }
     }
 
+    /// What is open, and the gap that a restore has left.
+    pub fn uncovered_minor(&self) -> i64 {
+        self.open_minor() + self.sum(|it| it.gap_minor)
+    }
+
     /// One sum of the balance. Zero if the node sends none.
     pub fn sum(&self, field: fn(&v1::Balance) -> i64) -> i64 {
         self.balance.as_ref().map_or(0, field)
@@ -182,6 +187,34 @@ impl InvoiceState {
         let back = entries.filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
         let own = payment.amount_minor.saturating_sub(payment.moved_minor);
         back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
+    }
+
+    /// The payment to refund for this step, and the amount. If 50 are too much and no payment has
+    /// more than 30 left, that is 30. The next step names the other 20.
+    pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
+        let part = |it: &v1::Entry| self.kept_minor(it).min(step.amount_minor);
+        let receipts = self.receipts();
+        match receipts.max_by_key(|it| (part(it), it.entry_id == step.entry_id)) {
+            Some(best) => (&best.entry_id, part(best)),
+            None => (&step.entry_id, step.amount_minor),
+        }
+    }
+
+    /// Whether the application may have stated only the rest of a debt. After a deposit of 50, a
+    /// job's first call asks for the other 30. The 20 are then not too much.
+    pub fn may_be_rest(&self) -> bool {
+        self.owner == i32::from(v1::Owner::Api)
+            && self.revision == 1
+            && self.sum(|it| it.owed_minor) == self.amount_minor()
+            && self.receipts().all(|it| !it.own)
+    }
+
+    /// The attempts to charge. The ledger also gives a number to each payment from outside.
+    pub fn charge_attempts(&self) -> usize {
+        let is_receipt = |kind| matches!(kind, EntryKind::Payment | EntryKind::Transfer);
+        let entries = self.entries().iter();
+        let outside = entries.filter(|it| is_receipt(it.kind()) && !it.own);
+        (self.attempts as usize).saturating_sub(outside.count())
     }
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.

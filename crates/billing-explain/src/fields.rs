@@ -359,12 +359,17 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
         "open" => minor != amount || !is_untouched,
         _ => true,
     };
-    let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
-    let gap = [("gap", state.sum(|it| it.gap_minor))];
-    let all = [("amount", amount)].into_iter().chain(sums).chain(gap);
+    let all = [("amount", amount)].into_iter().chain(all_sums(state));
     all.filter(|sum| sum.1 > 0 && says_more(sum))
         .map(|(label, minor)| (label, state.money(minor)))
         .collect()
+}
+
+/// Each sum of the balance with its label, in minor units. The order is always the same.
+pub fn all_sums(state: &InvoiceState) -> Vec<(&'static str, i64)> {
+    let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
+    let gap = ("gap", state.sum(|it| it.gap_minor));
+    sums.into_iter().chain([gap]).collect()
 }
 
 /// The CSV columns of a balance, with their names. A node without balances leaves all sums but
@@ -428,7 +433,7 @@ pub fn details(state: &InvoiceState) -> Vec<(&'static str, String)> {
         ("Due", due(&invoice)),
         ("Owner", owner_line(state)),
         ("Table", state.source.clone()),
-        ("Attempts", state.attempts.to_string()),
+        ("Charge attempts", state.charge_attempts().to_string()),
     ];
     if let Some(terms) = terms(state) {
         details.push((

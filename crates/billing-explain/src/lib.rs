@@ -4,6 +4,8 @@ mod advice;
 pub mod attempt;
 pub mod balance;
 pub mod csv;
+pub mod decline;
+pub mod entry;
 pub mod fields;
 pub mod invoice;
 pub mod json;

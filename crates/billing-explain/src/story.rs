@@ -2,18 +2,18 @@
 //! leases, tokens and keys.
 
 use billing_core::{AuditRecord, CHAIN_START, EntryKind, FencingToken, Verdict, What};
+use billing_proto::note::review_reason;
 use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
 use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
 use crate::balance::InvoiceState;
+use crate::decline::{self, Remedy};
 use crate::invoice::{due, id, is_by_bank, last_decline, next_attempt, payments, terms};
 use crate::text::{customer_name, local, local_stamp, money, span};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
 const AWAITS_CUSTOMER: &str = "awaits_customer";
-/// Stripe's code for a card whose bank asks for 3-D Secure.
-const NEEDS_CUSTOMER: &str = "authentication_required";
 
 /// One thing that happened to an invoice, perhaps several times in a row.
 pub struct Event {
@@ -112,8 +112,9 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             ..
         } => {
             let what = match counted && is_by_bank(code.as_str()) {
-                true => format!("The provider declined the charge ({code})"),
-                false => format!("The charge was not made ({code})"),
+                // The provider's message addresses the cardholder.
+                true => format!("The provider declined the charge ({code})."),
+                false => citing(&format!("The charge was not made ({code})"), reason),
             };
             let next = match (proven, retry_in) {
                 (false, _) => UNPROVEN.into(),
@@ -122,7 +123,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
                 }
                 (true, None) => String::new(),
             };
-            citing(&what, reason) + &next
+            what + &next
         }
         What::LookedUpNone { counts: true } => {
             "A worker asked the provider, which had no payment.".into()
@@ -177,6 +178,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
         What::Requeued { reason } => citing("The invoice was reopened for charging", reason),
         What::RetriedNow { reason } => citing("The next attempt was brought forward", reason),
         What::PutInReview { reason } => {
+            let reason = review_reason(reason);
             format!("The invoice was set aside for an operator: {reason}.")
         }
         What::EntryRecorded {
@@ -191,7 +193,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             };
             match kind {
                 EntryKind::Payment => format!("Payment {id} was for {sum}."),
-                EntryKind::Transfer => format!("Transfer {id} was for {sum}."),
+                EntryKind::Transfer => format!("A transfer of {sum} was recorded: \"{id}\"."),
                 EntryKind::CreditNote => format!("Credit note {id} lowered the invoice by {sum}."),
                 EntryKind::Refund { payment } => {
                     format!("Refund {id} gave back {sum} of payment {payment}.")
@@ -273,8 +275,9 @@ fn status_sentence(state: &InvoiceState) -> String {
                 ..=0 => "It is not paid",
                 _ => "It is paid in part",
             };
-            let reason = Some(state.reason.as_str()).filter(|reason| !reason.is_empty());
-            citing(unpaid, reason.or(last_decline(state)))
+            let mut sentences = vec![citing(unpaid, decline::other_reason(state))];
+            sentences.extend(decline::sentence(state));
+            sentences.join(" ")
         }
         InvoiceStatus::Charging | InvoiceStatus::InDoubt if state.attempt_outdated => {
             "The open amount changed during a charge. That charge may still succeed.".into()
@@ -381,14 +384,19 @@ pub fn open_at_provider(state: &InvoiceState) -> Option<String> {
 /// is FAILED or CANCELLED: it names a command or a button.
 pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
     let when = next_attempt(state, now_ms, zone);
-    let challenge = match (last_decline(state), state.provider_object.as_str()) {
+    let hint = match (last_decline(state), state.provider_object.as_str()) {
         _ if state.closing_object || state.lost_a_payment() => "",
         (Some(AWAITS_CUSTOMER), object) if !object.is_empty() => {
             "The customer has begun 3-D Secure and can still complete it. "
         }
         (Some(AWAITS_CUSTOMER), _) => "The customer has abandoned 3-D Secure. ",
-        (Some(NEEDS_CUSTOMER), _) => "The bank wants the customer to confirm with 3-D Secure. ",
-        _ => "",
+        _ => match decline::remedy(state) {
+            Some(Remedy::PayNow) => {
+                "A retry cannot pass 3-D Secure. Ask the customer to use \"pay now\" on your site. "
+            }
+            Some(Remedy::OtherMethod) => "Ask the customer for another payment method. ",
+            Some(Remedy::Retry) | None => "",
+        },
     };
     let for_operator = || format!("For the operator: {}", advice_for(state));
     let step = match state.status() {
@@ -401,7 +409,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::Pending if state.closing_object => {
             format!("After that, the next attempt follows {when}.")
         }
-        InvoiceStatus::Pending => format!("{challenge}The next attempt follows {when}."),
+        InvoiceStatus::Pending => format!("{hint}The next attempt follows {when}."),
         InvoiceStatus::Processing | InvoiceStatus::Charging => {
             "A worker has the invoice now. Look again in a minute.".into()
         }
@@ -425,8 +433,11 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::Failed if state.lost_a_payment() => format!(
             "No attempt follows. The customer may have been refunded. If the amount is still owed: {remedy}"
         ),
+        InvoiceStatus::Failed if decline::remedy(state) == Some(Remedy::PayNow) => {
+            format!("{hint}No attempt follows.")
+        }
         InvoiceStatus::Failed => {
-            format!("{challenge}No attempt follows. When the cause is corrected: {remedy}")
+            format!("{hint}No attempt follows. When the cause is corrected: {remedy}")
         }
         InvoiceStatus::Cancelled if !state.source.is_empty() => {
             format!("No attempt follows. If its row is open and should be charged: {remedy}")

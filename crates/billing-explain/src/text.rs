@@ -2,7 +2,7 @@
 
 pub use billing_core::money::grouped;
 use billing_core::{Currency, Money};
-pub use billing_sheets::{customer_id, customer_name};
+pub use billing_sheets::{TimeArg, customer_id, customer_name, folded};
 
 /// `1,250.00 EUR`. A currency that only a newer server knows stays in minor units.
 pub fn money(minor: u128, currency: &str) -> String {

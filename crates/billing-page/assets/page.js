@@ -132,6 +132,20 @@ async function keepFresh(atOnce) {
   }
 }
 
+// The second click of a double click would confirm a form that the first one has only just brought.
+addEventListener("click", (click) => {
+  if (click.detail > 1 && click.target.closest("button.primary")) click.preventDefault();
+});
+
+// A form's new balance holds only for the values with which the node has computed it.
+addEventListener("input", ({ target }) => {
+  if (!target.matches("[data-previewed]")) return;
+  for (const cell of target.form.querySelectorAll(".after")) cell.textContent = "?";
+  const preview = { name: "preview", value: "1", formNoValidate: true };
+  const button = Object.assign(target.form.querySelector("button.primary"), preview);
+  button.textContent = "Show the new balance";
+});
+
 const zoneWasKnown = shareTimeZone();
 if (byId("connection")) keepFresh(!zoneWasKnown);
 

@@ -5,8 +5,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use billing_access::Origin;
+use billing_core::Rejection;
 use billing_env::{Clock, within};
 use billing_explain::balance::InvoiceState;
+use billing_proto::status;
+use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
@@ -115,11 +118,50 @@ impl Api {
     }
 
     pub async fn invoice(&self, id: &str, stale_ok: bool) -> Result<InvoiceState, Status> {
+        self.balance(id, stale_ok).await.map(InvoiceState::from)
+    }
+
+    pub async fn balance(&self, id: &str, stale_ok: bool) -> Result<v1::InvoiceBalance, Status> {
         let mut request = v1::GetBalancesRequest::default();
         (request.invoice_ids, request.stale_ok) = (vec![id.to_owned()], stale_ok);
         let mut found = self.balances().get_balances(request).await?.into_inner();
-        let found = found.invoices.pop().map(InvoiceState::from);
-        found.ok_or_else(|| Status::not_found(format!("invoice {id} is not known")))
+        let unknown = || Status::not_found(format!("invoice {id} is not known"));
+        found.invoices.pop().ok_or_else(unknown)
+    }
+
+    /// These invoices before and after [`Api::send`], by the node's own copy of the ledger.
+    pub async fn preview(
+        &self,
+        invoice_ids: Vec<String>,
+        change: Change,
+    ) -> Result<v1::PreviewChangeResponse, Status> {
+        let mut read = v1::GetBalancesRequest::default();
+        (read.invoice_ids, read.stale_ok) = (invoice_ids, true);
+        let mut request = v1::PreviewChangeRequest::default();
+        (request.read, request.change) = (Some(read), Some(change));
+        Ok(self.debts().preview_change(request).await?.into_inner())
+    }
+
+    pub async fn send(&self, change: Change) -> Result<(), Status> {
+        let (mut invoices, mut charges) = (self.invoices(), self.charges());
+        let (mut balances, mut debts) = (self.balances(), self.debts());
+        match change {
+            Change::RecordEntry(it) => balances.record_entry(it).await.map(drop),
+            Change::ResolveCharge(it) => charges.resolve_charge(it).await.map(drop),
+            Change::StrikePayment(it) => charges.strike_payment(it).await.map(drop),
+            Change::SplitPayment(it) => debts.split_payment(it).await.map(drop),
+            Change::CancelInvoice(it) => invoices.cancel_invoice(it).await.map(drop),
+            Change::WithdrawInvoice(it) => invoices.withdraw_invoice(it).await.map(drop),
+            Change::RequeueInvoice(it) => invoices.requeue_invoice(it).await.map(drop),
+            Change::RetryInvoice(it) => invoices.retry_invoice(it).await.map(drop),
+            Change::RetryWithDefaultMethod(it) => {
+                debts.retry_with_default_method(it).await.map(drop)
+            }
+            Change::ForceRelease(it) => self.cluster().force_release(it).await.map(drop),
+            Change::StateDebts(it) => none_refused(debts.state_debts(it).await?.into_inner()),
+            Change::ReportRows(it) => none_refused(balances.report_rows(it).await?.into_inner()),
+            _ => Err(Status::unimplemented("the web UI does not make this call")),
+        }
     }
 
     /// Audit records from the node's own copy. None are left of a very old invoice.
@@ -140,6 +182,16 @@ impl Api {
             page => Ok(page?.into_inner()),
         }
     }
+}
+
+fn none_refused(mut response: v1::SubmitInvoicesResponse) -> Result<(), Status> {
+    let Some(refused) = response.refused.pop() else {
+        return Ok(());
+    };
+    Err(match refused.rejection.map(Rejection::try_from) {
+        Some(Ok(rejection)) => status::refused(&rejection),
+        Some(Err(_)) | None => status::not_applied(refused.reason),
+    })
 }
 
 /// The number of invoices with this status.

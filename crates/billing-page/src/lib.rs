@@ -6,7 +6,9 @@
 mod actions;
 mod api;
 mod download;
+mod form;
 mod guard;
+mod perform;
 mod progress;
 mod routes;
 mod selection;
@@ -44,6 +46,9 @@ struct Site {
     options: Options,
     sign_ins: Mutex<sign_ins::SignIns>,
     history: Mutex<progress::History>,
+    /// An action holds it from its last read of the invoice until the ledger has answered. The
+    /// listener's limit on connections bounds the actions that wait.
+    action_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Serves the web UI on all paths. Each request must have a [`billing_access::Origin`] extension.
@@ -57,6 +62,7 @@ pub fn router(node: NodeApi, reach: Reach, env: Env, options: Options) -> axum::
         options,
         sign_ins: Mutex::default(),
         history: Mutex::default(),
+        action_lock: Arc::default(),
     });
     tokio::spawn(progress::keep_sampling(Arc::downgrade(&site)));
     axum::Router::new()

@@ -1,15 +1,33 @@
 //! The invoices that the query of a URL selects, for a list and for its download.
 
-use billing_explain::{balance::InvoiceState, text::customer_id};
+use billing_core::limits::PAGE_MAX;
+use billing_explain::balance::InvoiceState;
+use billing_explain::invoice::id;
+use billing_explain::text::{TimeArg, customer_id, customer_name, decimal, folded};
 use billing_proto::v1::{self, InvoiceStatus, ReportGroup};
+use jiff::tz::TimeZone;
 use tonic::Status;
 
-use crate::{api::Api, visit::Fields};
+use crate::{api::Api, visit::Visit};
 
 /// The fields of a query that select invoices.
-pub const FIELDS: [&str; 5] = ["status", "customer", "reference", "group", "currency"];
+pub const FIELDS: [&str; 9] = [
+    "status",
+    "customer",
+    "reference",
+    "group",
+    "currency",
+    "q",
+    "date",
+    "from",
+    "to",
+];
 
-/// Either a group and a currency, or any of the other fields. Empty and `Unspecified` mean all.
+/// A search by words or dates makes this many calls for one page, and continues on the next.
+const SCAN_CALLS_MAX: usize = 100;
+
+/// Either a group and a currency, or any of `status`, `customer_id` and `reference`. The node
+/// selects by those, and the web UI by the others. Empty and `Unspecified` mean all.
 #[derive(Clone, Default)]
 pub struct Selection {
     pub status: InvoiceStatus,
@@ -17,6 +35,16 @@ pub struct Selection {
     pub reference: String,
     pub group: ReportGroup,
     pub currency: String,
+    /// Without letter case, accents and punctuation. An invoice must have each of them.
+    pub words: Vec<String>,
+    pub period: Option<Period>,
+}
+
+/// The times at which an invoice is due or has got a payment.
+#[derive(Clone)]
+pub struct Period {
+    by_payment: bool,
+    unix_s: std::ops::Range<i64>,
 }
 
 /// One page of invoices, and the token of the next. An empty token ends the list.
@@ -32,14 +60,51 @@ pub fn group_key(group: ReportGroup) -> &'static str {
     group.as_str_name().trim_start_matches("REPORT_GROUP_")
 }
 
+impl Period {
+    /// Includes the days `from` and `to`. None: the query names neither.
+    fn parse(visit: &Visit<'_>) -> Result<Option<Period>, Status> {
+        let by_payment = visit.query.get("date") == "paid";
+        // Lists show due dates in UTC.
+        let now = match by_payment {
+            true => visit.now(),
+            false => visit.now().with_time_zone(TimeZone::UTC),
+        };
+        let bound = |name: &str| {
+            let text = visit.query.get(name);
+            let time = (!text.is_empty()).then(|| match name {
+                "from" => text.parse::<TimeArg>()?.start(&now),
+                _ => text.parse::<TimeArg>()?.end(&now),
+            });
+            let wrong = |why| Status::invalid_argument(format!("{text} is no date: {why}"));
+            time.transpose().map_err(wrong)
+        };
+        let (from, to) = (bound("from")?, bound("to")?);
+        let start = from.map_or(i64::MIN, |it| it.as_second());
+        let unix_s = start..to.map_or(i64::MAX, |it| it.as_second());
+        Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
+    }
+
+    fn has(&self, state: &InvoiceState) -> bool {
+        let mut times = Vec::new();
+        match self.by_payment {
+            true => times.extend(state.receipts().filter_map(|entry| entry.at)),
+            false => times.extend(state.invoice.as_ref().and_then(|it| it.due_at)),
+        }
+        times.iter().any(|at| self.unix_s.contains(&at.seconds))
+    }
+}
+
 impl Selection {
-    pub fn parse(query: &Fields) -> Result<Selection, Status> {
-        let [status, customer, reference, group, currency] = FIELDS.map(|name| query.get(name));
+    pub fn parse(visit: &Visit<'_>) -> Result<Selection, Status> {
+        let [status, customer, reference, group, currency, text, ..] =
+            FIELDS.map(|name| visit.query.get(name));
         let unknown = |what, key| Status::invalid_argument(format!("there is no {what} {key}"));
         let mut selection = Selection {
             customer_id: customer_id(customer).map_or(customer.to_owned(), |id| id.to_string()),
             reference: reference.to_owned(),
             currency: currency.to_owned(),
+            words: text.split_whitespace().map(folded).collect(),
+            period: Period::parse(visit)?,
             ..Selection::default()
         };
         if !status.is_empty() {
@@ -53,8 +118,59 @@ impl Selection {
         Ok(selection)
     }
 
-    /// From the node's own copy of the ledger, if `stale_ok`.
+    /// Whether the web UI itself leaves invoices out.
+    pub fn filters(&self) -> bool {
+        !self.words.is_empty() || self.period.is_some()
+    }
+
+    fn matches(&self, state: &InvoiceState) -> bool {
+        self.period.as_ref().is_none_or(|period| period.has(state))
+            && (self.words.is_empty() || self.has_words(state))
+    }
+
+    /// A word is a part of the id, the customer's name or an entry's id, or it is the whole amount.
+    fn has_words(&self, state: &InvoiceState) -> bool {
+        let mut texts = vec![id(state), customer_name(state.customer_id())];
+        texts.extend(state.entries().iter().map(|it| it.entry_id.clone()));
+        let texts = Vec::from_iter(texts.iter().map(|text| folded(text)));
+        let amount = folded(&decimal(state.amount_minor(), state.currency()));
+        let is_found = |word: &String| *word == amount || texts.iter().any(|it| it.contains(word));
+        // Punctuation alone would be a part of every text.
+        self.words.iter().any(|word| !word.is_empty()) && self.words.iter().all(is_found)
+    }
+
+    /// From the node's own copy of the ledger, if `stale_ok`. A page may be short or empty before
+    /// the end of the list.
     pub async fn read(
+        &self,
+        api: &Api,
+        page_size: u32,
+        page_token: &str,
+        stale_ok: bool,
+    ) -> Result<Page, Status> {
+        if !self.filters() {
+            return self.list(api, page_size, page_token, stale_ok).await;
+        }
+        let (mut found, mut token, mut size) = (Vec::new(), page_token.to_owned(), PAGE_MAX);
+        for _ in 0..SCAN_CALLS_MAX {
+            let (invoices, next) = self.list(api, size as u32, &token, stale_ok).await?;
+            let matching = invoices.into_iter().enumerate();
+            let matching = Vec::from_iter(matching.filter(|(_, state)| self.matches(state)));
+            if let Some((first_beyond, _)) = matching.get(page_size as usize - found.len()) {
+                // Only the node makes tokens. A shorter list ends where this page must.
+                size = *first_beyond;
+                continue;
+            }
+            found.extend(matching.into_iter().map(|(_, state)| state));
+            (token, size) = (next, PAGE_MAX);
+            if token.is_empty() || found.len() == page_size as usize {
+                break;
+            }
+        }
+        Ok((found, token))
+    }
+
+    async fn list(
         &self,
         api: &Api,
         page_size: u32,

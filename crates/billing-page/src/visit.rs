@@ -6,6 +6,7 @@ use billing_access::Role;
 use billing_proto::v1;
 use http::{HeaderMap, header::COOKIE};
 use jiff::tz::{Offset, TimeZone};
+use jiff::{Timestamp, Zoned};
 
 use crate::{Site, api::Api};
 
@@ -38,6 +39,12 @@ impl Visit<'_> {
     /// Whether this node reaches another member. `None`: not known yet.
     pub fn reaches(&self, node_id: u64) -> Option<bool> {
         self.site.reach.borrow().get(&node_id).copied()
+    }
+
+    /// In the viewer's time zone.
+    pub fn now(&self) -> Zoned {
+        let now = Timestamp::from_millisecond(self.now_ms.try_into().unwrap_or(i64::MAX));
+        now.unwrap_or(Timestamp::MAX).to_zoned(self.zone.clone())
     }
 
     pub fn local_time(&self, unix_ms: u64) -> String {

@@ -33,7 +33,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "ServerReflectionInfo" => &[Reader],
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
-        "RemoveMember" | "TransferLeader" | "TakeSnapshot" => &[Operator],
+        "RemoveMember" | "TransferLeader" | "TakeSnapshot" | "PreviewChange" => &[Operator],
         "Backup" => &[Operator, Backup],
         _ => match Command::sender_of(method)? {
             Sender::Worker => &[Worker],

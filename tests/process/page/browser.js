@@ -32,12 +32,20 @@ function billingctl(words, ...more) {
 
 const sees = (page, text) => page.getByText(text).first().waitFor();
 
-async function checkAccessible(page) {
+async function search(page, text) {
+  await page.getByRole("searchbox").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+// With a `name`, also saves a picture of each width in the folder PAGE_SCREENSHOTS, if that is set.
+async function checkAccessible(page, name) {
   await page.waitForLoadState(); // For the style sheet.
   await page.evaluate(axe.source);
   for (const [colorScheme, width] of [["light", 1280], ["dark", 360]]) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 800 });
+    const folder = name && process.env.PAGE_SCREENSHOTS;
+    if (folder) await page.screenshot({ path: `${folder}/${name}-${width}.png`, fullPage: true });
     const found = await page.evaluate(async () => {
       const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
       const scrolls = document.documentElement.scrollWidth > innerWidth;
@@ -48,4 +56,4 @@ async function checkAccessible(page) {
   }
 }
 
-module.exports = { open, billingctl, sees, checkAccessible };
+module.exports = { open, billingctl, sees, search, checkAccessible };

@@ -4,8 +4,9 @@
 use std::process::Command;
 
 use anyhow::Result;
-use billing_client::{Outcome, Terms, v1};
-use billing_core::{DeclineCode, Finality};
+use billing_client::v1::{self, EntryKind};
+use billing_client::{Outcome, Terms};
+use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference};
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
 
 use crate::common::{TestBed, Worker, run_in};
@@ -138,6 +139,71 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
     }
     browse(cluster, 1, "money.js", &[])?;
     test.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clerk_works_through_a_day() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    let (cluster, bakery) = (&test.cluster, "B%C3%A4ckerei%20M%C3%BCller");
+    for (id, customer, amount, card) in [
+        ("twice", "Bolt", 15_000, "visa"),
+        ("secure", bakery, 8_000, "authenticationRequired"),
+        ("INV-2026-2001", bakery, 24_900, "chargeDeclinedExpiredCard"),
+    ] {
+        cluster.submit([invoice(id, customer, amount)]).await?;
+        let card = format!("--payment-method=pm_card_{card}");
+        test.charge_all(&[&card], &[]).await?;
+    }
+    put_into_review(cluster).await?;
+    browse(cluster, 1, "day.js", &[])?;
+    test.cluster.stop().await
+}
+
+/// Makes a REVIEW for each kind of next step that concerns money.
+async fn put_into_review(cluster: &Cluster) -> Result<()> {
+    use EntryKind::{Payment, Transfer};
+    let client = &cluster.client;
+    let bills = [
+        invoice("keep", "Kiosk", 15_000),
+        invoice("january", "Jana", 8_000),
+        invoice("february", "Jana", 5_000),
+        invoice("other-sum", "Otto", 8_000),
+        invoice("dollars", "Dora", 8_000),
+        invoice("short", "Sam", 8_000),
+        invoice("above", "Abel", 8_000),
+    ];
+    cluster.submit(bills).await?;
+    let mut row = v1::Row::new(invoice("row", "Rosa", 5_000));
+    row.remainder = true;
+    client.report_rows("shop", vec![row]).await?;
+    // With the number of an attempt, a payment is one of ours that a restore has lost.
+    for (id, reference, kind, amount_minor, currency, own_attempt) in [
+        ("keep", "transfer 4715", Transfer, 17_000, "EUR", None),
+        ("twice", "transfer 4716", Transfer, 2_000, "EUR", None),
+        ("january", "transfer 4717", Transfer, 13_000, "EUR", None),
+        ("dollars", "pi_dollars", Payment, 8_000, "USD", None),
+        ("row", "pi_row", Payment, 3_000, "EUR", None),
+        ("short", "pi_short", Payment, 6_000, "EUR", Some(1)),
+        ("above", "deposit", Transfer, 3_000, "EUR", None),
+        ("above", "pi_above", Payment, 5_500, "EUR", Some(2)),
+        ("unknown", "pi_unknown", Payment, 4_000, "EUR", None),
+    ] {
+        let mut entry = v1::RecordEntryRequest::new(id, reference, kind);
+        (entry.amount_minor, entry.currency) = (amount_minor, currency.into());
+        let key = own_attempt.map(|number| format!("local.{number}.{id}"));
+        entry.idempotency_key = key.unwrap_or_default();
+        client.record_entry(entry).await?;
+    }
+    let less = Outcome::Charged(Charged {
+        reference: Reference::new("pi_other-sum")?,
+        amount: Some(AmountMinor::new(7_000)?),
+        currency: None,
+    });
+    let worker = Worker::start(cluster).await?;
+    attempt(&worker, "other-sum", 3_600_000, &[less]).await
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
 
 fs.writeFileSync(
   "names.csv",
@@ -19,11 +19,6 @@ billingctl(`invoice submit names.csv --amounts decimal --columns ${columns}`);
 billingctl("invoice generate 1100 --currency USD --submit");
 
 const ids = (page) => page.locator("tbody th").allTextContents();
-
-async function search(page, text) {
-  await page.getByRole("searchbox").fill(text);
-  await page.keyboard.press("Enter");
-}
 
 async function download(page) {
   const started = page.waitForEvent("download");
@@ -55,15 +50,30 @@ test("each sum counts part payments, and links to its invoices", async (t) => {
 test("the search finds names as typed, and payments", async (t) => {
   const page = await open(t, "/");
   await search(page, "käthe");
-  await page.getByRole("link", { name: "Käthe Kollwitz" }).waitFor();
+  await page.locator("#customers").getByRole("link", { name: "Käthe Kollwitz" }).waitFor();
   await checkAccessible(page);
   await search(page, "Käthe Brandt");
+  await sees(page, "Search for Käthe Brandt");
   await page.getByRole("link", { name: "named" }).click();
   await sees(page, "asks customer Käthe Brandt");
   assert.doesNotMatch(await page.innerText("main"), /%C3/);
   await search(page, "Ü 4711");
   await sees(page.locator("#balance"), /^Open800.00 EUR$/);
   await checkAccessible(page);
+});
+
+test("a search has full pages, and neither skips nor repeats an invoice", async (t) => {
+  const listed = (await download(await open(t, "/invoices"))).map((line) => line.split(",")[0]);
+  const expected = listed.filter((id) => id.includes("10"));
+  assert(expected.length > 100);
+  const [page, found] = [await open(t, "/invoices?q=10&status=PENDING"), []];
+  while (await page.locator("#next").count()) {
+    assert.equal((await ids(page)).length, 50);
+    found.push(...(await ids(page)));
+    await page.goto(await page.locator("#next").getAttribute("href"));
+  }
+  found.push(...(await ids(page)));
+  assert.deepEqual(found.filter((id) => id.includes("10")), expected);
 });
 
 test("a download has all pages, and no formula", async (t) => {

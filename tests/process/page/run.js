@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
 
 const [ownNode, otherNode] = process.argv.slice(2).map(Number);
 const ODD_ID = "../<img/src=x>?a=1&b#%2e".padEnd(128, "W");
@@ -13,11 +13,6 @@ const follow = (page, name) => page.getByRole("link", { name, exact: true }).cli
 async function confirm(page, fields = { reason: "checked" }) {
   for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
   await page.click("button.primary");
-}
-
-async function search(page, text) {
-  await page.getByRole("searchbox").fill(text);
-  await page.keyboard.press("Enter");
 }
 
 test("markup stays text, and every view is accessible and fits a phone", async (t) => {
@@ -100,7 +95,11 @@ test("lists and actions work without JavaScript", async (t) => {
   ]) {
     await page.goto(`/search?q=${id}`);
     await follow(page, action);
-    if (id === "twice") await page.getByLabel("pi_again").check();
+    if (id === "twice") {
+      await page.getByLabel("pi_again").check();
+      await page.getByRole("button", { name: "Show the new balance" }).click();
+      await sees(page, /^After$/);
+    }
     await confirm(page);
     await sees(page, "accepted your request");
     assert.equal(status(id), after, action);

@@ -4,55 +4,143 @@
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::limits::{ALL_PROVIDERS, EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
 use billing_explain::balance::{DEFAULT_METHOD, InvoiceState, entry_amount, kind_name};
+use billing_explain::fields::all_sums;
+use billing_explain::invoice::id;
 use billing_explain::refusal::in_words;
-use billing_explain::text::{clean, span};
+use billing_explain::text::{clean, customer_name, money, span};
 use billing_proto::Failure;
 use http::StatusCode;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{badge, banner, fact, sentence};
-use super::{
-    buttons::wording,
-    invoice::{facts, sum_facts},
-    layout,
-};
-use crate::actions::{Action, ActionError, invoice_version, perform};
+use super::parts::{badge, banner, capitalized, fact, sentence};
+use super::{buttons::wording, invoice::facts, layout};
+use crate::actions::Action;
+use crate::form::{ActionError, Form, entry_field, split_invoices};
+use crate::perform::{Preview, form_version, is_stale, perform, preview};
 use crate::visit::{Fields, Visit, invoice_url};
 
-/// Shows the form. If the operator has `confirmed` it, performs the action.
-pub async fn show(visit: &Visit<'_>, form: &Fields, confirmed: bool) -> Result<Response, Status> {
-    let action = Action::ALL
-        .into_iter()
-        .find(|action| action.name() == visit.query.get("do"));
-    let action = action.ok_or_else(|| Status::not_found("there is no such action"))?;
+/// assets/page.js gives the button the same text when a field changes the result.
+const SHOW_PREVIEW: &str = "Show the new balance";
+
+/// Shows the form. If the operator has `posted` it and not only asked for the preview, performs
+/// the action.
+pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
+    let is_named = |action: &Action| action.name() == visit.query.get("do");
+    let named = Action::ALL.into_iter().find(is_named);
+    let named = named.ok_or_else(|| Status::not_found("there is no such action"))?;
     if !visit.is_operator() {
         return Err(Status::permission_denied(
             "this action needs the role operator",
         ));
     }
-    let id = visit.query.get("id");
-    let (state, back) = match action.has_invoice() {
-        true => (Some(visit.api.invoice(id, true).await?), invoice_url(id)),
-        false => (None, "/".to_owned()),
+    if !named.has_invoice() {
+        return show_for_cluster(visit, named, fields, posted).await;
+    }
+    let back = invoice_url(visit.query.get("id"));
+    let found = visit.api.balance(visit.query.get("id"), true).await?;
+    let state = InvoiceState::from(found.clone());
+    let fitting = Action::ALL
+        .into_iter()
+        .find(|it| is_named(it) && it.fits(&state));
+    let Some(action) = fitting.filter(|_| !(posted && is_stale(&state, fields))) else {
+        let error = Some(ActionError::Stale);
+        return Ok(dialog(visit, named, error, &back, html! {}));
     };
-    let version = state.as_ref().map(invoice_version).unwrap_or_default();
-    let fits = state.as_ref().is_none_or(|state| action.fits(state));
-    let error = if !fits || (confirmed && form.get("version") != version) {
-        Some(ActionError::Stale)
-    } else if confirmed {
-        match perform(visit, action, form).await {
-            Ok(()) => return Ok(Redirect::to(&format!("{back}#done")).into_response()),
-            Err(error) => Some(error),
+    let mut error = None;
+    if posted && fields.get("preview").is_empty() {
+        match perform(visit, action, fields).await {
+            Ok(()) => return Ok(done(&back)),
+            Err(why) => error = Some(why),
         }
-    } else {
-        None
+    }
+    let form = match posted {
+        true => Form::read(action, fields),
+        false => Form::suggested(action, &state, &visit.now()),
     };
+    let previewed = match form.completed_for_preview().change(visit, action, &found) {
+        Ok(change) => preview(visit, action, &state, change).await,
+        Err(why) => Err(why),
+    };
+    let previewed = match previewed {
+        Ok(previewed) => Some(previewed),
+        // The operator has not had the chance to fill the form.
+        Err(ActionError::Invalid(_)) if !posted => None,
+        Err(why) => {
+            error.get_or_insert(why);
+            None
+        }
+    };
+    let version = form_version(action, &state, &form, previewed.as_ref());
+    let may_insist = matches!(error, Some(ActionError::SuspectReference(_)));
+    let sum = amount(action, &state);
+    let body = html! {
+        (subject(action, &state))
+        input type="hidden" name="version" value=(version);
+        (inputs(visit, action, &state, &form))
+        @if may_insist {
+            label.choice {
+                input type="checkbox" name="insist" value=(form.reference);
+                span { "I have checked it. Record " bdi { (clean(&form.reference)) } " anyway." }
+            }
+        }
+        div #balances tabindex="-1" autofocus[posted && error.is_none()] {
+            (balances(&state, previewed.as_ref()))
+        }
+        div.buttons {
+            @if previewed.is_some() {
+                button.primary {
+                    (wording(action).0) ": " (id(&state)) @if !sum.is_empty() { ", " (sum) }
+                }
+            } @else {
+                button.primary name="preview" value="1" formnovalidate { (SHOW_PREVIEW) }
+            }
+            a.button href=(back) { "Go back" }
+        }
+    };
+    Ok(dialog(visit, action, error, &back, body))
+}
+
+async fn show_for_cluster(
+    visit: &Visit<'_>,
+    action: Action,
+    fields: &Fields,
+    posted: bool,
+) -> Result<Response, Status> {
+    let mut error = None;
+    if posted {
+        match perform(visit, action, fields).await {
+            Ok(()) => return Ok(done("/")),
+            Err(why) => error = Some(why),
+        }
+    }
+    let provider = visit.query.get("id");
+    let body = html! {
+        @if action == Action::Resume && provider != ALL_PROVIDERS {
+            dl.facts { (fact("Provider", provider)) }
+        }
+        (reason_input(action, fields.get("reason")))
+        div.buttons { button.primary { (wording(action).0) } a.button href="/" { "Go back" } }
+    };
+    Ok(dialog(visit, action, error, "/", body))
+}
+
+fn done(back: &str) -> Response {
+    Redirect::to(&format!("{back}#done")).into_response()
+}
+
+/// Leaves out the `body` if the operator must first see what has happened.
+fn dialog(
+    visit: &Visit<'_>,
+    action: Action,
+    error: Option<ActionError>,
+    back: &str,
+    body: Markup,
+) -> Response {
     let must_look_again = matches!(
         error,
         Some(ActionError::Stale | ActionError::Call(Failure::Unknown(_)))
     );
-    let may_insist = matches!(error, Some(ActionError::SuspectReference(_)));
     let (code, alert) = error.map_or((StatusCode::OK, html! {}), explain);
     let (title, effect) = wording(action);
     let main = html! {
@@ -63,49 +151,41 @@ pub async fn show(visit: &Visit<'_>, form: &Fields, confirmed: bool) -> Result<R
                 p { a.button href=(back) { "See the present state" } }
             } @else {
                 p { (effect) }
-                @if let Some(state) = &state { (subject(action, id, state, form)) }
-                @if action == Action::Resume && id != ALL_PROVIDERS {
-                    dl.facts { (fact("Provider", id)) }
-                }
-                input type="hidden" name="version" value=(version);
-                (inputs(action, form, may_insist))
-                div.buttons {
-                    button.primary {
-                        (title)
-                        @if let Some(sum) = state.as_ref().map(|state| amount(action, state)) {
-                            ": " (id) @if !sum.is_empty() { ", " (sum) }
-                        }
-                    }
-                    a.button href=(back) { "Go back" }
-                }
+                (body)
             }
         }
     };
-    Ok(layout::page(Some(visit), code, title, main))
+    layout::page(Some(visit), code, title, main)
 }
 
-/// The sum that the action charges, cancels or records. Empty: it has none of its own.
+/// The sum that the action charges, cancels, keeps or records. Empty: it is typed, or there is none.
 fn amount(action: Action, state: &InvoiceState) -> String {
     match action {
-        Action::Strike | Action::Charged => String::new(),
+        Action::Keep => state.money(state.sum(|it| it.to_refund_minor)),
+        _ if action.has_amount() || !action.choices(state).is_empty() => String::new(),
         _ => state.money(state.uncancelled_minor()),
     }
 }
 
 /// The invoice that the operator decides about.
-fn subject(action: Action, id: &str, state: &InvoiceState, form: &Fields) -> Markup {
-    let look_up_in_ms = state
-        .open_attempt
-        .as_ref()
-        .map_or(0, |open| open.look_up_in_ms);
+fn subject(action: Action, state: &InvoiceState) -> Markup {
+    let attempt = state.open_attempt.as_ref();
+    let look_up_in_ms = attempt.map_or(0, |open| open.look_up_in_ms);
+    let is_about_attempt = matches!(
+        action,
+        Action::Charged | Action::NotCharged | Action::ForceRelease
+    );
     html! {
         dl.facts {
-            (fact("Invoice", id))
-            (sum_facts(state))
-            div { dt { "Status" } dd { (badge(state.status())) } }
-            (facts(state))
+            (fact("Invoice", &id(state)))
+            (fact("Amount", &state.money(state.amount_minor())))
+            @if is_about_attempt { (facts(state)) }
+            @else { (fact("Customer", &customer_name(state.customer_id()))) }
             @if action == Action::Retry { (fact("Payment method", &state.retry_method())) }
             @if action == Action::RetryWithDefault { (fact("Payment method", DEFAULT_METHOD)) }
+            @if action == Action::Split {
+                (fact("Payment", &state.step().unwrap_or_default().entry_id))
+            }
         }
         @if state.lost_a_payment() {
             (banner("warn", "A payment was struck or disputed.",
@@ -116,48 +196,135 @@ fn subject(action: Action, id: &str, state: &InvoiceState, form: &Fields) -> Mar
                 &format!("Search the provider's records again in {}.", span(look_up_in_ms)),
                 html! {}))
         }
-        @if action == Action::Strike {
+    }
+}
+
+/// The fields with `data-previewed` change the result.
+fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) -> Markup {
+    let choices = action.choices(state);
+    let (reference_label, reference_hint) = match action {
+        Action::Credit => ("Number of the credit note", "As in your books."),
+        Action::Refund => (
+            "Refund reference",
+            "The refund's own id at the bank or the provider.",
+        ),
+        _ => (
+            "Payment reference",
+            "The payment's id at the provider or the bank.",
+        ),
+    };
+    html! {
+        @if !choices.is_empty() {
             fieldset {
-                legend { "Entry to strike" }
-                @for entry in state.entries().iter().filter(|entry| !entry.struck) {
-                    @let payment = &entry.entry_id;
+                legend { @if action == Action::Refund { "Refunded payment" } @else { "Entry" } }
+                @for entry in &choices {
                     label.choice {
-                        input type="radio" name="reference" value=(payment) required
-                            checked[payment == form.get("reference")];
-                        (clean(payment)) ", " (kind_name(entry.kind())) " " (entry_amount(entry))
+                        input type="radio" name=(entry_field(action)) value=(entry.entry_id)
+                            required checked[entry.entry_id == form.entry] data-previewed;
+                        span {
+                            bdi { (clean(&entry.entry_id)) }
+                            small { (capitalized(kind_name(entry.kind()))) ", " (entry_amount(entry)) }
+                        }
                     }
                 }
             }
         }
-    }
-}
-
-fn inputs(action: Action, form: &Fields, may_insist: bool) -> Markup {
-    let reference = form.get("reference").trim();
-    let asks_evidence = matches!(
-        action,
-        Action::Allow | Action::Charged | Action::NotCharged | Action::Strike
-    );
-    html! {
-        @if action.records_payment() {
+        @if action == Action::StateDebt && !state.is_submitted() {
             label {
-                "Payment reference" small { "The payment's id at the provider or the bank." }
-                input name="reference" value=(reference) required maxlength=(TEXT_BYTES_MAX)
+                "Customer" small { "The name or id, as in your other invoices and payers." }
+                input name="customer" value=(form.customer) required autocomplete="off";
+            }
+        }
+        @if action.has_amount() {
+            label {
+                (amount_label(action, state))
+                input name="amount" value=(form.amount) required[action != Action::Charged]
+                    inputmode=[(!state.currency().is_empty()).then_some("decimal")]
+                    autocomplete="off" data-previewed;
+            }
+        }
+        @if action.has_reference() {
+            label {
+                (reference_label) small { (reference_hint) }
+                input name="reference" value=(form.reference) required maxlength=(TEXT_BYTES_MAX)
                     autocomplete="off" autocapitalize="off" spellcheck="false";
             }
         }
-        @if may_insist {
-            label.choice {
-                input type="checkbox" name="insist" value=(reference);
-                "I have checked it. Record " (clean(reference)) " anyway."
+        @if action.has_date() {
+            label {
+                "Date" small { "As in the bank statement or your books." }
+                input type="date" name="date" value=(form.date) max=(visit.now().date().to_string());
             }
         }
-        @if action.has_reason() {
-            label {
-                @if asks_evidence { "Evidence: what did you check, and where?" } @else { "Reason" }
-                small { "The audit log keeps this text." }
-                input name="reason" value=(form.get("reason")) required
-                    maxlength=(EVIDENCE_BYTES_MAX) autocomplete="off";
+        @if action.has_reason() { (reason_input(action, &form.reason)) }
+    }
+}
+
+fn amount_label(action: Action, state: &InvoiceState) -> Markup {
+    let lacking = state.money(state.step().unwrap_or_default().amount_minor);
+    let (label, hint) = match action {
+        Action::Charged => (
+            "Amount",
+            "Only if it is not that of the attempt.".to_owned(),
+        ),
+        Action::Split => {
+            let to = split_invoices(state).1;
+            let hint = format!("Invoice {to} lacks {lacking}. Type 0 if nothing is for it.");
+            ("Amount for that invoice", hint)
+        }
+        Action::StateDebt => ("Whole debt", "Including what is paid already.".to_owned()),
+        _ => ("Amount", "With its decimal places.".to_owned()),
+    };
+    html! {
+        (label) @if !state.currency().is_empty() { " in " (state.currency()) }
+        small { (clean(&hint)) }
+    }
+}
+
+fn reason_input(action: Action, reason: &str) -> Markup {
+    use Action::{Allow, Charged, Confirm, NotCharged, Strike};
+    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm | Strike);
+    html! {
+        label {
+            @if asks_evidence { "Evidence: what did you check, and where?" } @else { "Reason" }
+            small { "The audit log keeps this text." }
+            input name="reason" value=(reason) required maxlength=(EVIDENCE_BYTES_MAX)
+                autocomplete="off";
+        }
+    }
+}
+
+fn balances(state: &InvoiceState, preview: Option<&Preview>) -> Markup {
+    html! {
+        @if let Some(invoices) = preview.filter(|invoices| !invoices.is_empty()) {
+            @for (before, after) in invoices { (balance(before, Some(after))) }
+        } @else { (balance(state, None)) }
+    }
+}
+
+/// The sums that are not zero on both sides. An invoice without a debt has none.
+fn balance(before: &InvoiceState, after: Option<&InvoiceState>) -> Markup {
+    let newest = after.unwrap_or(before);
+    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency());
+    let sums = all_sums(before).into_iter().zip(all_sums(newest));
+    let sums = sums.filter(|(old, new)| old.1 > 0 || new.1 > 0);
+    html! {
+        table.preview {
+            thead { tr {
+                th { "Invoice " (id(before)) } th.number { "Now" }
+                @if after.is_some() { th.number { "After" } }
+            } }
+            tbody {
+                tr {
+                    th scope="row" { "Status" } td.number { (badge(before.status())) }
+                    @if let Some(after) = after { td.number.after { (badge(after.status())) } }
+                }
+                @for ((label, old), (_, new)) in sums {
+                    tr {
+                        th scope="row" { (capitalized(label)) } td.number { (text(old)) }
+                        @if after.is_some() { td.number.after.changed[old != new] { (text(new)) } }
+                    }
+                }
             }
         }
     }
@@ -173,7 +340,19 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
              the first one may have worked."
                 .into(),
         ),
-        ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, why),
+        ActionError::NotPreviewed => {
+            let (title, text) = (
+                "Nothing was changed yet.",
+                "Check the new balance, and confirm.",
+            );
+            return (StatusCode::CONFLICT, banner("warn", title, text, html! {}));
+        }
+        ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, sentence(&why)),
+        ActionError::NoEffect => (
+            StatusCode::CONFLICT,
+            REFUSED,
+            "This would leave the invoice as it is.".into(),
+        ),
         ActionError::SuspectReference(why) => (StatusCode::CONFLICT, REFUSED, why),
         ActionError::Call(Failure::Rejected(why)) => {
             (StatusCode::CONFLICT, REFUSED, sentence(&in_words(&why)))

@@ -34,20 +34,59 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Charged => (
             "Resolve as charged",
-            "You confirm that this payment belongs to the attempt and has its amount. For another \
-             amount, use billingctl charge resolve. If the payment is recorded already, you accept \
-             what was paid as the whole invoice.",
+            "You confirm that the provider has this payment under the idempotency key. It is \
+             recorded as new money.",
         ),
         Action::NotCharged => (
             "Resolve as not charged",
             "You confirm that the provider has no payment under this idempotency key. If it has \
              one, a retry charges the customer twice.",
         ),
+        Action::Keep => (
+            "Keep the excess",
+            "You accept all that was paid as the amount of this invoice. Nothing is refunded, and \
+             the excess pays no other invoice.",
+        ),
+        Action::Confirm => (
+            "Confirm the entry",
+            "You confirm that this entry belongs to the invoice. A charge of another sum is then \
+             accepted as the whole debt. No new money is recorded.",
+        ),
+        Action::Counted => (
+            "The row counts this payment",
+            "You confirm that the customer still owes the row's whole open amount, and a worker \
+             charges it. If the row asks for 50 after a payment of 30, then 50 is due, not 20.",
+        ),
+        Action::Split => (
+            "Split the payment",
+            "A part of the payment goes to the invoice that lacks it. A worker charges what stays \
+             open on either invoice.",
+        ),
+        Action::StateDebt => (
+            "State the debt",
+            "You say how much the customer owes under this id. A worker charges what stays open.",
+        ),
         Action::MarkPaid => (
             "Mark as paid",
             "You confirm that the customer paid all that is open another way, such as by bank \
              transfer. A worker cancels an open payment at the provider, and its money may move \
-             before that. For a part payment, use billingctl invoice paid --amount.",
+             before that.",
+        ),
+        Action::Transfer => (
+            "Record a transfer",
+            "Money came another way than by a charge, in full or as a part payment. A worker \
+             charges only what stays open. It cancels an open payment at the provider, whose money \
+             may move before that.",
+        ),
+        Action::Credit => (
+            "Record a credit note",
+            "The customer owes less. A worker charges only what stays open. It cancels an open \
+             payment at the provider, whose money may move before that.",
+        ),
+        Action::Refund => (
+            "Record a refund",
+            "You confirm that the customer has got this money back. billingd sends no money, and \
+             does not charge a refunded amount again.",
         ),
         Action::Strike => (
             "Strike an entry",

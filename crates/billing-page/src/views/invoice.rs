@@ -5,15 +5,15 @@ use billing_explain::balance::{InvoiceState, entry_amount, entry_remarks, kind_n
 use billing_explain::fields::{details, sums};
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, local_stamp, time};
-use billing_proto::v1::{EntryKind, InvoiceStatus};
+use billing_proto::v1::EntryKind;
 use maud::{Markup, html};
 use tonic::Status;
 
 use super::parts::{badge, banner, capitalized, costly, customer_url, empty, fact, pager};
 use super::table::{payment_link, test_badge};
-use super::{buttons::button, layout};
-use crate::actions::{Action, invoice_version};
-use crate::visit::{Visit, version_of};
+use super::{advice::advice, layout};
+use crate::actions::invoice_version;
+use crate::visit::{Fields, Visit, url, version_of};
 
 /// The next page has older audit records.
 const RECORDS_PER_PAGE: u32 = 200;
@@ -28,18 +28,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.closing_object,
     ));
     let events = costly(visit, &version, events(visit, id, state.currency())).await?;
-    let remedy = match state.status() {
-        InvoiceStatus::Failed => "an operator can retry it.",
-        _ => "an operator can requeue it.",
-    };
-    let next = story::next_step(&state, visit.now_ms, &visit.zone, remedy);
-    let customer_link = |customer: &str| {
-        html! {
-            a href=(customer_url(customer)) {
-                "Invoices of customer " bdi { (clean(&customer_name(customer))) }
-            }
-        }
-    };
+    let (customer, searched) = (state.customer_id(), visit.query.get("q"));
     let content = html! {
         @if state.is_withdrawn() && !state.attempt_outdated {
             (banner("warn", "This invoice is not cancelled yet.",
@@ -55,12 +44,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 section.card {
                     h2 { "Summary" }
                     p { (clean(&story::summary(&state).join(" "))) }
-                    p.outlook { (clean(&next)) }
-                    div.buttons {
-                        @for action in Action::ALL {
-                            @if action.fits(&state) { (button(visit, action, id)) }
-                        }
-                    }
+                    (advice(visit, &state))
                 }
                 @if !state.entries().is_empty() || sums(&state).len() > 1 {
                     (balance(visit, &state))
@@ -71,15 +55,23 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 h2 { "Details" }
                 dl.facts {
                     (facts(&state))
-                    @if let Some(method) = state.named_method() { (fact("Payment method", method)) }
+                    (order_facts(&state))
                 }
                 @if state.is_at_stripe(&state.provider_object) {
                     p { "At Stripe: " (payment_link(&state, &state.provider_object)) }
                 }
-                @if state.is_submitted() { p { (customer_link(state.customer_id())) } }
-                // An invoice and a customer can have the same id.
-                @if visit.query.get("from") == "search" {
-                    p.note { "Did you search for a customer? " (customer_link(id)) }
+                @if state.is_submitted() {
+                    p {
+                        a href=(customer_url(customer)) {
+                            "Invoices of customer " bdi { (clean(&customer_name(customer))) }
+                        }
+                    }
+                }
+                @if !searched.is_empty() {
+                    p.note {
+                        "Not the one you searched for? "
+                        a href=(url("/invoices", &[("q", searched)])) { "Show all matches" }
+                    }
                 }
             }
         }
@@ -91,9 +83,15 @@ pub fn facts(state: &InvoiceState) -> Markup {
     html! { @for (label, value) in details(state) { (fact(label, &value)) } }
 }
 
-/// The amount and the sums of the balance, as entries of a `dl`.
-pub fn sum_facts(state: &InvoiceState) -> Markup {
-    html! { @for (label, value) in sums(state) { (fact(&capitalized(label), &value)) } }
+/// What an application has said about its charge.
+fn order_facts(state: &InvoiceState) -> Markup {
+    let details = state.order.as_ref().map_or("", |order| &order.details);
+    let details = Fields::parse(details.as_bytes());
+    html! {
+        (fact("Payment method", state.named_method().unwrap_or_default()))
+        (fact("Description", details.get("description")))
+        (fact("Email", details.get("receipt_email")))
+    }
 }
 
 fn balance(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
@@ -112,11 +110,13 @@ fn balance(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
                         @for entry in state.entries() {
                             tr data-key=(entry.entry_id) {
                                 td {
-                                    (capitalized(kind_name(entry.kind()))) " "
                                     @if entry.kind() == EntryKind::Payment {
                                         (payment_link(state, &entry.entry_id))
                                     } @else { bdi { (clean(&entry.entry_id)) } }
-                                    small { (clean(&entry_remarks(entry).join(", "))) }
+                                    small {
+                                        (capitalized(kind_name(entry.kind())))
+                                        @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
+                                    }
                                 }
                                 td { @if let Some(at) = &entry.at { (local_stamp(at, &visit.zone)) } }
                                 td.number.outdated[entry.struck] { (entry_amount(entry)) }

@@ -35,6 +35,19 @@ pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
     page(Some(visit), StatusCode::OK, title, main)
 }
 
+/// A view that is too slow to refresh in a large ledger.
+pub fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
+    let main = html! {
+        div.freshness {
+            span { "Read at " (visit.local_time(visit.now_ms)) ". This list does not update." }
+            a href=(visit.url) { "Read it again" }
+        }
+        (banners::all(visit))
+        (content)
+    };
+    page(Some(visit), StatusCode::OK, title, main)
+}
+
 /// Without a `visit`, the page shows nothing about the cluster.
 pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Markup) -> Response {
     let document = html! {

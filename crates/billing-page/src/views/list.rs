@@ -1,4 +1,4 @@
-//! Lists of invoices by status, customer or payment, and the invoices behind a sum.
+//! Lists of invoices by status, customer, payment, words or dates, and the invoices behind a sum.
 
 use axum::response::Response;
 use billing_explain::text::{clean, customer_name, grouped};
@@ -6,46 +6,53 @@ use billing_proto::v1::{InvoiceStatus, ReportGroup};
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{PAGE_ROWS, STATUSES, costly, empty, pager, status_name};
-use super::{layout, money::group_name, table::invoice_table};
+use super::parts::{PAGE_ROWS, STATUSES, empty, pager, status_name};
+use super::{customer, layout, money::group_name, table::invoice_table};
 use crate::api::count;
 use crate::selection::{FIELDS, Selection, status_key};
 use crate::visit::{Visit, url};
 
+const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
+
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     use InvoiceStatus::{Cancelled, Paid, Pending, Unspecified};
-    let selection = Selection::parse(&visit.query)?;
+    let selection = Selection::parse(visit)?;
     let (customer, reference) = (&selection.customer_id, &selection.reference);
+    let text = visit.query.get("q");
     let is_group = selection.group != ReportGroup::Unspecified;
-    let is_all = customer.is_empty() && reference.is_empty();
-    // The node has an index in memory only for the other statuses.
-    let scans = !is_all || matches!(selection.status, Unspecified | Pending | Paid | Cancelled);
-    let rows = match scans {
-        true => costly(visit, "", rows(visit, &selection, scans)).await?,
-        false => rows(visit, &selection, scans).await?,
-    };
+    let is_all = customer.is_empty() && reference.is_empty() && !selection.filters();
     let title = clean(&match (customer.as_str(), reference.as_str()) {
         _ if is_group => format!("{}: {}", group_name(selection.group), selection.currency),
+        _ if !text.is_empty() => format!("Search for {text}"),
         ("", "") => "Invoices".to_owned(),
         ("", reference) => format!("Invoices paid by {reference}"),
         (customer, _) => format!("Invoices of {}", customer_name(customer)),
     });
     let tab = |to: &str, name: &str, count: u64| {
-        let fields = [
-            ("status", to),
-            ("customer", customer),
-            ("reference", reference),
-        ];
+        let value = |field: &str| {
+            if field == "status" {
+                to
+            } else {
+                visit.query.get(field)
+            }
+        };
         html! {
-            a href=(url("/invoices", &fields))
+            a href=(url("/invoices", &FIELDS.map(|field| (field, value(field)))))
                 aria-current=[(to == visit.query.get("status")).then_some("true")] {
                 (name) @if is_all { " " span.count { (grouped(count)) } }
             }
         }
     };
     let download = url("/invoices.csv", &FIELDS.map(|it| (it, visit.query.get(it))));
+    let customers = customer::beginning_with(visit, text).await;
+    let totals = match customer.is_empty() {
+        true => html! {},
+        false => customer::totals(visit, &selection).await?,
+    };
+    let rows = rows(visit, &selection).await?;
     let content = html! {
         div.heading { h1 { (title) } a.button href=(download) download { "Download CSV" } }
+        (customers)
         @if !is_group {
             nav.tabs aria-label="Status" {
                 (tab("", "All", visit.node.invoices.iter().map(|row| row.count).sum()))
@@ -54,28 +61,56 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 }
             }
         }
+        (date_filter(visit))
+        (totals)
         div.card { (rows) }
     };
-    Ok(layout::live(visit, &title, content))
+    // The node has an index in memory only for the other statuses.
+    let scans = !is_all || matches!(selection.status, Unspecified | Pending | Paid | Cancelled);
+    Ok(match scans {
+        true => layout::still(visit, &title, content),
+        false => layout::live(visit, &title, content),
+    })
 }
 
-async fn rows(visit: &Visit<'_>, selection: &Selection, scans: bool) -> Result<Markup, Status> {
+fn date_filter(visit: &Visit<'_>) -> Markup {
+    let value = |name| visit.query.get(name);
+    let kept = FIELDS.into_iter().filter(|it| !DATE_FIELDS.contains(it));
+    html! {
+        form.filter action="/invoices" {
+            @for name in kept {
+                @if !value(name).is_empty() { input type="hidden" name=(name) value=(value(name)); }
+            }
+            label {
+                "Date"
+                select name="date" {
+                    option value="due" { "Due date" }
+                    option value="paid" selected[value("date") == "paid"] { "Payment date" }
+                }
+            }
+            label { "From" input type="date" name="from" value=(value("from")); }
+            label { "To" input type="date" name="to" value=(value("to")); }
+            button { "Filter" }
+        }
+    }
+}
+
+async fn rows(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status> {
     let token = visit.query.get("page");
     let (invoices, next_token) = selection.read(&visit.api, PAGE_ROWS, token, true).await?;
     let unfinished = !next_token.is_empty() && invoices.len() < PAGE_ROWS as usize;
     Ok(html! {
-        @if scans {
-            p.note {
-                "This list is from " (visit.local_time(visit.now_ms)) " and does not update. "
-                a href=(visit.url) { "Read it again" }
-            }
-        }
         @if !invoices.is_empty() { (invoice_table(visit, &invoices, &[])) }
         @if unfinished {
             (empty("The search is not finished.", "It continues on the next page."))
         } @else if invoices.is_empty() {
             @if !token.is_empty() {
                 (empty("No more invoices.", "This is the end of the list."))
+            } @else if !selection.words.is_empty() {
+                (empty("Nothing found.",
+                    "Type a part of an invoice id, a customer's name or a reference, or an amount."))
+            } @else if selection.period.is_some() {
+                (empty("No invoice in this period.", "Choose other dates above."))
             } @else if selection.status != InvoiceStatus::Unspecified {
                 (empty("No invoice has this status.", "Choose another status above."))
             } @else if FIELDS.iter().all(|name| visit.query.get(name).is_empty()) {

@@ -2,9 +2,11 @@
 //! the text around it.
 
 pub mod action;
+mod advice;
 mod banners;
 mod buttons;
 pub mod cluster;
+mod customer;
 pub mod invoice;
 pub mod layout;
 pub mod list;

@@ -17,7 +17,7 @@ pub fn group_name(group: ReportGroup) -> &'static str {
         ReportGroup::CollectedInTest => "Test payments",
         ReportGroup::Open => "Open",
         ReportGroup::Declined => "Declined",
-        ReportGroup::InDoubt => "In doubt",
+        ReportGroup::InDoubt => "Open, on hold",
         ReportGroup::ToRefund => "To refund",
         ReportGroup::Gap => "Gaps after a restore",
         ReportGroup::Awaiting => "Waits for its invoice",
@@ -59,7 +59,7 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
             h2 { "Money" }
             p.note {
                 "All invoices of this ledger. Collected is after refunds and disputes. "
-                "In doubt includes the invoices in review."
+                "On hold is what is still unpaid on invoices in doubt or in review."
                 @if is_mixed { " Test payments are in the list of collected, but not in its sum." }
             }
             @if let Err(status) = report {
@@ -90,21 +90,39 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
     }
 }
 
+/// The groups of invoices that have a next step outside of REVIEW.
+pub fn waiting(report: &GetReportResponse) -> Markup {
+    let groups = [ReportGroup::Gap, ReportGroup::Awaiting];
+    html! {
+        @for report in &report.currencies {
+            @for group in groups {
+                @let (count, sum) = total(report, group);
+                @if count > 0 {
+                    div.card.heading {
+                        h2 { (group_name(group)) ": " (money(sum.into(), &report.currency)) }
+                        a href=(group_url(group, &report.currency)) { "Show " (invoices(count)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
 /// Amounts of two currencies cannot be compared, so each currency has its own order.
 pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
     let count = |report: &CurrencyReport| total(report, ReportGroup::Declined).0;
     let currencies = || report.currencies.iter().filter(|it| count(it) > 0);
     let largest = currencies().flat_map(|it| it.largest_declined.iter().cloned());
     let largest: Vec<_> = largest.map(InvoiceState::from).collect();
+    if largest.is_empty() {
+        return html! {};
+    }
     html! {
         section #DECLINED .card {
             div.heading {
                 div {
                     h2 { "Declined " span.count { (grouped(currencies().map(count).sum::<u64>())) } }
-                    p.note {
-                        @if largest.is_empty() { "No invoice is declined or has failed." }
-                        @else { "Largest first. A failed invoice is tried again only by an operator." }
-                    }
+                    p.note { "Largest first. A failed invoice is tried again only by an operator." }
                 }
                 p.links {
                     @for report in currencies() {
@@ -114,7 +132,7 @@ pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
                     }
                 }
             }
-            @if !largest.is_empty() { (invoice_table(visit, &largest, &[])) }
+            (invoice_table(visit, &largest, &[]))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The first view: the sums, progress and pace of the run, and the invoices that need attention.
+//! The first view: the invoices that need a person, then the sums, and the progress of the run.
 
 use axum::response::Response;
 use billing_core::limits::ALL_PROVIDERS;
@@ -47,29 +47,35 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         .iter()
         .any(|name| name == ALL_PROVIDERS);
     let outlook = outlook(visit, &run, paused).await?;
+    let work = html! {
+        (attention(visit, InvoiceStatus::Review, &reviews, &[], "Needs a decision",
+            "No worker continues these invoices until an operator decides."))
+        @if let Ok(report) = &report { (money::waiting(report)) (money::declined(visit, report)) }
+        (attention(visit, InvoiceStatus::InDoubt, &doubts, &causes, "In doubt",
+            "Workers ask the provider again. Do not charge these customers by hand."))
+    };
     let content = html! {
         div #alarms aria-live="polite" {
             @if reviews.first().is_some_and(|state| !payments(state).is_empty()) {
                 (banner("bad", "An unexpected payment was recorded.",
-                    "Its invoice shows what an operator must decide.",
-                    html! { a.button href="#REVIEW" { "Show invoices" } }))
+                    "Its invoice shows what an operator must decide.", html! {}))
             }
         }
         div.heading {
-            h1 { "Charge run" }
+            h1 { "Overview" }
             @if !paused { (button(visit, Action::Pause, "")) }
         }
+        @if work.0.is_empty() && report.is_ok() {
+            p #no-work .card {
+                strong { "Nothing needs a person." }
+                " No invoice is in review, declined or in doubt."
+            }
+        }
+        (work)
         (money::sums(visit, &report))
         div.columns { (progress(visit, &run)) (pace(&run, outlook)) }
-        (attention(visit, InvoiceStatus::Review, &reviews, &[], "Needs a decision",
-            "No worker continues these invoices until an operator decides.",
-            "No invoice waits for an operator."))
-        @if let Ok(report) = &report { (money::declined(visit, report)) }
-        (attention(visit, InvoiceStatus::InDoubt, &doubts, &causes, "In doubt",
-            "Workers ask the provider again. Do not charge these customers by hand.",
-            "No charge is in doubt."))
     };
-    Ok(layout::live(visit, "Charge run", content))
+    Ok(layout::live(visit, "Overview", content))
 }
 
 /// From the node's own copy of the ledger.
@@ -91,7 +97,7 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
     let share = |count: u64| format!("{:.2}%", count as f64 * 100.0 / total as f64);
     html! {
         section.card {
-            h2 { "Progress" }
+            h2 { "Charge run" }
             @if let Some(percent) = (done * 100).checked_div(total) {
                 p.figure {
                     strong { (percent) "%" } " "
@@ -109,11 +115,11 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
                 dl.legend {
                     @for (status, count) in PROCESSED.into_iter().zip(run.processed) {
                         div data-status=(status_key(status)) {
-                            (legend_entry(&status_name(status), count, status))
+                            (legend_entry(&status_name(status), count))
                         }
                     }
-                    div.retry { (legend_entry("Retry later", run.retries, InvoiceStatus::Pending)) }
-                    div { (legend_entry("Open", run.open, InvoiceStatus::Pending)) }
+                    div.retry { (legend_entry("Retry later", run.retries)) }
+                    div { (legend_entry("Open", run.open)) }
                 }
             } @else {
                 (empty("No invoice is open.", "The next run appears here when invoices arrive."))
@@ -137,12 +143,9 @@ fn progress(visit: &Visit<'_>, run: &Progress) -> Markup {
     }
 }
 
-fn legend_entry(name: &str, count: u64, list: InvoiceStatus) -> Markup {
-    let count = grouped(count);
-    html! {
-        dt { (name) }
-        dd { a href=(status_url(list)) aria-label={ (count) " " (name) } { (count) } }
-    }
+/// Links to no list: a list has all invoices of a status, and this count only those of the run.
+fn legend_entry(name: &str, count: u64) -> Markup {
+    html! { dt { (name) } dd { (grouped(count)) } }
 }
 
 fn pace(run: &Progress, outlook: Markup) -> Markup {
@@ -231,21 +234,17 @@ fn attention(
     causes: &[Markup],
     title: &str,
     advice: &str,
-    if_none: &str,
 ) -> Markup {
     let total = grouped(count(&visit.node, status));
     html! {
-        section.card id=(status_key(status)) {
-            div.heading {
-                div {
-                    h2 { (title) " " span.count { (total) } }
-                    p.note { @if invoices.is_empty() { (if_none) } @else { (advice) } }
-                }
-                @if !invoices.is_empty() {
+        @if !invoices.is_empty() {
+            section.card id=(status_key(status)) {
+                div.heading {
+                    div { h2 { (title) " " span.count { (total) } } p.note { (advice) } }
                     a href=(status_url(status)) { "Show list (" (total) ")" }
                 }
+                (invoice_table(visit, invoices, causes))
             }
-            @if !invoices.is_empty() { (invoice_table(visit, invoices, causes)) }
         }
     }
 }

@@ -1,9 +1,8 @@
 //! The table of invoices, with the reason for each status and the links to Stripe.
 
 use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::{
-    due, id, is_by_bank, last_decline, next_attempt_in_ms, payments, terms,
-};
+use billing_explain::decline::{self, Remedy};
+use billing_explain::invoice::{due, id, next_attempt_in_ms, payments, terms};
 use billing_explain::story::question;
 use billing_explain::text::{clean, customer_name, local_stamp, short, span};
 use billing_proto::v1::InvoiceStatus;
@@ -81,7 +80,6 @@ pub fn cause(text: &str) -> Markup {
 
 /// Why the invoice has its status, as far as its state tells.
 pub fn why(state: &InvoiceState) -> String {
-    let reason = Some(state.reason.as_str()).filter(|reason| !reason.is_empty());
     let disputed = state.money(state.sum(|it| it.disputed_minor));
     match state.status() {
         InvoiceStatus::Review => capitalized(&question(state)),
@@ -96,20 +94,29 @@ pub fn why(state: &InvoiceState) -> String {
         InvoiceStatus::Failed if state.lost_a_payment() => {
             "A payment was struck. The customer may have been refunded.".into()
         }
-        InvoiceStatus::Pending | InvoiceStatus::Failed => match (reason, last_decline(state)) {
-            (Some(reason), _) => capitalized(reason),
-            (None, Some(code)) if is_by_bank(code) => format!("Declined: {code}"),
-            (None, Some(code)) => format!("Not charged: {code}"),
-            // The other cells show the balance that the note would repeat.
-            (None, None) if !state.entries().is_empty() => String::new(),
-            (None, None) => capitalized(&state.note),
-        },
+        InvoiceStatus::Pending | InvoiceStatus::Failed => why_unpaid(state),
         InvoiceStatus::Paid
         | InvoiceStatus::Processing
         | InvoiceStatus::Charging
         | InvoiceStatus::Cancelled
         | InvoiceStatus::Unspecified => String::new(),
     }
+}
+
+fn why_unpaid(state: &InvoiceState) -> String {
+    let mut sentences = Vec::from_iter(decline::sentence(state));
+    sentences.extend(
+        match (decline::other_reason(state), decline::remedy(state)) {
+            (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),
+            (Some(reason), _) => Some(capitalized(reason)),
+            (None, Some(Remedy::PayNow)) => Some("Offer \"pay now\".".to_owned()),
+            (None, Some(Remedy::OtherMethod)) => Some("Ask for another payment method.".to_owned()),
+            (None, Some(Remedy::Retry)) => None,
+            // With entries, the other cells show the balance that the note would repeat.
+            (None, None) => state.entries().is_empty().then(|| capitalized(&state.note)),
+        },
+    );
+    sentences.join(" ")
 }
 
 /// The payments, and the object that can still be paid.

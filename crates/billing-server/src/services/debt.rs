@@ -8,6 +8,7 @@ use super::backend::Backend;
 use super::caller::{self, CLIENT};
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
+use super::preview::preview_change;
 use super::submission::Submission;
 
 pub struct Debts(pub Backend);
@@ -33,5 +34,13 @@ impl DebtService for Debts {
             .propose(&self.0, &actor, commands.collect())
             .await?;
         Ok(Response::new(submission.answer))
+    }
+
+    async fn preview_change(
+        &self,
+        request: Request<v1::PreviewChangeRequest>,
+    ) -> Result<Response<v1::PreviewChangeResponse>, Status> {
+        let response = preview_change(&self.0, request.into_inner()).await?;
+        Ok(Response::new(response))
     }
 }

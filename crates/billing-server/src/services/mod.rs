@@ -22,6 +22,7 @@ mod membership;
 mod ownership;
 pub(crate) mod page;
 mod pipeline;
+mod preview;
 mod reads;
 mod report;
 mod searches;

@@ -2,21 +2,19 @@
 //! and says what happens next.
 
 use billing_client::{Failure, Rejection};
-use billing_core::{Currency, Reference, release::DEBTS};
+use billing_core::release::DEBTS;
 use billing_explain::{
-    balance::entry_amount,
+    entry::{Mistake, TypedEntry, share_minor},
     refusal::in_words,
     story::{open_at_provider, question},
 };
-use billing_proto::v1::{EntryKind, InvoiceStatus, RecordEntryRequest, SplitPaymentRequest};
-use billing_sheets::{TimeArg, typed_amount};
+use billing_proto::v1::{EntryKind, InvoiceStatus, SplitPaymentRequest};
 
 use super::{cancellation::has_open_payment, context::Context};
 use crate::{
     args::{Credit, Entry, Refunded, Split, Zone},
     cluster::Cluster,
     failure::{Exit, Problem},
-    invoices::wire_time,
     output::{
         InvoiceState,
         invoice::{advice_for, id, payments, with_entry},
@@ -25,28 +23,13 @@ use crate::{
     text::quoted,
 };
 
-/// An entry as the operator has typed it.
-pub struct Typed<'a> {
-    pub kind: EntryKind,
-    pub reference: &'a str,
-    /// None: all that is open.
-    pub amount: Option<&'a str>,
-    pub date: Option<TimeArg>,
-    pub zone: &'a Zone,
-    /// For a refund: the payment's reference.
-    pub payment: &'a str,
-}
-
-impl<'a> Typed<'a> {
-    fn new(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> Typed<'a> {
-        Typed {
-            kind,
-            reference: &entry.reference,
-            amount: Some(&entry.amount),
-            date: entry.date,
-            zone: &entry.zone,
-            payment,
-        }
+fn typed<'a>(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> TypedEntry<'a> {
+    TypedEntry {
+        kind,
+        reference: &entry.reference,
+        amount: Some(&entry.amount),
+        date: entry.date,
+        payment,
     }
 }
 
@@ -94,18 +77,16 @@ pub fn with_advice_for_unknown(failure: Failure) -> Problem {
 pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
     let invoice_id = &credit.entry.invoice_id;
     let state = read_invoice(&context.cluster, invoice_id, credit.even_if_unknown).await?;
-    let typed = Typed::new(EntryKind::CreditNote, &credit.entry, "");
-    record(context, &state, typed).await
+    let typed = typed(EntryKind::CreditNote, &credit.entry, "");
+    record(context, &state, typed, &credit.entry.zone).await
 }
 
 /// Prints the invoice that gets the part, and says what both invoices still need.
 pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
     let (from, to) = (&split.invoice_id, &split.to);
     let before = context.cluster.invoice(from).await?;
-    let minor = match split.amount.as_str() {
-        "0" | "0.00" | "0,00" => 0,
-        text => minor_units(text, before.currency())?,
-    };
+    let minor = share_minor(&split.amount, before.currency());
+    let minor = minor.map_err(|mistake| refused(&mistake, from))?;
     let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
     let now = context.cluster.client().await?.split_payment(request).await;
     let now = now.map_err(|failure| match failure {
@@ -132,15 +113,6 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     Ok(Exit::Done)
 }
 
-fn minor_units(text: &str, currency: &str) -> Result<i64, Problem> {
-    let currency = Currency::new(currency).map_err(|_| {
-        let next = "name it in the amount, such as --amount '30.00 EUR'";
-        Problem::refused("the currency of the invoice is not known yet", next)
-    })?;
-    let minor = typed_amount(text, currency).map_err(|what| Problem::refused(what, ""))?;
-    Ok(i64::try_from(minor).unwrap_or(i64::MAX))
-}
-
 pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
     let invoice_id = &refunded.entry.invoice_id;
     let state = context.cluster.invoice(invoice_id).await?;
@@ -163,20 +135,21 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
             "run billing-worker reconcile --fix; if the money went back another way, add --outside-stripe",
         ));
     }
-    let typed = Typed::new(EntryKind::Refund, &refunded.entry, payment);
-    record(context, &state, typed).await
+    let typed = typed(EntryKind::Refund, &refunded.entry, payment);
+    record(context, &state, typed, &refunded.entry.zone).await
 }
 
 /// `before` is the invoice as it was just read.
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceState,
-    typed: Typed<'_>,
+    typed: TypedEntry<'_>,
+    zone: &Zone,
 ) -> Result<Exit, Problem> {
-    let request = request(&mut context, before, &typed)?;
-    let invoice_id = request.invoice_id.clone();
+    let invoice_id = id(before);
+    let request = typed.request(before, &context.now_for(zone, &[typed.date]));
+    let request = request.map_err(|mistake| refused(&mistake, &invoice_id))?;
     let client = context.cluster.client().await?;
-    refuse_mistakes(before, &request)?;
     let now = client.record_entry(request).await;
     let repeat = "repeat the command: the same reference is recorded only once";
     let now = now.map_err(|failure| match failure {
@@ -212,97 +185,26 @@ pub async fn record(
     Ok(Exit::Done)
 }
 
-fn request(
-    context: &mut Context<'_, '_>,
-    state: &InvoiceState,
-    typed: &Typed<'_>,
-) -> Result<RecordEntryRequest, Problem> {
-    let refused = |what: String| Problem::refused(what, "");
-    Reference::new(typed.reference)
-        .map_err(|error| refused(format!("--reference must be {}", error.bound)))?;
-    let mut request = RecordEntryRequest::new(&id(state), typed.reference, typed.kind);
-    typed.payment.clone_into(&mut request.payment_id);
-    request.awaited = state.awaits_debt.then(Default::default);
-    if let Some(text) = typed.amount {
-        let refunded = state.receipts().find(|it| it.entry_id == typed.payment);
-        let code = match refunded.map_or(state.currency(), |payment| &payment.currency) {
-            "" => text.trim_matches(|letter: char| !letter.is_ascii_alphabetic()),
-            code => code,
-        };
-        request.amount_minor = minor_units(text, code)?;
-        // A correction may have changed the invoice's currency since it was read.
-        code.clone_into(&mut request.currency);
-    }
-    if let Some(date) = typed.date {
-        let now = context.now_for(typed.zone, &[Some(date)]);
-        let at = date.start(&now);
-        let at = at.map_err(|error| refused(format!("--date: {error}")))?;
-        if at > now.timestamp() {
-            return Err(refused(format!("--date is in the future: {at}")));
+/// Names the flag or the command that corrects the mistake.
+fn refused(mistake: &Mistake, invoice_id: &str) -> Problem {
+    let see = format!(
+        "see its refunds: billingctl invoice get {}",
+        quoted(invoice_id)
+    );
+    let next = match mistake {
+        Mistake::Reference(_) | Mistake::Date(_) | Mistake::FutureDate(_) => {
+            return Problem::refused(format!("--{mistake}"), "");
         }
-        request.at = Some(wire_time(at));
-    }
-    Ok(request)
-}
-
-/// Refuses what the ledger would ignore, cut down, or refuse in terms of its API.
-fn refuse_mistakes(state: &InvoiceState, new: &RecordEntryRequest) -> Result<(), Problem> {
-    let known = state
-        .entries()
-        .iter()
-        .find(|it| it.entry_id == new.entry_id);
-    if known.is_some_and(|it| it.struck) || state.struck_references.contains(&new.entry_id) {
-        // A payment of all that is open may count again.
-        return match new.amount_minor {
-            0 => Ok(()),
-            _ => Err(Problem::refused(
-                format!("{} was struck", new.entry_id),
-                "use another reference",
-            )),
-        };
-    }
-    if let Some(known) = known {
-        let is_repeat = match new.amount_minor {
-            0 => state.open_minor() == 0,
-            minor => (minor, &new.payment_id) == (known.amount_minor, &known.payment_id),
-        };
-        if is_repeat {
-            return Ok(());
+        Mistake::Amount(_) => "",
+        Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'",
+        Mistake::Struck { .. } => "use another reference",
+        Mistake::Recorded { .. } => {
+            "a further entry needs a reference of its own; billingctl charge strike removes a wrong one"
         }
-        let (reference, amount) = (&known.entry_id, entry_amount(known));
-        return Err(Problem::refused(
-            format!("{reference} is recorded already, with {amount}"),
-            "a further entry needs a reference of its own; billingctl charge strike removes a wrong one",
-        ));
-    }
-    let uncovered = state.open_minor() + state.sum(|it| it.gap_minor);
-    if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
-        let open = match uncovered {
-            0 => "nothing is open".to_owned(),
-            open => format!("only {} are open", state.money(open)),
-        };
-        return Err(Problem::refused(
-            format!(
-                "the credit note is for {}, and {open}",
-                state.money(new.amount_minor)
-            ),
-            "money that was paid already goes back by a refund",
-        ));
-    }
-    let refunded = state.receipts().find(|it| it.entry_id == new.payment_id);
-    match refunded.map(|payment| state.kept_minor(payment)) {
-        Some(kept) if kept < new.amount_minor => Err(Problem::refused(
-            format!(
-                "the refund is more than is left of payment {}",
-                new.payment_id
-            ),
-            format!(
-                "see its refunds: billingctl invoice get {}",
-                quoted(&id(state))
-            ),
-        )),
-        Some(_) | None => Ok(()),
-    }
+        Mistake::CreditAboveOpen { .. } => "money that was paid already goes back by a refund",
+        Mistake::RefundAboveKept { .. } => &see,
+    };
+    Problem::refused(mistake.to_string(), next)
 }
 
 /// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.

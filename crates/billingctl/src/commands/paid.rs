@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use billing_explain::entry::TypedEntry;
 use billing_proto::v1::{EntryKind, InvoiceStatus};
 use futures::StreamExt;
 
@@ -17,7 +18,7 @@ use super::{
     },
     cancellation::has_open_payment,
     context::{Context, call_each},
-    entry::{self, Typed},
+    entry,
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
 use crate::{
@@ -108,15 +109,14 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
         return bulk::run(context, &selection, action, Duration::ZERO).await;
     };
     let state = entry::read_invoice(&context.cluster, &invoice_id, even_if_unknown).await?;
-    let typed = Typed {
+    let typed = TypedEntry {
         kind: EntryKind::Transfer,
         reference: &reference,
         amount: amount.as_deref(),
         date,
-        zone: &selection.zone,
         payment: "",
     };
-    entry::record(context, &state, typed).await
+    entry::record(context, &state, typed, &selection.zone).await
 }
 
 /// Refuses a reference that has paid another invoice: that is more often a typing error than one

@@ -3,6 +3,8 @@
 
 use anyhow::{Context, Result};
 use billing_core::{Rejection, Terms};
+use billing_proto::v1::debt_service_client::DebtServiceClient;
+use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use prost_types::Timestamp;
@@ -383,5 +385,36 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
         [],
         "nothing was recorded"
     );
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn a_preview_changes_nothing_and_shows_what_the_call_then_does() -> Result<()> {
+    // The transfer archives the invoice, and the refund needs that record.
+    let cluster = Cluster::tuned(1, |config| config.settled_kept = 0).await?;
+    submit(&cluster, vec![invoice("a", 8_000)]).await?;
+    let preview = async |entry: RecordEntryRequest| {
+        let mut read = v1::GetBalancesRequest::default();
+        read.invoice_ids = vec!["a".into()];
+        let mut request = v1::PreviewChangeRequest::default();
+        (request.read, request.change) = (Some(read), Some(Change::RecordEntry(entry)));
+        let mut debts = DebtServiceClient::new(cluster.channel(1));
+        debts.preview_change(request).await
+    };
+    let balance = |shown: &[v1::InvoiceBalance]| shown[0].balance.clone();
+    let mut refund = entry("a", "back", EntryKind::Refund, 3_000);
+    refund.payment_id = "cash".into();
+    let refusal = preview(refund.clone()).await.err().context("no refusal")?;
+    assert_eq!(refusal.code(), Code::InvalidArgument);
+    for mut entry in [entry("a", "cash", EntryKind::Transfer, 8_000), refund] {
+        entry.at = Some(Timestamp::date(2020, 2, 3)?);
+        let shown = preview(entry.clone()).await?.into_inner();
+        assert_ne!(balance(&shown.before), balance(&shown.after));
+        let unchanged = cluster.shown(1, &["a"]).await?;
+        assert_eq!(balance(&shown.before), balance(&unchanged));
+        cluster.record(entry).await?;
+        let changed = cluster.shown(1, &["a"]).await?;
+        assert_eq!(balance(&shown.after), balance(&changed));
+    }
     cluster.stop_all().await
 }

@@ -1,0 +1,76 @@
+//! Tells the merchant why an invoice is unpaid, and what can still pay it. The provider's own
+//! message for a decline is written for the cardholder.
+
+use crate::balance::InvoiceState;
+use crate::invoice::{is_by_bank, last_decline};
+
+/// What can pay an invoice after a decline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// The same payment method may work later.
+    Retry,
+    OtherMethod,
+    /// Only the customer can confirm the payment.
+    PayNow,
+}
+
+/// The meaning of Stripe's decline codes. Some of the others forbid a retry, so none is advised.
+fn meaning(code: &str) -> (&'static str, Remedy) {
+    use Remedy::{OtherMethod, PayNow, Retry};
+    match code {
+        "authentication_required" | "authentication_not_handled" => {
+            ("The bank asks for 3-D Secure", PayNow)
+        }
+        "card_declined" | "do_not_honor" | "generic_decline" => {
+            ("The bank declined without a reason", Retry)
+        }
+        "insufficient_funds" => ("The customer lacks the funds", Retry),
+        "card_velocity_exceeded" | "withdrawal_count_limit_exceeded" => {
+            ("The card is over its limit", Retry)
+        }
+        "issuer_not_available" | "processing_error" | "try_again_later" => {
+            ("The bank could not process the charge", Retry)
+        }
+        "expired_card" => ("The card has expired", OtherMethod),
+        "incorrect_cvc" | "incorrect_number" | "incorrect_zip" | "invalid_account" => {
+            ("The saved details of the card are wrong", OtherMethod)
+        }
+        "lost_card" | "pickup_card" | "restricted_card" | "stolen_card" => {
+            ("The bank has blocked the card", OtherMethod)
+        }
+        "fraudulent" | "merchant_blacklist" => ("The provider has blocked the charge", OtherMethod),
+        "card_not_supported" | "currency_not_supported" => {
+            ("The card cannot pay this kind of charge", OtherMethod)
+        }
+        "account_closed" | "no_account" => ("The bank account does not exist", OtherMethod),
+        _ => ("The charge was declined", OtherMethod),
+    }
+}
+
+/// None also if a payment was lost: the newest decline may be older than that payment.
+fn bank_decline(state: &InvoiceState) -> Option<&str> {
+    last_decline(state).filter(|code| is_by_bank(code) && !state.lost_a_payment())
+}
+
+/// None: no bank has declined.
+pub fn remedy(state: &InvoiceState) -> Option<Remedy> {
+    bank_decline(state).map(|code| meaning(code).1)
+}
+
+/// The bank's decline as a sentence. None: no bank has declined.
+pub fn sentence(state: &InvoiceState) -> Option<String> {
+    bank_decline(state).map(|code| format!("{} ({code}).", meaning(code).0))
+}
+
+/// The words of a worker or the provider that [`sentence`] does not replace. The ledger does not
+/// store who wrote them, so a message to the cardholder is known by its "your".
+pub fn other_reason(state: &InvoiceState) -> Option<&str> {
+    let is_for_cardholder = |reason: &str| {
+        let mut words = reason.split(' ');
+        bank_decline(state).is_some() && words.any(|word| word.eq_ignore_ascii_case("your"))
+    };
+    match state.reason.as_str() {
+        "" => last_decline(state).filter(|_| bank_decline(state).is_none()),
+        reason => Some(reason).filter(|reason| !is_for_cardholder(reason)),
+    }
+}

@@ -1,0 +1,167 @@
+//! Turns an entry that an operator has typed into a request, for `billingctl` and the web UI.
+//! Refuses what the ledger would ignore, cut down, or refuse in terms of its API.
+
+use std::fmt;
+
+use billing_core::{Currency, OutOfBounds, Reference};
+use billing_proto::v1::{EntryKind, RecordEntryRequest};
+use billing_sheets::{BadTime, TimeArg, typed_amount};
+use jiff::{Timestamp, Zoned};
+
+use crate::balance::{InvoiceState, entry_amount};
+use crate::invoice::id;
+
+/// An entry as the operator has typed it.
+pub struct TypedEntry<'a> {
+    pub kind: EntryKind,
+    pub reference: &'a str,
+    /// None: all that is open.
+    pub amount: Option<&'a str>,
+    /// None: now.
+    pub date: Option<TimeArg>,
+    /// For a refund: the payment's reference.
+    pub payment: &'a str,
+}
+
+/// Why a typed entry or amount is refused.
+#[derive(Debug)]
+pub enum Mistake {
+    Reference(OutOfBounds),
+    /// Neither the invoice nor the amount names a currency.
+    NoCurrency,
+    Amount(String),
+    Date(BadTime),
+    FutureDate(Timestamp),
+    Struck {
+        reference: String,
+    },
+    Recorded {
+        reference: String,
+        amount: String,
+    },
+    CreditAboveOpen {
+        credit: String,
+        open: String,
+    },
+    RefundAboveKept {
+        payment: String,
+    },
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reference(error) => write!(f, "reference must be {}", error.bound),
+            Self::NoCurrency => f.write_str("the currency of the invoice is not known yet"),
+            Self::Amount(what) => f.write_str(what),
+            Self::Date(error) => write!(f, "date: {error}"),
+            Self::FutureDate(at) => write!(f, "date is in the future: {at}"),
+            Self::Struck { reference } => write!(f, "{reference} was struck"),
+            Self::Recorded { reference, amount } => {
+                write!(f, "{reference} is recorded already, with {amount}")
+            }
+            Self::CreditAboveOpen { credit, open } if open.is_empty() => {
+                write!(f, "the credit note is for {credit}, and nothing is open")
+            }
+            Self::CreditAboveOpen { credit, open } => {
+                write!(
+                    f,
+                    "the credit note is for {credit}, and only {open} are open"
+                )
+            }
+            Self::RefundAboveKept { payment } => {
+                write!(f, "the refund is more than is left of payment {payment}")
+            }
+        }
+    }
+}
+
+impl TypedEntry<'_> {
+    /// `state` is the invoice as it was just read. `now` has the time zone of the date.
+    pub fn request(
+        &self,
+        state: &InvoiceState,
+        now: &Zoned,
+    ) -> Result<RecordEntryRequest, Mistake> {
+        Reference::new(self.reference).map_err(Mistake::Reference)?;
+        let mut request = RecordEntryRequest::new(&id(state), self.reference, self.kind);
+        self.payment.clone_into(&mut request.payment_id);
+        request.awaited = state.awaits_debt.then(Default::default);
+        if let Some(text) = self.amount {
+            let refunded = state.receipts().find(|it| it.entry_id == self.payment);
+            let code = currency_of(text, refunded.map_or(state.currency(), |it| &it.currency));
+            request.amount_minor = minor_units(text, code)?;
+            // A correction may have changed the invoice's currency since it was read.
+            code.clone_into(&mut request.currency);
+        }
+        if let Some(date) = self.date {
+            let at = date.start(now).map_err(Mistake::Date)?;
+            if at > now.timestamp() {
+                return Err(Mistake::FutureDate(at));
+            }
+            request.at = Some(prost_types::Timestamp {
+                seconds: at.as_second(),
+                nanos: at.subsec_nanosecond(),
+            });
+        }
+        check_against_balance(state, &request)?;
+        Ok(request)
+    }
+}
+
+/// The `known` currency. If that is empty, the one that the typed amount names.
+pub fn currency_of<'a>(amount: &'a str, known: &'a str) -> &'a str {
+    match known {
+        "" => amount.trim_matches(|letter: char| !letter.is_ascii_alphabetic()),
+        code => code,
+    }
+}
+
+/// Reads an amount above zero, such as `40.00`.
+pub fn minor_units(text: &str, currency: &str) -> Result<i64, Mistake> {
+    let currency = Currency::new(currency).map_err(|_| Mistake::NoCurrency)?;
+    let minor = typed_amount(text, currency).map_err(Mistake::Amount)?;
+    Ok(i64::try_from(minor).unwrap_or(i64::MAX))
+}
+
+/// Reads the part of a payment that is for another invoice. It may be zero.
+pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
+    match text {
+        "0" | "0.00" | "0,00" => Ok(0),
+        text => minor_units(text, currency),
+    }
+}
+
+fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Result<(), Mistake> {
+    let reference = new.entry_id.clone();
+    let known = state.entries().iter().find(|it| it.entry_id == reference);
+    if known.is_some_and(|it| it.struck) || state.struck_references.contains(&reference) {
+        // A payment of all that is open may count again.
+        return match new.amount_minor {
+            0 => Ok(()),
+            _ => Err(Mistake::Struck { reference }),
+        };
+    }
+    if let Some(known) = known {
+        let is_repeat = match new.amount_minor {
+            0 => state.open_minor() == 0,
+            minor => (minor, &new.payment_id) == (known.amount_minor, &known.payment_id),
+        };
+        if is_repeat {
+            return Ok(());
+        }
+        let amount = entry_amount(known);
+        return Err(Mistake::Recorded { reference, amount });
+    }
+    let uncovered = state.uncovered_minor();
+    if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
+        let (credit, open) = (state.money(new.amount_minor), state.money(uncovered));
+        return Err(Mistake::CreditAboveOpen { credit, open });
+    }
+    let refunded = state.receipts().find(|it| it.entry_id == new.payment_id);
+    if refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor) {
+        let payment = new.payment_id.clone();
+        return Err(Mistake::RefundAboveKept { payment });
+    }
+    Ok(())
+}

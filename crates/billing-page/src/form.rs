@@ -1,0 +1,319 @@
+//! What the operator has entered in the form of an action, and the request that follows from it.
+//! The checks here catch a person's mistakes, like those of `billingctl`. Calls nothing.
+
+use billing_core::{Evidence, Reference};
+use billing_explain::balance::InvoiceState;
+use billing_explain::entry::{Mistake, TypedEntry, currency_of, minor_units, share_minor};
+use billing_explain::invoice::{id, newest_key};
+use billing_explain::text::{customer_id, decimal, folded};
+use billing_proto::Failure;
+use billing_proto::balance::row_counting;
+use billing_proto::v1::preview_change_request::Change;
+use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, NextStepKind};
+use jiff::Zoned;
+use tonic::Status;
+
+use crate::actions::Action;
+use crate::visit::{Fields, Visit};
+
+/// Stands in a preview for a reference, reason or customer that is not typed yet.
+const NOT_TYPED: &str = "(not typed yet)";
+
+/// Why an action was not confirmed.
+pub enum ActionError {
+    /// The invoice is not as the form showed it. Nothing changed.
+    Stale,
+    /// The form has not shown the balance that would result. Nothing changed.
+    NotPreviewed,
+    /// A field is missing or wrong. Nothing changed.
+    Invalid(String),
+    /// The ledger would accept the request, and leave the invoice as it is.
+    NoEffect,
+    /// The reference looks like a mistake, but the operator may insist. Nothing changed.
+    SuspectReference(String),
+    Call(Failure),
+}
+
+impl From<Status> for ActionError {
+    fn from(status: Status) -> ActionError {
+        ActionError::Call(status.into())
+    }
+}
+
+impl From<Mistake> for ActionError {
+    fn from(mistake: Mistake) -> ActionError {
+        ActionError::Invalid(match mistake {
+            Mistake::NoCurrency => "Name the currency in the amount, such as 30.00 EUR".into(),
+            Mistake::Struck { .. } | Mistake::Recorded { .. } => {
+                format!("The reference {mistake}. A new entry needs a new one")
+            }
+            mistake => mistake.to_string(),
+        })
+    }
+}
+
+/// The values of a form. Empty: not entered, or the action has no such field.
+#[derive(Clone, Default)]
+pub struct Form {
+    /// The id of the recorded entry that the operator has picked.
+    pub entry: String,
+    /// The id of a new entry.
+    pub reference: String,
+    pub amount: String,
+    pub date: String,
+    pub customer: String,
+    pub reason: String,
+}
+
+/// The name of the field for [`Form::entry`].
+pub fn entry_field(action: Action) -> &'static str {
+    match action {
+        Action::Refund => "payment",
+        _ => "reference",
+    }
+}
+
+impl Form {
+    pub fn read(action: Action, fields: &Fields) -> Form {
+        let typed = |name| fields.get(name).trim().to_owned();
+        Form {
+            // Not trimmed: a recorded id may end with a space.
+            entry: fields.get(entry_field(action)).to_owned(),
+            reference: typed("reference"),
+            amount: typed("amount"),
+            date: typed("date"),
+            customer: typed("customer"),
+            reason: typed("reason"),
+        }
+    }
+
+    /// The values that the ledger knows. It knows no amount that only a bank or the books show.
+    pub fn suggested(action: Action, state: &InvoiceState, now: &Zoned) -> Form {
+        let step = state.step().unwrap_or_default();
+        let mut form = Form {
+            date: now.date().to_string(),
+            ..Form::default()
+        };
+        if let [only] = action.choices(state)[..] {
+            form.entry.clone_from(&only.entry_id);
+        }
+        match (action, step.kind()) {
+            (Action::Refund, NextStepKind::Refund) => {
+                let (payment, minor) = state.refund_for(&step);
+                (form.entry, form.amount) = (payment.into(), decimal(minor, state.currency()));
+            }
+            (Action::Strike, NextStepKind::ConfirmOrStrike) => form.entry = step.entry_id,
+            (Action::Charged, _) => form.reference.clone_from(&state.provider_object),
+            _ => {}
+        }
+        form
+    }
+
+    /// Fills the empty fields on which no sum depends.
+    pub fn completed_for_preview(&self) -> Form {
+        let mut form = self.clone();
+        for field in [&mut form.reference, &mut form.customer, &mut form.reason] {
+            if field.is_empty() {
+                NOT_TYPED.clone_into(field);
+            }
+        }
+        form
+    }
+
+    pub fn checked_reason(&self) -> Result<String, ActionError> {
+        match Evidence::new(&self.reason) {
+            Ok(_) => Ok(self.reason.clone()),
+            Err(_) => Err(invalid("Give a reason of 1 to 1,024 bytes, on one line")),
+        }
+    }
+
+    /// The request for an action that fits the invoice.
+    pub fn change(
+        &self,
+        visit: &Visit<'_>,
+        action: Action,
+        found: &v1::InvoiceBalance,
+    ) -> Result<Change, ActionError> {
+        let state = &InvoiceState::from(found.clone());
+        let choices = action.choices(state);
+        if !choices.is_empty() && choices.iter().all(|it| it.entry_id != self.entry) {
+            return Err(invalid("Pick one of the recorded entries"));
+        }
+        if action.has_amount() && action != Action::Charged && self.amount.is_empty() {
+            return Err(invalid("Give an amount"));
+        }
+        let invoice_id = id(state);
+        let reason = match action.has_reason() {
+            true => self.checked_reason()?,
+            false => String::new(),
+        };
+        let resolve = |word| {
+            Change::ResolveCharge(v1::ResolveChargeRequest {
+                invoice_id: id(state),
+                idempotency_key: newest_key(state, &visit.node.ledger_id).unwrap_or_default(),
+                word: Some(word),
+                evidence: self.reason.clone(),
+            })
+        };
+        let record = |kind| self.record(action, kind, state, &visit.now());
+        let retry = v1::RetryInvoiceRequest {
+            invoice_id: id(state),
+            reason: reason.clone(),
+            only_waiting: state.status() != InvoiceStatus::Failed,
+        };
+        Ok(match action {
+            Action::Pause | Action::Resume | Action::Allow => return Err(ActionError::Stale),
+            Action::Retry => Change::RetryInvoice(retry),
+            Action::RetryWithDefault => {
+                let mut request = v1::RetryWithDefaultMethodRequest::default();
+                request.retry = Some(retry);
+                Change::RetryWithDefaultMethod(request)
+            }
+            Action::Requeue => {
+                Change::RequeueInvoice(v1::RequeueInvoiceRequest { invoice_id, reason })
+            }
+            Action::Charged => resolve(Word::Charged(self.found_payment(state)?)),
+            Action::NotCharged => resolve(Word::NotCharged(NotCharged {})),
+            Action::Keep | Action::Confirm => resolve(Word::Charged(Charged {
+                reference: self.entry.clone(),
+                ..Default::default()
+            })),
+            Action::Counted => {
+                let row = row_counting(found, &self.entry);
+                let row = row.map_err(|_| invalid("Only the table can answer for this payment"))?;
+                let mut request = v1::ReportRowsRequest::default();
+                (request.source, request.rows) = (state.source.clone(), vec![row]);
+                Change::ReportRows(request)
+            }
+            Action::Split => Change::SplitPayment(self.split(state)?),
+            Action::StateDebt => Change::StateDebts(self.statement(state)?),
+            Action::MarkPaid | Action::Transfer => record(EntryKind::Transfer)?,
+            Action::Credit => record(EntryKind::CreditNote)?,
+            Action::Refund => record(EntryKind::Refund)?,
+            Action::Strike => Change::StrikePayment(v1::StrikePaymentRequest {
+                invoice_id,
+                reference: self.entry.clone(),
+                evidence: reason,
+            }),
+            Action::ForceRelease => {
+                Change::ForceRelease(v1::ForceReleaseRequest { invoice_id, reason })
+            }
+            Action::Cancel if state.open_attempt.is_some() => {
+                Change::WithdrawInvoice(v1::WithdrawInvoiceRequest { invoice_id, reason })
+            }
+            Action::Cancel => {
+                Change::CancelInvoice(v1::CancelInvoiceRequest { invoice_id, reason })
+            }
+        })
+    }
+
+    fn record(
+        &self,
+        action: Action,
+        kind: EntryKind,
+        state: &InvoiceState,
+        now: &Zoned,
+    ) -> Result<Change, ActionError> {
+        // An entry of today gets the present time. Midnight would put it before today's charges.
+        let date = Some(&self.date).filter(|it| !it.is_empty() && **it != now.date().to_string());
+        let date = date.map(|text| text.parse()).transpose();
+        let entry = TypedEntry {
+            kind,
+            reference: &self.reference,
+            amount: action.has_amount().then_some(self.amount.as_str()),
+            date: date.map_err(Mistake::Date)?,
+            payment: if kind == EntryKind::Refund {
+                self.entry.as_str()
+            } else {
+                ""
+            },
+        };
+        Ok(Change::RecordEntry(entry.request(state, now)?))
+    }
+
+    /// The payment of the open attempt. Without an amount, it has that of the attempt.
+    fn found_payment(&self, state: &InvoiceState) -> Result<Charged, Mistake> {
+        Reference::new(&self.reference).map_err(Mistake::Reference)?;
+        let amount_minor = match self.amount.as_str() {
+            "" => 0,
+            text => minor_units(text, state.currency())?,
+        };
+        Ok(Charged {
+            reference: self.reference.clone(),
+            amount_minor,
+            ..Default::default()
+        })
+    }
+
+    fn split(&self, state: &InvoiceState) -> Result<v1::SplitPaymentRequest, Mistake> {
+        let (from, to) = split_invoices(state);
+        let payment = state.step().unwrap_or_default().entry_id;
+        let minor = share_minor(&self.amount, state.currency())?;
+        Ok(v1::SplitPaymentRequest::new(&from, &payment, &to, minor))
+    }
+
+    /// The first statement of a debt, or the same debt with the typed amount.
+    fn statement(&self, state: &InvoiceState) -> Result<v1::StateDebtsRequest, ActionError> {
+        let mut invoice = state.invoice.clone().unwrap_or_default();
+        if !state.is_submitted() {
+            let customer = customer_id(&self.customer).map_err(ActionError::Invalid)?;
+            (invoice.invoice_id, invoice.customer_id) = (id(state), customer.to_string());
+            invoice.currency = currency_of(&self.amount, state.currency()).to_owned();
+        }
+        invoice.amount_minor = minor_units(&self.amount, &invoice.currency)?;
+        invoice.due_at = None;
+        let mut statement = v1::DebtStatement::new(invoice, v1::Owner::Operator);
+        statement.correct_attempted = state.is_submitted();
+        let mut request = v1::StateDebtsRequest::default();
+        request.statements = vec![statement];
+        Ok(request)
+    }
+
+    /// Why the new entry may count money a second time, as sentences.
+    pub fn suspicions(&self, action: Action, state: &InvoiceState) -> Vec<String> {
+        let (typed, object) = (&self.reference, &state.provider_object);
+        let mut found = Vec::new();
+        if action == Action::Charged && !object.is_empty() && object != typed {
+            found.push(format!(
+                "The open attempt pays through {object}, not through {typed}."
+            ));
+        }
+        if action == Action::Refund && state.is_at_stripe(&self.entry) {
+            found.push(format!(
+                "billingd reads the refunds of {} at Stripe. A refund there counts twice unless \
+                 you record it under Stripe's id, which begins with re_.",
+                self.entry
+            ));
+        }
+        let is_same_kind = |entry: &&v1::Entry| match entry.kind() {
+            EntryKind::Payment | EntryKind::Transfer => action.records_payment(),
+            EntryKind::CreditNote => action == Action::Credit,
+            EntryKind::Refund => action == Action::Refund,
+            _ => false,
+        };
+        let known = state.entries().iter().filter(is_same_kind);
+        let alike = known.filter(|it| !it.struck && resembles(&it.entry_id, typed));
+        found.extend(alike.map(|it| format!("The entry {} is recorded already.", it.entry_id)));
+        found
+    }
+}
+
+/// The invoice with the payment in question, and the one that may get a part of it.
+pub fn split_invoices(state: &InvoiceState) -> (String, String) {
+    let step = state.step().unwrap_or_default();
+    match step.kind() {
+        NextStepKind::TakeShare => (step.other_invoice_id, id(state)),
+        _ => (id(state), step.other_invoice_id),
+    }
+}
+
+/// `4715` resembles `Transfer 4715`.
+fn resembles(one: &str, other: &str) -> bool {
+    let (one, other) = (folded(one), folded(other));
+    one.contains(&other) || other.contains(&one)
+}
+
+fn invalid(why: &str) -> ActionError {
+    ActionError::Invalid(why.to_owned())
+}

@@ -1,0 +1,199 @@
+//! Previews and performs an action. The node computes the preview with the ledger's own rules, from
+//! the request that is sent afterwards.
+
+use std::time::Duration;
+
+use billing_core::{Reference, Rejection, limits::ALL_PROVIDERS};
+use billing_env::within;
+use billing_explain::balance::InvoiceState;
+use billing_explain::fields::all_sums;
+use billing_explain::invoice::{id, payments};
+use billing_proto::Failure;
+use billing_proto::v1::{self, preview_change_request::Change};
+use tonic::Status;
+
+use crate::actions::{Action, invoice_version};
+use crate::form::{ActionError, Form, split_invoices};
+use crate::visit::{Fields, Visit, version_of};
+
+/// After this time, the operator decides whether to record a reference that was not checked.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
+/// After this time, the outcome of an action is unknown. The listener waits longer for a response.
+const ACTION_TIME_MAX: Duration = Duration::from_secs(50);
+
+/// Each invoice of an action, before and after it. Empty: only the action itself can tell.
+pub type Preview = Vec<(InvoiceState, InvoiceState)>;
+
+fn read_failed(status: Status) -> ActionError {
+    ActionError::Call(Failure::from(status).of_read())
+}
+
+fn no_answer() -> Status {
+    Status::deadline_exceeded("the cluster did not answer")
+}
+
+/// Names what a form shows: the invoice, and after a dot the result of the action.
+pub fn form_version(
+    action: Action,
+    state: &InvoiceState,
+    form: &Form,
+    preview: Option<&Preview>,
+) -> String {
+    let figures = |state: &InvoiceState| (state.status, all_sums(state));
+    let shown = preview.map(|invoices| {
+        let pairs = invoices.iter();
+        Vec::from_iter(pairs.map(|(before, after)| (figures(before), figures(after))))
+    });
+    let entry = (!action.choices(state).is_empty()).then_some(&form.entry);
+    format!("{}.{}", invoice_version(state), version_of((entry, shown)))
+}
+
+/// Whether the invoice has changed since the form with these fields was shown.
+pub fn is_stale(state: &InvoiceState, fields: &Fields) -> bool {
+    fields.get("version").split('.').next() != Some(invoice_version(state).as_str())
+}
+
+pub async fn preview(
+    visit: &Visit<'_>,
+    action: Action,
+    state: &InvoiceState,
+    change: Change,
+) -> Result<Preview, ActionError> {
+    let ids = match action {
+        Action::Split => <[String; 2]>::from(split_invoices(state)).into(),
+        _ => vec![id(state)],
+    };
+    let response = match visit.api.preview(ids, change).await.map_err(read_failed) {
+        // The ledger's time stands still while it is idle, so the wait may be over.
+        Err(ActionError::Call(Failure::Rejected(Rejection::TooEarly { .. }))) => {
+            return Ok(Preview::new());
+        }
+        response => response?,
+    };
+    let pairs = response.before.into_iter().zip(response.after);
+    let preview: Preview = pairs.map(|(old, new)| (old.into(), new.into())).collect();
+    // A retry may change only the time of the next attempt.
+    let is_retry = matches!(action, Action::Retry | Action::RetryWithDefault);
+    let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
+    match !is_retry && preview.iter().all(is_same) {
+        true => Err(ActionError::NoEffect),
+        false => Ok(preview),
+    }
+}
+
+/// Checks the form, and makes the change.
+pub async fn perform(
+    visit: &Visit<'_>,
+    action: Action,
+    fields: &Fields,
+) -> Result<(), ActionError> {
+    let form = Form::read(action, fields);
+    let work = async {
+        match action.has_invoice() {
+            true => change_invoice(visit, action, &form, fields).await,
+            false => change_cluster(visit, action, form.checked_reason()?).await,
+        }
+    };
+    let result = within(&*visit.site.env.clock, ACTION_TIME_MAX, work).await;
+    result.unwrap_or_else(|| Err(no_answer().into()))
+}
+
+async fn change_invoice(
+    visit: &Visit<'_>,
+    action: Action,
+    form: &Form,
+    fields: &Fields,
+) -> Result<(), ActionError> {
+    let checks_reference = action.has_reference() && fields.get("insist") != form.reference;
+    let mut suspicions = Vec::new();
+    if checks_reference && action.records_payment() && Reference::new(&form.reference).is_ok() {
+        let search = other_invoice_paid_by(visit, &form.reference);
+        let too_slow = "The search for other invoices with this reference took too long.";
+        let found = within(&*visit.site.env.clock, SEARCH_TIME_MAX, search).await;
+        suspicions.extend(
+            found
+                .unwrap_or(Ok(Some(too_slow.into())))
+                .map_err(read_failed)?,
+        );
+    }
+    // The second request of a double click waits here, and then finds the invoice changed.
+    let lock = visit.site.action_lock.clone().lock_owned().await;
+    let found = visit.api.balance(visit.query.get("id"), false).await;
+    let found = found.map_err(read_failed)?;
+    let state = InvoiceState::from(found.clone());
+    if is_stale(&state, fields) || !action.fits(&state) {
+        return Err(ActionError::Stale);
+    }
+    let change = form.change(visit, action, &found)?;
+    let preview = preview(visit, action, &state, change.clone()).await?;
+    if checks_reference {
+        suspicions.extend(form.suspicions(action, &state));
+    }
+    if !suspicions.is_empty() {
+        return Err(ActionError::SuspectReference(suspicions.join(" ")));
+    }
+    if fields.get("version") != form_version(action, &state, form, Some(&preview)) {
+        return Err(ActionError::NotPreviewed);
+    }
+    // A browser closes the first request of a double click. The task keeps the lock all the same.
+    let (api, clock) = (visit.api.clone(), visit.site.env.clock.clone());
+    let task = tokio::spawn(async move {
+        let _lock = lock;
+        within(&*clock, ACTION_TIME_MAX, api.send(change)).await
+    });
+    let sent = task.await.ok().flatten();
+    Ok(sent.unwrap_or_else(|| Err(no_answer()))?)
+}
+
+/// A sentence about another invoice with this payment. None: there is none.
+async fn other_invoice_paid_by(
+    visit: &Visit<'_>,
+    reference: &str,
+) -> Result<Option<String>, Status> {
+    let own_id = visit.query.get("id");
+    let mut request = v1::FindInvoicesRequest {
+        reference: reference.to_owned(),
+        ..Default::default()
+    };
+    // After a split, several invoices have the same payment.
+    let own = visit.api.invoice(own_id, false).await?;
+    if payments(&own).contains(&request.reference) {
+        return Ok(None);
+    }
+    loop {
+        let page = visit.api.invoices().find_invoices(request.clone()).await?;
+        let page = page.into_inner();
+        if let Some(other) = page.invoices.iter().map(id).find(|id| id != own_id) {
+            let why = format!("The reference {reference} is the payment of invoice {other}.");
+            return Ok(Some(why));
+        }
+        if page.next_page_token.is_empty() {
+            return Ok(None);
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+async fn change_cluster(
+    visit: &Visit<'_>,
+    action: Action,
+    reason: String,
+) -> Result<(), ActionError> {
+    let mut cluster = visit.api.cluster();
+    if action == Action::Allow {
+        let request = v1::AllowChargesRequest { evidence: reason };
+        cluster.allow_charges(request).await?;
+        return Ok(());
+    }
+    let provider = visit.query.get("id").to_owned();
+    let paused = action == Action::Pause;
+    let all = paused || provider == ALL_PROVIDERS;
+    let request = v1::PauseProviderRequest {
+        provider,
+        paused,
+        reason,
+        all,
+    };
+    cluster.pause_provider(request).await?;
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! What a clerk does next about an invoice, in words and as buttons. `billing-explain` has the same
+//! steps as commands.
+
+use billing_explain::balance::InvoiceState;
+use billing_explain::invoice::id;
+use billing_explain::story;
+use billing_explain::text::clean;
+use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
+use maud::{Markup, html};
+
+use super::buttons::button;
+use crate::actions::{Action, next_actions};
+use crate::form::split_invoices;
+use crate::visit::{Visit, invoice_url};
+
+pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
+    let remedy = match state.status() {
+        InvoiceStatus::Failed => "an operator can retry it.",
+        _ => "an operator can requeue it.",
+    };
+    let text = match state.step() {
+        Some(step) => {
+            let open = story::open_at_provider(state).unwrap_or_default();
+            format!("{open} {}", step_in_words(state, &step))
+        }
+        None => story::next_step(state, visit.now_ms, &visit.zone, remedy),
+    };
+    let other_invoice = state.step().unwrap_or_default().other_invoice_id;
+    let fits = |action: &Action| visit.is_operator() && action.fits(state);
+    let next = Vec::from_iter(next_actions(state).iter().copied().filter(fits));
+    let others = Action::ALL.into_iter().filter(fits);
+    let id = id(state);
+    html! {
+        p.outlook {
+            (clean(text.trim_start()))
+            @if !other_invoice.is_empty() {
+                " " a href=(invoice_url(&other_invoice)) { "Show " (other_invoice) }
+            }
+        }
+        div #next-actions .buttons { @for action in &next { (button(visit, *action, &id)) } }
+        div #other-actions .buttons {
+            @for action in others { @if !next.contains(&action) { (button(visit, action, &id)) } }
+        }
+    }
+}
+
+fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
+    let entry = &step.entry_id;
+    let offers = |action| next_actions(state).contains(&action);
+    match step.kind() {
+        NextStepKind::ResolveAttempt if offers(Action::Requeue) => {
+            "Requeue the invoice to charge it, or cancel it.".into()
+        }
+        NextStepKind::ResolveAttempt => {
+            "Search the provider's records for the idempotency key. Then say whether the customer \
+             was charged."
+                .into()
+        }
+        NextStepKind::Refund => refund(state, step),
+        NextStepKind::ConfirmOrStrike => format!(
+            "If {entry} belongs to this invoice, confirm it. If the rest came another way, record \
+             that first. If {entry} does not belong here, strike it, and record it where it \
+             belongs or pay it back."
+        ),
+        NextStepKind::ListPayment if offers(Action::Confirm) => format!(
+            "The table asks for nothing more. Compare {entry} with your books, and refund only \
+             what was not owed. Then confirm it."
+        ),
+        NextStepKind::ListPayment => format!(
+            "Book {entry} in the table, unless the row's open amount counts it already. If the \
+             table lists no payments, say here that the row counts it. If it pays something else, \
+             strike it."
+        ),
+        NextStepKind::CheckDispute => format!(
+            "If the row's amount includes the dispute {entry}, requeue the invoice. If not, book \
+             the dispute in the table, and a worker reads the new amount."
+        ),
+        NextStepKind::RecordLostEntries => format!(
+            "A restore has lost transfers or credit notes of {}, which billingd does not charge. \
+             Record each of them again.",
+            state.money(step.amount_minor)
+        ),
+        NextStepKind::StateDebt if entry.is_empty() => {
+            "If the invoice comes from an application or a table, wait for it. Otherwise state the \
+             debt here. If the id is a mistake, strike the entry."
+                .into()
+        }
+        NextStepKind::StateDebt => format!(
+            "{entry} took more than the debt, so a restore may have lost a correction. {}",
+            match offers(Action::StateDebt) {
+                true => "State the debt as your books have it, even if it is the same.",
+                false =>
+                    "If your books have the higher debt, confirm it. If not, refund the excess.",
+            }
+        ),
+        NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
+            "Find out how much of {entry} is for invoice {}, and split the payment.",
+            split_invoices(state).1
+        ),
+        _ => "This node does not know the next step. Open the page of an upgraded node.".into(),
+    }
+}
+
+fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
+    let (payment, minor) = state.refund_for(step);
+    let sum = state.money(minor);
+    let mut sentences = Vec::new();
+    if state.may_be_rest() {
+        let check = "First check that the application has stated the whole debt, not only a rest.";
+        sentences.push(check.to_owned());
+    }
+    sentences.push(match state.is_at_stripe(payment) {
+        true => format!(
+            "Refund {sum} of {payment} at Stripe. billingd records that when Stripe reports it."
+        ),
+        false => format!("Pay {sum} of {payment} back to the customer, then record the refund."),
+    });
+    if Action::Keep.fits(state) {
+        sentences.push("Or keep the excess.".to_owned());
+    }
+    sentences.join(" ")
+}

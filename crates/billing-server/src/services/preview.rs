@@ -1,0 +1,91 @@
+//! PreviewChange. Applies a command to a copy of the ledger, so a preview has no rules of its own.
+//! Proposes nothing and stores nothing.
+
+use std::collections::BTreeSet;
+
+use billing_core::{Actor, Command, Ledger, OutOfBounds, Stamp, WithRecords};
+use billing_proto::v1::preview_change_request::Change;
+use billing_proto::{balance, debt, status, v1};
+use tonic::Status;
+
+use super::archived::disk_failed;
+use super::backend::Backend;
+use super::commands::LedgerRequest;
+use super::failures::out_of_bounds;
+
+pub async fn preview_change(
+    backend: &Backend,
+    request: v1::PreviewChangeRequest,
+) -> Result<v1::PreviewChangeResponse, Status> {
+    let wanted = request.read.unwrap_or_default();
+    let ids = balance::invoice_ids(&wanted).map_err(out_of_bounds)?;
+    let mut command = command(request.change, &|| backend.draw_id()).map_err(out_of_bounds)?;
+    let read = backend.read(wanted.stale_ok, Ledger::clone).await?;
+    let (mut copy, applied_index) = (read.value, read.applied_index);
+
+    let mut numbers = BTreeSet::from_iter(copy.records_needed(&command));
+    numbers.extend(ids.iter().filter_map(|id| copy.archived_number(id)));
+    let mut stored = Vec::new();
+    if !numbers.is_empty() {
+        let records = backend.node.archive_copies().records(numbers).await;
+        let records = records.map_err(disk_failed)?;
+        stored.extend(records.iter().map(|it| (it.number, it.record.clone())));
+        command = Command::WithRecords(Box::new(WithRecords { records, command }));
+    }
+    let show = |ledger: &Ledger, stored: &[(u64, Vec<u8>)]| {
+        let views = ids.iter().filter_map(|id| {
+            ledger.invoice_view(id).or_else(|| {
+                let number = ledger.archived_number(id)?;
+                ledger.archived_view(&stored.iter().find(|it| it.0 == number)?.1)
+            })
+        });
+        Vec::from_iter(views.map(|view| balance::to_wire(view, applied_index)))
+    };
+
+    let mut response = v1::PreviewChangeResponse::default();
+    response.before = show(&copy, &stored);
+    let stamp = Stamp {
+        base: copy.now(),
+        wall: copy.wall(),
+        ..Stamp::default()
+    };
+    let applied = copy.apply(stamp, &[(Actor::ledger(), command)]);
+    if let Some(Err(rejection)) = applied.results.first() {
+        return Err(status::refused(rejection));
+    }
+    // The same log entry can archive the invoice that it has settled.
+    let archived = applied.archived.into_iter();
+    stored.extend(archived.map(|it| (it.number, it.record)));
+    response.after = show(&copy, &stored);
+    Ok(response)
+}
+
+/// Reads the request as its own call does.
+fn command(change: Option<Change>, draw_id: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
+    match change {
+        Some(Change::RecordEntry(it)) => it.command(draw_id),
+        Some(Change::ResolveCharge(it)) => it.command(draw_id),
+        Some(Change::StrikePayment(it)) => it.command(draw_id),
+        Some(Change::SplitPayment(it)) => it.command(draw_id),
+        Some(Change::CancelInvoice(it)) => it.command(draw_id),
+        Some(Change::WithdrawInvoice(it)) => it.command(draw_id),
+        Some(Change::RequeueInvoice(it)) => it.command(draw_id),
+        Some(Change::RetryInvoice(it)) => it.command(draw_id),
+        Some(Change::RetryWithDefaultMethod(it)) => it.command(draw_id),
+        Some(Change::ForceRelease(it)) => it.command(draw_id),
+        Some(Change::StateDebts(it)) => only(debt::statements(it)?),
+        Some(Change::ReportRows(it)) => {
+            only(balance::rows(it)?).map(|row| Command::ReportRow(Box::new(row)))
+        }
+        _ => Err(OutOfBounds::new("change", "set")),
+    }
+}
+
+fn only<T>(
+    mut items: impl Iterator<Item = (String, Result<T, OutOfBounds>)>,
+) -> Result<T, OutOfBounds> {
+    match (items.next(), items.next()) {
+        (Some((_, item)), None) => item,
+        _ => Err(OutOfBounds::new("change", "one statement or row")),
+    }
+}

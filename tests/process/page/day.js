@@ -1,0 +1,196 @@
+// A clerk's day: ends each kind of REVIEW, records money and finds invoices. mod.rs has the ledger.
+
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
+
+const get = (id) => JSON.parse(billingctl("invoice get -o json", id));
+const ids = (page) => page.locator("tbody th").allTextContents();
+const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
+const offered = (page) => page.locator("#next-actions a").allTextContents();
+
+async function fill(page, fields) {
+  for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
+}
+
+async function press(page, name) {
+  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
+}
+
+// Opens the form from the invoice's page, and fills it until it shows the new balance.
+async function begin(page, id, action, fields) {
+  await page.goto(`/invoice?id=${id}`);
+  assert.doesNotMatch(await page.innerText("main"), /billingctl|billing-worker/);
+  await follow(page, action);
+  await fill(page, fields);
+  if (fields.amount) await press(page, "Show the new balance");
+}
+
+// The rows of the form's table, such as `Paid 170.00 150.00`.
+async function preview(page) {
+  const rows = await page.locator(".preview tbody tr").allInnerTexts();
+  return rows.map((row) => row.replaceAll(" EUR", "").replace(/\s+/g, " ").trim());
+}
+
+async function confirm(page) {
+  await page.click("button.primary");
+  await sees(page, "accepted your request");
+}
+
+// Returns a function that posts the form as the page has it now.
+async function poster(page) {
+  const shown = await page.$eval("form.dialog", (it) => Object.fromEntries(new FormData(it)));
+  const [url, headers] = [page.url(), { origin: new URL(page.url()).origin }];
+  return async (changed) => {
+    const form = { ...shown, ...changed };
+    return (await page.request.post(url, { headers, form, maxRedirects: 0 })).status();
+  };
+}
+
+test("the overview begins with the work, and each count is that of its list", async (t) => {
+  const page = await open(t, "/");
+  const headings = await page.locator("h2").allTextContents();
+  assert.deepEqual(headings, ["Needs a decision 10", "Declined 2", "Money", "Charge run", "Pace"]);
+  await checkAccessible(page, "overview");
+  const links = await page.$$eval("main a[href^='/invoices?']", (all) =>
+    all.map((link) => [link.href, Number(link.textContent.match(/\d+/)[0])]),
+  );
+  assert.equal(links.length, 7);
+  for (const [href, count] of links) {
+    await page.goto(href);
+    assert.equal((await ids(page)).length, count, href);
+  }
+});
+
+test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
+  const page = await open(t, "/invoice?id=keep");
+  assert.deepEqual(await offered(page), ["Record a refund", "Keep the excess"]);
+  await checkAccessible(page, "invoice");
+  await begin(page, "keep", "Keep the excess", { reason: "a tip" });
+  const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
+  assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);
+  await checkAccessible(page, "keep");
+  assert.equal(await (await poster(page))({ reference: "4715" }), 400);
+  await confirm(page);
+  assert.equal(get("keep").balance.paid_minor, 17_000);
+
+  await begin(page, "keep", "Record a transfer", { amount: "170.00", reference: "4715" });
+  await press(page, "Record a transfer");
+  await sees(page, "The entry transfer 4715 is recorded already");
+  assert.equal(get("keep").balance.paid_minor, 17_000);
+});
+
+test("a transfer on top of a charge is refunded once, however often the form is sent", async (t) => {
+  const page = await open(t, "/invoice?id=twice");
+  await sees(page, /^Charge attempts1$/);
+  const said = [await page.innerText("main"), billingctl("invoice explain twice"), get("twice").note];
+  assert.doesNotMatch(said.join(), /second time|other charges/);
+  await begin(page, "twice", "Record a refund", { reference: "back" });
+  assert((await preview(page)).includes("Refunded 0.00 20.00"));
+  await checkAccessible(page, "refund");
+  const post = await poster(page);
+  assert.equal(await post({ amount: "2.00" }), 409, "the form has not shown that balance");
+  assert.equal(await post({ amount: "20.01" }), 400);
+  const codes = await Promise.all(["a", "b", "c", "d"].map((it) => post({ reference: `to ${it}` })));
+  assert.deepEqual(codes.sort(), [303, 409, 409, 409]);
+  await press(page, "Record a refund");
+  await sees(page, "has changed since you saw it");
+  const { status, balance } = get("twice");
+  assert.deepEqual([status, balance.refunded_minor, balance.entries.length], ["PAID", 2_000, 3]);
+
+  await begin(page, "twice", "Record a refund", { amount: "5.00", reference: "goodwill" });
+  await press(page, "Record a refund");
+  await sees(page, "A refund there counts twice");
+});
+
+test("a payment is split, and the form shows both invoices", async (t) => {
+  const page = await open(t, "/invoice?id=january");
+  assert.deepEqual(await offered(page), ["Split the payment"]);
+  await begin(page, "february", "Split the payment", { amount: "50.00" });
+  const paid = (await preview(page)).filter((row) => row.startsWith("Paid"));
+  assert.deepEqual(paid, ["Paid 130.00 80.00", "Paid 0.00 50.00"]);
+  await checkAccessible(page, "split");
+  await confirm(page);
+  assert.deepEqual([get("january").status, get("february").status], ["PAID", "PAID"]);
+});
+
+test("the other steps end their reviews as the form has shown", async (t) => {
+  const page = await open(t, "/");
+  for (const [id, action, fields, row, status] of [
+    ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed 80.00 70.00", "PAID"],
+    ["dollars", "Strike an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
+    ["row", "The row counts this payment", {}, "Open 20.00 50.00", "PENDING"],
+    ["short", "Record a transfer", { amount: "20.00", reference: "lost" }, "Paid 60.00 80.00", "PAID"],
+    ["above", "State the debt", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
+    ["unknown", "State the debt", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
+    ["unknown", "Confirm the entry", { reason: "hers" }, "Paid 40.00 40.00", "PAID"],
+  ]) {
+    await begin(page, id, action, fields);
+    const shown = await preview(page);
+    assert(shown.includes(row) && shown[0].toUpperCase().endsWith(status), `${id}: ${shown}`);
+    await confirm(page);
+    assert.equal(get(id).status, status, id);
+  }
+  assert.doesNotMatch(billingctl("charge list --review"), /REVIEW/);
+});
+
+test("a decline is told to the clerk, with a step that can work", async (t) => {
+  const page = await open(t, "/invoice?id=secure");
+  await sees(page, 'Ask the customer to use "pay now"');
+  assert.deepEqual(await offered(page), []);
+  await checkAccessible(page, "decline");
+  for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/"]) {
+    await page.goto(path);
+    assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
+  }
+  await sees(page, "The card has expired (expired_card). Ask for another payment method.");
+});
+
+test("a part payment and a credit note are recorded with their dates", async (t) => {
+  const [page, id] = [await open(t, "/", { timezoneId: "Asia/Tokyo" }), "INV-2026-2001"];
+  const part = { amount: "100,00", reference: "Ü 17", date: "2020-02-03" };
+  await begin(page, id, "Record a transfer", part);
+  assert((await preview(page)).includes("Open 249.00 149.00"));
+  await checkAccessible(page, "transfer");
+  assert.equal(await (await poster(page))({ date: "2999-01-01" }), 400);
+  await page.getByRole("button", { name: "Record a transfer" }).dblclick();
+  await sees(page, "accepted your request");
+
+  await begin(page, id, "Record a credit note", { amount: "150.00", reference: "CN-1" });
+  await sees(page, "only 149.00 EUR are open");
+  await fill(page, { amount: "49.00", date: "2020-03-01" });
+  await press(page, "Show the new balance");
+  await confirm(page);
+  const { due_minor, entries } = get(id).balance;
+  const dates = entries.map(({ at }) => at);
+  assert.deepEqual([due_minor, dates], [10_000, ["2020-02-02T15:00:00Z", "2020-02-29T15:00:00Z"]]);
+});
+
+test("invoices are found by words and dates, and a customer has totals", async (t) => {
+  const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
+  for (const text of ["MÜLLER 2001", "muller 249.00", "inv-2026-2001", "ü 17 bäck"]) {
+    await search(page, text);
+    await sees(page, `Search for ${text}`);
+    assert.deepEqual(await ids(page), ["INV-2026-2001"], text);
+  }
+  await search(page, "müller");
+  await sees(page, "Search for müller");
+  await page.getByRole("link", { name: "Bäckerei Müller" }).first().click();
+  const totals = () => page.locator("#totals dl div").allTextContents();
+  await sees(page, "Totals");
+  const sums = ["Owed280.00 EUR", "Credited49.00 EUR", "Paid100.00 EUR", "Open180.00 EUR"];
+  assert.deepEqual(await totals(), sums);
+  await checkAccessible(page, "customer");
+  for (const [date, from, to, listed] of [
+    ["due", "2020-01-01", "", ["INV-2026-2001", "secure"]],
+    ["due", "", "2020-01-01", []],
+    ["paid", "2020-02-04", "", []],
+    ["paid", "2020-02-03", "2020-02-03", ["INV-2026-2001"]],
+  ]) {
+    await page.selectOption("select", date);
+    await fill(page, { from, to });
+    await press(page, "Filter");
+    assert.deepEqual(await ids(page), listed, `${date} ${from} ${to}`);
+  }
+  assert.equal((await totals())[0], "Owed200.00 EUR");
+});
