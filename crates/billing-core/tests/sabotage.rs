@@ -1,5 +1,5 @@
 //! The ledger's invariants notice a missing rule. These are the two invariants that no canary
-//! reaches, because a property of the simulation fails first.
+//! expects to fail.
 
 use std::panic::catch_unwind;
 
@@ -33,7 +33,7 @@ fn an_attempt_without_a_lease_or_for_the_old_amount_breaks_an_invariant() {
         10s  ana begins inv-7 with token 1    => refused: the lease on inv-7 with token 1 has expired
     ");
     panics_without(Rule::ChangedAmountWithdrawsAttempt, "I10", "
-             from release 3
+        from release 3
          0s  ana starts inv of 80 with token 1 for 60s    => L.1.inv within 3600000 ms
          0s  ana attaches pi_1 to inv with token 1        => attached pi_1
          1s  op records credit cn1 of 30 on inv           => CHARGING

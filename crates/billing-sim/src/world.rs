@@ -129,8 +129,6 @@ pub struct World {
     pub may_end: BTreeSet<u64>,
     /// Until when a node that was repaired may still end because of its old fault.
     excused: BTreeMap<u64, Duration>,
-    /// Nodes whose state is known to be wrong. Their answers are ignored.
-    pub wrong: BTreeSet<u64>,
     /// The greatest id that a node ever had.
     id_last: u64,
     properties: Vec<Box<dyn Property>>,
@@ -206,7 +204,6 @@ impl World {
             invoices: BTreeMap::new(),
             may_end: BTreeSet::new(),
             excused: BTreeMap::new(),
-            wrong: BTreeSet::new(),
             id_last: 0,
             properties: properties::all(),
             replay: Replay::default(),
@@ -382,9 +379,6 @@ impl World {
             if self.roles.insert(id, role) != Some(role) && role.0 == Role::Leader {
                 self.record
                     .note(format_args!("node {id} leads term {}", role.1));
-            }
-            if self.wrong.contains(&id) {
-                continue;
             }
             let from = self.taken.get(&id).copied().unwrap_or(0) + 1;
             let read = node.read(Consistency::Stale, |ledger| {
@@ -567,6 +561,11 @@ impl World {
             self.step()?;
         }
         Ok(())
+    }
+
+    /// Advances the simulation by a time that the seed draws.
+    pub fn run_between_ms(&mut self, from: u64, to: u64) -> Result<()> {
+        self.run_for(self.random.between_ms(from, to))
     }
 
     /// Starts `work` on a node's machine, and does not wait for it.

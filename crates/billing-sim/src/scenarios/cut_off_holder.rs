@@ -67,8 +67,7 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
         hold(&client, &wanted, &record, &told).await;
     })?);
     world.wait_until("the lease is held", |_| belief.valid_until().is_some())?;
-    let phase = world.random.between_ms(0, 3_000);
-    world.run_for(phase)?;
+    world.run_between_ms(0, 3_000)?;
     if matches!(cluster, Cluster::SlowDisks) {
         for host in world.hosts.values() {
             let sync = world.random.between_ms(700, 1_400);

@@ -252,8 +252,7 @@ fn withdraw_then_copy(
     if held {
         world.network().release(OPERATOR, node_name(first));
     }
-    let later = world.random.between_ms(0, 2_000);
-    world.run_for(later)?;
+    world.run_between_ms(0, 2_000)?;
     let late = world.run_as_operator("send a late copy", async move |client| {
         raw::insist_on_lease(client.env(), count, first, request).await
     })?;

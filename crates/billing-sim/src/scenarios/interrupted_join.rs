@@ -78,8 +78,7 @@ fn restore_all(world: &mut World) -> Result<()> {
     let file = insist(world, "take a backup", take_backup)?;
     wait_until_idle(world)?;
     lose_all(world)?;
-    let away = world.random.between_ms(2_000, 5_000);
-    world.run_for(away)?;
+    world.run_between_ms(2_000, 5_000)?;
     restore(world, &file, backup_length(&file)?, 0)?;
     world.wait_for_leader(&world.node_ids())?;
     world.wait_until_applied()

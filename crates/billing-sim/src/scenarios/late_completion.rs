@@ -40,8 +40,7 @@ pub fn run(world: &mut World) -> Result<()> {
             ..world.provider.usual_faults()
         });
         submit(world, 3)?;
-        let some = world.random.between_ms(500, 20_000);
-        world.run_for(some)?;
+        world.run_between_ms(500, 20_000)?;
     }
     world.provider.behave();
     finish_run(world)?;

@@ -10,8 +10,7 @@ use super::steps::{all_but, finish_run, leads, pick, rejoin, wait_for_advice, wr
 use crate::world::World;
 
 pub fn run(world: &mut World) -> Result<()> {
-    let load = world.random.between_ms(1_000, 4_000);
-    world.run_for(load)?;
+    world.run_between_ms(1_000, 4_000)?;
     let leader = world.wait_for_leader(&world.node_ids())?;
     let away = pick(world, &all_but(world, &[leader]))?;
     let victim = all_but(world, &[leader, away])[0];
@@ -19,11 +18,9 @@ pub fn run(world: &mut World) -> Result<()> {
     writes(world, 1)?;
     let image = world.hosts[&victim].disk.image();
     // Acknowledged by the leader and the victim, and long enough ago to be in the `high` file.
-    let more = world.random.between_ms(1_000, 4_000);
-    world.run_for(more)?;
+    world.run_between_ms(1_000, 4_000)?;
     writes(world, 3)?;
-    let synced = world.random.between_ms(500, 1_000);
-    world.run_for(synced)?;
+    world.run_between_ms(500, 1_000)?;
     let led = world.current_leader();
     for id in [leader, victim] {
         world.crash(id)?;

@@ -7,15 +7,12 @@ mod cut_off_holder;
 mod cut_off_worker;
 mod damaged_archive;
 mod duplicates;
-mod flipped_bit;
 mod half_cut;
 mod interrupted_join;
 mod late_completion;
 mod lease_beliefs;
 mod long_outage;
 mod lost_writes;
-mod membership;
-mod one_replica_wrong;
 mod pace;
 mod power_loss;
 mod proposals;
@@ -26,7 +23,6 @@ mod refusing_provider;
 mod repeated_claims;
 mod restore;
 mod restored_decline;
-mod rolled_back_folder;
 mod shop;
 mod shop_payment;
 mod signed_webhooks;
@@ -49,8 +45,6 @@ mod vote_then_power_loss;
 mod waits;
 mod wall_jump;
 mod wall_split;
-mod webhook;
-mod wiped_folder;
 
 use anyhow::Result;
 
@@ -88,7 +82,7 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 48] = [
+pub const ALL: [Scenario; 42] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -101,13 +95,8 @@ pub const ALL: [Scenario; 48] = [
     scenario!(smoke, |_| callers(0)),
     scenario!(broken_disk, |_| callers(0)),
     scenario!(unreadable_disk, snapshot_install::settings),
-    scenario!(flipped_bit),
-    scenario!(wiped_folder, |_| callers(2)),
-    scenario!(rolled_back_folder, |_| callers(2)),
-    scenario!(membership),
     scenario!(snapshot_install),
     scenario!(duplicates),
-    scenario!(one_replica_wrong),
     scenario!(truncation, |_| callers(1)),
     scenario!(stalled_leader, |_| callers(2)),
     scenario!(standstill, |_| callers(0)),
@@ -124,16 +113,15 @@ pub const ALL: [Scenario; 48] = [
     scenario!(stale_words),
     scenario!(copies, |_| callers(0)),
     scenario!(half_cut),
-    scenario!(webhook, restore::settings),
     scenario!(repeated_claims, |_| callers(1)),
     scenario!(unheard_settlement),
     scenario!(two_ledgers),
     scenario!(late_completion),
-    scenario!(refusing_provider),
+    scenario!(refusing_provider, long_outage::settings),
     scenario!(signed_webhooks),
     scenario!(shop_payment),
     scenario!(wall_jump),
-    scenario!(wall_split),
+    scenario!(wall_split, wall_jump::settings),
     scenario!(restored_decline),
     scenario!(committed_ahead, |_| callers(0)),
     scenario!(interrupted_join),

@@ -1,15 +1,14 @@
 //! Under full load, ClusterTime keeps pace with the true time. If the time between propose and
 //! apply were lost with each entry, leases would expire too late on a busy cluster.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use billing_core::{Actor, Command, SessionId};
+use billing_core::{Actor, SessionId};
 use billing_server::node::Node;
 
-use super::proposals;
+use super::proposals::{self, start_ticking};
 use super::steps::finish_run;
 use crate::properties::broken;
 use crate::world::World;
@@ -25,11 +24,7 @@ const ENTRIES_MIN: u64 = 1_500;
 
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
-    let stop = Arc::new(AtomicBool::new(false));
-    for _ in 0..TICKERS {
-        let stop = stop.clone();
-        drop(world.start_on_node(leader, |node| async move { tick(&node, &stop).await })?);
-    }
+    let stop = start_ticking(world, leader, TICKERS)?;
     for number in 0..LEASERS {
         let stop = stop.clone();
         drop(world.start_on_node(leader, move |node| async move {
@@ -55,14 +50,6 @@ pub fn run(world: &mut World) -> Result<()> {
         return Err(broken("expiry_in_time", None, what));
     }
     finish_run(world)
-}
-
-async fn tick(node: &Node, stop: &AtomicBool) {
-    while !stop.load(Ordering::Relaxed) {
-        if node.propose(Actor::ledger(), Command::Tick).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
 }
 
 /// Opens sessions and acquires leases, so that entries change more than the time.

@@ -2,13 +2,12 @@
 //! purged. Each node can start: its last valid snapshot is complete, and the log follows it without
 //! a gap.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_core::{Actor, Command};
 
+use super::proposals::start_ticking;
 use super::steps::{finish_run, pick, writes};
 use crate::faults::draw_crash;
 use crate::machines::node::NodeSettings;
@@ -18,7 +17,6 @@ use crate::world::{World, WorldSettings};
 const ROUNDS: u64 = 3;
 /// Tasks that write one entry after the other, so that the log grows while a snapshot is written.
 const WRITERS: u64 = 8;
-const PAUSE: Duration = Duration::from_millis(10);
 
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
@@ -38,10 +36,10 @@ pub fn run(world: &mut World) -> Result<()> {
         let witness = pick(world, &all)?;
         let purged = |world: &World| world.status(witness).and_then(|status| status.purged);
         let before = purged(world);
-        let stop = busy(world)?;
+        let leader = world.wait_for_leader(&all)?;
+        let stop = start_ticking(world, leader, WRITERS)?;
         world.wait_until("the log is purged", |world| purged(world) > before)?;
-        let after = world.random.between_ms(0, 400);
-        world.run_for(after)?;
+        world.run_between_ms(0, 400)?;
         stop.store(true, Ordering::Relaxed);
         let victims = match world.random.below(3) {
             0 => vec![witness],
@@ -51,8 +49,7 @@ pub fn run(world: &mut World) -> Result<()> {
             let crash = draw_crash(world, id, 2);
             world.crash_as(id, crash)?;
         }
-        let down = world.random.between_ms(100, 3_000);
-        world.run_for(down)?;
+        world.run_between_ms(100, 3_000)?;
         for &id in &victims {
             world.restart(id);
         }
@@ -61,23 +58,4 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_for(Duration::from_secs(1))?;
     }
     finish_run(world)
-}
-
-/// Starts load on the leader. It ends with the returned flag or with the process.
-fn busy(world: &mut World) -> Result<Arc<AtomicBool>> {
-    let stop = Arc::new(AtomicBool::new(false));
-    let leader = world.wait_for_leader(&world.node_ids())?;
-    for _ in 0..WRITERS {
-        let stop = stop.clone();
-        drop(world.start_on_node(leader, |node| async move {
-            while !stop.load(Ordering::Relaxed) {
-                // Answers do not matter here.
-                let answer = node.propose(Actor::ledger(), Command::Tick).await;
-                if answer.is_err() {
-                    tokio::time::sleep(PAUSE).await;
-                }
-            }
-        })?);
-    }
-    Ok(stop)
 }

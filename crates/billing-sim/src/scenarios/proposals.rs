@@ -1,10 +1,16 @@
 //! Ledger commands that a scenario proposes to a node directly, without a client.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use anyhow::Result;
 use billing_core::{
-    AcquireLease, Command, HolderId, InvoiceId, OpenSession, Requester, Seq, SessionId, TtlMs,
-    WaitMs,
+    AcquireLease, Actor, Command, HolderId, InvoiceId, OpenSession, Requester, Seq, SessionId,
+    TtlMs, WaitMs,
 };
+
+use crate::world::World;
 
 pub fn open_session(session: SessionId, holder: &str, ttl_ms: u64) -> Result<Command> {
     Ok(Command::OpenSession(OpenSession {
@@ -27,4 +33,21 @@ pub fn acquire(session: SessionId, seq: u64, done_below: u64, invoice: &str) -> 
         },
         wait: WaitMs::new(0)?,
     }))
+}
+
+/// Starts tasks on the node that propose one tick after the other. They end when the returned flag
+/// is set, or with the process.
+pub fn start_ticking(world: &World, id: u64, tasks: u64) -> Result<Arc<AtomicBool>> {
+    let stop = Arc::new(AtomicBool::new(false));
+    for _ in 0..tasks {
+        let stop = stop.clone();
+        drop(world.start_on_node(id, |node| async move {
+            while !stop.load(Ordering::Relaxed) {
+                if node.propose(Actor::ledger(), Command::Tick).await.is_err() {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            }
+        })?);
+    }
+    Ok(stop)
 }

@@ -51,8 +51,7 @@ pub fn run(world: &mut World) -> Result<()> {
     ));
     world.run_for(CLAIMED_WITHIN)?;
     submit(world, 2)?;
-    let while_changed = world.random.between_ms(500, 25_000);
-    world.run_for(while_changed)?;
+    world.run_between_ms(500, 25_000)?;
     // Late requests of the old gate may still arrive. The new one must send nothing under these
     // keys.
     untouched(world, &left, changed_at + Duration::from_secs(1))?;

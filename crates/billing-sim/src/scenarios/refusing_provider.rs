@@ -9,23 +9,13 @@ use billing_core::What;
 use billing_sandbox::{Faults, RefuseAll};
 
 use super::steps::{finish_run, pick, submit};
-use crate::profile::Provider;
 use crate::properties::broken;
-use crate::random::SeededRandom;
 use crate::replay::SeenRecord;
-use crate::world::{World, WorldSettings};
+use crate::world::World;
 
 const ROUNDS: u64 = 4;
 /// A round may draw no refusal, so more rounds follow until one has.
 const ROUNDS_MAX: u64 = 16;
-
-pub fn settings(random: &SeededRandom) -> WorldSettings {
-    WorldSettings {
-        workers: 2,
-        provider: random.one_of(&Provider::ALL),
-        ..WorldSettings::default()
-    }
-}
 
 pub fn run(world: &mut World) -> Result<()> {
     for round in 0..ROUNDS_MAX {
@@ -51,18 +41,15 @@ pub fn run(world: &mut World) -> Result<()> {
         // In some rounds charges are under way when the refusals begin.
         if world.random.below(2) == 0 {
             submit(world, 4)?;
-            let some = world.random.between_ms(0, 500);
-            world.run_for(some)?;
+            world.run_between_ms(0, 500)?;
             world.provider.set_faults(faults);
         } else {
             world.provider.set_faults(faults);
             submit(world, 4)?;
         }
-        let lasts = world.random.between_ms(1_000, 8_000);
-        world.run_for(lasts)?;
+        world.run_between_ms(1_000, 8_000)?;
         world.provider.behave();
-        let some = world.random.between_ms(0, 5_000);
-        world.run_for(some)?;
+        world.run_between_ms(0, 5_000)?;
     }
     finish_run(world)?;
     // A bank debit can only be looked up, and a refused look-up leaves it open.

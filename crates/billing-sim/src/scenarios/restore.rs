@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use billing_client::{AcquireOptions, Client, Failure, Terms};
-use billing_core::{Charged, FencingToken, Outcome, Reference, What};
+use billing_core::{FencingToken, Outcome, What};
 use billing_proto::backup;
 use billing_proto::restore::RestoreId;
 use billing_server::address::Peer;
@@ -45,25 +45,21 @@ pub(super) fn comparable(random: &SeededRandom) -> Provider {
 
 pub fn run(world: &mut World) -> Result<()> {
     submit(world, 8)?;
-    let some = world.random.between_ms(0, 1_500);
-    world.run_for(some)?;
+    world.run_between_ms(0, 1_500)?;
     let file = insist(world, "take a backup", take_backup)?;
     let kept = backup_length(&file)?;
     world.note(format_args!("a backup holds {kept} records"));
-    let more = world.random.between_ms(200, 6_000);
-    world.run_for(more)?;
+    world.run_between_ms(200, 6_000)?;
     if world.random.below(2) == 0 {
         // These invoices are not in the backup.
         submit(world, 2)?;
-        let later = world.random.between_ms(0, 4_000);
-        world.run_for(later)?;
+        world.run_between_ms(0, 4_000)?;
     }
     let mut greatest = 0;
     for attempt in 0..=world.random.below(2) {
         lose_all(world)?;
         greatest = greatest.max(greatest_token(world));
-        let away = world.random.between_ms(0, 20_000);
-        world.run_for(away)?;
+        world.run_between_ms(0, 20_000)?;
         restore(world, &file, kept, u8::try_from(attempt)?)?;
         check_until_charges_allowed(world, greatest, submit_again)?;
     }
@@ -125,8 +121,7 @@ pub(super) fn restore(world: &mut World, file: &[u8], kept: u64, attempt: u8) ->
                 Ok(())
             })
         }));
-        let later = world.random.between_ms(0, 2_000);
-        world.run_for(later)?;
+        world.run_between_ms(0, 2_000)?;
         world.restart(id);
         // The new disk does not have the fault of the old one.
         world.note_repair(id);
@@ -248,16 +243,12 @@ fn report_all_charges(world: &mut World) -> Result<()> {
 }
 
 /// Reports a charge without a lease.
-pub(super) fn report_charge(world: &mut World, invoice: &str, row: &Row) -> Result<()> {
+fn report_charge(world: &mut World, invoice: &str, row: &Row) -> Result<()> {
     // After a charge no request is sent under another key.
     let mut posts = posts(world).into_iter().rev();
     let last = posts.find(|(_, key)| key.invoice.as_str() == invoice);
     let (_, key) = last.with_context(|| format!("{invoice} was charged under no key"))?;
-    let charged = Outcome::Charged(Charged {
-        reference: Reference::new(&row.id)?,
-        amount: None,
-        currency: None,
-    });
+    let charged = Outcome::charged(&row.id)?;
     insist(world, "tell the ledger of a charge", async move |client| {
         let (id, key) = (key.invoice.as_str(), key.to_string());
         client

@@ -67,8 +67,7 @@ pub fn run(world: &mut World) -> Result<()> {
         leader,
         |node| async move { node.take_snapshot().await.is_ok() },
     )?;
-    let healed_after = world.random.between_ms(0, 2_000);
-    world.run_for(healed_after)?;
+    world.run_between_ms(0, 2_000)?;
     let before = world.status(away).and_then(|status| status.snapshot);
     world.reconnect(away);
     world.wait_until("the node that was away is given a snapshot", |world| {

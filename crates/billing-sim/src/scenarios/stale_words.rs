@@ -11,8 +11,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{AcquireOptions, Client, Failure, Outcome, Rejection};
 use billing_core::{
-    Charged, DeclineCode, FencingToken, Finality, NotCharged, ObjectId, Reference, Retry,
-    RetryInMs, WallTime, What,
+    DeclineCode, FencingToken, Finality, NotCharged, ObjectId, Retry, RetryInMs, WallTime, What,
 };
 
 use super::steps::{bill, finish_run, insist, submit_bills, transfer_leadership};
@@ -186,11 +185,7 @@ fn settle_as_charged(
     key: &str,
     reference: String,
 ) -> Result<()> {
-    let charged = Outcome::Charged(Charged {
-        reference: Reference::new(&reference)?,
-        amount: None,
-        currency: None,
-    });
+    let charged = Outcome::charged(&reference)?;
     settle_and_expect(world, invoice, token, key, charged, InvoiceStatus::Paid)?;
     let acknowledgement = Acknowledgement::Charged { reference };
     world.record.acknowledged(invoice, acknowledgement);
@@ -302,8 +297,7 @@ fn send_stale_requests(
     while !left.is_empty() {
         let stale = left.swap_remove(usize::try_from(world.random.below(left.len() as u64))?);
         send_stale_request(world, invoice, old, key, stale)?;
-        let pause = world.random.between_ms(0, 300);
-        world.run_for(pause)?;
+        world.run_between_ms(0, 300)?;
     }
     Ok(())
 }
@@ -404,8 +398,7 @@ fn an_old_look_up(world: &mut World, invoice: &str) -> Result<()> {
     if world.random.below(2) == 0 {
         // A later lease that was still granted too early does not make the look-up count.
         force_release(world, invoice)?;
-        let later = world.random.between_ms(0, 8_000);
-        world.run_for(later)?;
+        world.run_between_ms(0, 8_000)?;
         holder = hold(world, invoice, "early successor", LONG)?;
     }
     let until = begun_at + quiet + STANDSTILL_MAX + world.random.between_ms(0, 20_000);

@@ -64,8 +64,7 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
             })?,
         );
     }
-    let phase = world.random.between_ms(0, 1_500);
-    world.run_for(phase)?;
+    world.run_between_ms(0, 1_500)?;
     let whole = u64::try_from(ttl.as_millis())?;
     let lasts = world.random.between_ms(whole / 3, whole * 13 / 10);
     world.note(format_args!(

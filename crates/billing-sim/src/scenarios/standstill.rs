@@ -20,8 +20,7 @@ pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&all)?;
     let before = term(world)?;
     for _ in 0..ROUNDS {
-        let phase = world.random.between_ms(0, 1_000);
-        world.run_for(phase)?;
+        world.run_between_ms(0, 1_000)?;
         for &id in &all {
             world.stop_machine(&node_name(id), false);
         }

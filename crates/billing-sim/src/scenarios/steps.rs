@@ -128,8 +128,7 @@ pub fn submit_payable(world: &mut World) -> Result<InvoiceId> {
 pub fn leave_attempts_open(world: &mut World, invoices: u64, lasts_ms: u64) -> Result<()> {
     submit(world, invoices)?;
     world.wait_until("an attempt is open", |world| !open_keys(world).is_empty())?;
-    let more = world.random.between_ms(0, lasts_ms);
-    world.run_for(more)?;
+    world.run_between_ms(0, lasts_ms)?;
     while open_keys(world).is_empty() {
         // The earlier attempts have ended.
         submit(world, 1)?;

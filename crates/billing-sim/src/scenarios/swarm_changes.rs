@@ -6,12 +6,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tokio::sync::oneshot;
 
-use super::membership::{gone, leaving};
-use super::steps::{begin_add, begin_promote, begin_remove, new_node_id};
+use super::steps::{begin_add, begin_promote, begin_remove, new_node_id, pick, wait_until_ended};
 use super::swarm::{self, FaultyPhase};
 use crate::faults::Kind;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
+
+/// A node that was away during its removal asks the others at least once a minute.
+const ENDS_WITHIN: Duration = Duration::from_secs(150);
 
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
@@ -157,4 +159,31 @@ impl Changes {
         self.pause(world);
         Ok(())
     }
+}
+
+/// Chooses a node to remove, often the leader. One founding node always remains, because clients
+/// are configured with the addresses of the founding nodes.
+fn leaving(world: &World, voters: &[u64], leader: Option<u64>) -> Result<u64> {
+    let is_founder = |id: &&u64| **id <= world.settings.nodes;
+    let founders = voters.iter().filter(is_founder).count();
+    let may_go = |id: &u64| founders > 1 || !is_founder(&id);
+    match leader.filter(|id| voters.contains(id) && may_go(id)) {
+        Some(leader) if world.random.below(2) == 0 => Ok(leader),
+        _ => {
+            let may_go: Vec<u64> = voters.iter().copied().filter(may_go).collect();
+            pick(world, &may_go)
+        }
+    }
+}
+
+/// Waits until the removed node has ended itself.
+fn gone(world: &mut World, id: u64) -> Result<()> {
+    world.note(format_args!("node {id} is no member any more"));
+    if world.hosts[&id].node().is_none() && world.hosts[&id].ended().is_none() {
+        world.restart(id);
+    }
+    let why = wait_until_ended(world, id, ENDS_WITHIN)?;
+    ensure!(why.contains("was removed"), "node {id} ended with {why:?}");
+    world.retire(id);
+    Ok(())
 }

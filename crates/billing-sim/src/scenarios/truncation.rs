@@ -44,8 +44,7 @@ fn one_round(world: &mut World, round: u64) -> Result<bool> {
         });
         futures::future::join_all(ticks).await
     })?);
-    let alone = world.random.between_ms(100, 600);
-    world.run_for(alone)?;
+    world.run_between_ms(100, 600)?;
     let new = world.wait_for_leader(&others)?;
     ensure!(new != old, "the one that was cut off still leads");
     writes(world, 1)?;
@@ -75,8 +74,7 @@ fn one_round(world: &mut World, round: u64) -> Result<bool> {
         "node {old} had {had:?}, has {has:?} and crashes as {crash:?}"
     ));
     world.crash_as(old, crash)?;
-    let down = world.random.between_ms(0, 500);
-    world.run_for(down)?;
+    world.run_between_ms(0, 500)?;
     world.restart(old);
     world.wait_until("the node starts again", |world| {
         world.hosts[&old].node().is_some() || world.hosts[&old].ended().is_some()

@@ -42,8 +42,7 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_for(lasts)?;
         world.reconnect_client(&worker);
         world.note(format_args!("{worker} reaches all nodes again"));
-        let some = world.random.between_ms(0, 20_000);
-        world.run_for(some)?;
+        world.run_between_ms(0, 20_000)?;
     }
     finish_run(world)?;
     let any = |wanted: fn(&What) -> bool| {

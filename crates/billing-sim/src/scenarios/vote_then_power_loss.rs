@@ -66,8 +66,7 @@ fn one_round(world: &mut World) -> Result<bool> {
     world.note(format_args!(
         "node {voter} voted for node {FIRST} and lost power; elected in the next term: {elected}"
     ));
-    let down = world.random.between_ms(0, 200);
-    world.run_for(down)?;
+    world.run_between_ms(0, 200)?;
     world.restart(voter);
     world.wait_for_leader(&lower)?;
     writes(world, 3)?;

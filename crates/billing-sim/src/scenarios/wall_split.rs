@@ -11,22 +11,13 @@ use billing_core::What;
 use super::steps::{all_but, bill, finish_run, pick, submit_bills, writes};
 use crate::clock::{EPOCH_S, YEAR_MS, runs_ahead};
 use crate::machines::worker_name;
-use crate::profile::{CUSTOMERS, KEY_RETENTION, Provider};
-use crate::random::SeededRandom;
-use crate::world::{World, WorldSettings};
+use crate::profile::{CUSTOMERS, KEY_RETENTION};
+use crate::world::World;
 
 const INVOICE: &str = "begun-in-a-split";
 const AMOUNT: u64 = 500;
 /// The leader has compared the clocks by then, although one node does not answer.
 const COMPARED_WITHIN: Duration = Duration::from_secs(3);
-
-pub fn settings(random: &SeededRandom) -> WorldSettings {
-    WorldSettings {
-        workers: 1,
-        provider: random.one_of(&[Provider::StickyKeys, Provider::LooseKeys]),
-        ..WorldSettings::default()
-    }
-}
 
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();

@@ -28,6 +28,12 @@ async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
     cluster.kill(lost).await?;
     let leader = cluster.leader().await?;
     open_session(cluster.node(leader)).await?;
+    // With the last node it would be a majority, so its vote could elect a leader.
+    cluster.kill(leader).await?;
+    cluster.restart(lost).await?;
+    let reason = cluster.why_ended(lost).await?;
+    assert!(reason.contains("never reused"), "{reason}");
+    assert_eq!(cluster.node(lost).status().last_log, None);
     Ok(())
 }
 
