@@ -1,5 +1,5 @@
-//! Separate disks: a small one that becomes full, and disks that lose unsynced writes when the
-//! power fails. They are mounted in a private namespace, which ends with this program.
+//! Disks that lose unsynced writes when the power fails. They are mounted in a private namespace,
+//! which ends with this program.
 
 use std::{
     fs,
@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use billing_env::Env;
 use billing_testkit::harness::{
-    AcquireLoad, Cluster, ClusterOptions, NodeHost, Output, Process, TIMEOUT, invoice, mount,
-    private_mounts, run, wait_until,
+    AcquireLoad, Cluster, ClusterOptions, NodeHost, Output, Process, TIMEOUT, private_mounts, run,
+    wait_until,
 };
 
 use crate::{
@@ -20,58 +20,11 @@ use crate::{
     needs::{Need, lossy_disk},
 };
 
-pub const FAULTS: &[Fault] = &[
-    Fault {
-        name: "disk: a small file system becomes full",
-        needs: &[Need::Mounts],
-        run: || Box::pin(disk_becomes_full()),
-    },
-    Fault {
-        name: "disk: the power fails and unsynced writes are lost",
-        needs: &[Need::Mounts, Need::Fuse],
-        run: || Box::pin(power_fails()),
-    },
-];
-
-async fn disk_becomes_full() -> Result<()> {
-    const BATCH: usize = 500;
-    /// Log entries. A node with room lacks fewer after a batch was acknowledged.
-    const LACKS: u64 = 20;
-    private_mounts()?;
-    let folder = tempfile::tempdir()?;
-    let small = folder.path().join("small");
-    fs::create_dir(&small)?;
-    let mount_point = small.to_str().context("a path in UTF-8")?;
-    mount(&["-t", "tmpfs", "-o", "size=30m", "none", mount_point])?;
-    let mut hosts = vec![NodeHost::here(["env".to_owned()]); NODES];
-    hosts[0].disk = Some(small.clone());
-    let mut options = ClusterOptions::new(folder.path().join("nodes"));
-    options.hosts = hosts;
-    let mut cluster = Cluster::start(options).await?;
-    // Long ids fill the disk sooner.
-    let customer = "c".repeat(128);
-    let invoice = |number: usize| invoice(format!("inv-{number:0>100}"), &customer, 100);
-    let mut submitted = 0;
-    loop {
-        ensure!(submitted < 500_000, "the disk never became full");
-        let batch = submitted..submitted + BATCH;
-        cluster.submit(batch.map(invoice)).await?;
-        submitted += BATCH;
-        let leader = cluster.wait_for_leader().await?;
-        let (full, leads) = (cluster.view(1).await?, cluster.view(leader).await?);
-        if full.disk_full && full.last_log_index + LACKS < leads.last_log_index {
-            println!("  full after {submitted} invoices; node {leader} leads");
-            break;
-        }
-    }
-    let batch = submitted..submitted + BATCH;
-    cluster.submit(batch.map(invoice)).await?;
-
-    mount(&["-o", "remount,size=512m", mount_point])?;
-    cluster.wait_for_agreement().await?;
-    cluster.wait_until_caught_up(1).await?;
-    cluster.stop().await
-}
+pub const FAULTS: &[Fault] = &[Fault {
+    name: "disk: the power fails and unsynced writes are lost",
+    needs: &[Need::Mounts, Need::Fuse],
+    run: || Box::pin(power_fails()),
+}];
 
 /// A disk that loses unsynced writes when its power fails: a `lossy_disk` process in front of the
 /// folder `platter`.

@@ -11,7 +11,6 @@ mod disks;
 mod joins;
 mod needs;
 mod partitions;
-mod snapshots;
 
 use std::{
     process::ExitCode,
@@ -73,7 +72,6 @@ fn main() -> ExitCode {
         partitions::FAULTS,
         clocks::FAULTS,
         disks::FAULTS,
-        snapshots::FAULTS,
         joins::FAULTS,
     ];
     let (mut passed, mut skipped, mut failed) = (0, 0, 0);

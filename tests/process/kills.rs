@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, SessionOptions, v1};
 use billing_env::Env;
 use billing_testkit::harness::{
-    Direction, HoldingProxy, Provider, Signal, TIMEOUT, invoices, wait_until,
+    Direction, HoldingProxy, Process, Provider, Signal, TEST_KEY, TIMEOUT, invoices, wait_until,
 };
 
 use crate::common::{TestBed, end_sessions, start_cluster};
@@ -31,7 +31,7 @@ async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Re
     // So often that some nodes are killed between a snapshot and the purge of the log.
     let (folder, mut cluster) = start_cluster(NODES, &["--snapshot-every", "150"]).await?;
     let faults = ["--delay-ms", "20..120", "--lose-reply-every", "11"];
-    let provider = Provider::start(folder.path(), &faults).await?;
+    let mut provider = Provider::start(folder.path(), &faults).await?;
     cluster.submit(invoices(INVOICES)).await?;
     let endpoints = cluster.endpoints();
     let mut workers = Vec::new();
@@ -72,6 +72,9 @@ async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Re
     for worker in &mut workers {
         worker.expect_exit(0, &[]).await?;
     }
+    let logs =
+        workers.iter().map(Process::printed).collect::<String>() + &provider.process().printed();
+    ensure!(!logs.contains(TEST_KEY), "the key is in a log");
     cluster.all_running()?;
     provider.expect_paid(&cluster.client, INVOICES).await?;
     ensure!(

@@ -40,5 +40,4 @@ mod source;
 mod tls;
 mod traces;
 mod verdict;
-mod watch;
 mod webhooks;

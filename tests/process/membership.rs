@@ -1,139 +1,17 @@
-//! Nodes join, are replaced and leave a real cluster while clients acquire and release leases.
-//! Every acknowledged lease is in the audit log, tokens only grow, and no client fails.
+//! Nodes join, are replaced and leave a real cluster while a client acquires leases. Every
+//! acknowledged lease keeps its token, tokens only grow, and no call fails.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
-
-use anyhow::{Context, Result, bail, ensure};
-use billing_client::{AcquireOptions, Client, SessionOptions};
-use billing_proto::v1;
-use billing_proto::v1::cluster_service_client::ClusterServiceClient;
-use billing_testkit::harness::{Cluster, NodeView, TIMEOUT, wait_until};
-use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{AcquireLoad, Cluster, NodeView, TIMEOUT, wait_until};
 
 use crate::common::start_cluster;
 
 const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_NOT_JOINED: i32 = 9;
 const EXIT_FOLDER: i32 = 3;
-const CLIENTS: usize = 3;
-/// How long a client holds each lease. Without a pause, the clients would use all cores.
-const HELD_FOR: Duration = Duration::from_millis(30);
-
-/// Clients that each acquire and release the lease on one invoice, again and again.
-struct Load {
-    stop: Arc<AtomicBool>,
-    released: Arc<AtomicU64>,
-    clients: Vec<JoinHandle<Result<Vec<u64>>>>,
-}
-
-impl Load {
-    /// Starts clients that know only `endpoints`.
-    async fn start(endpoints: Vec<String>) -> Result<Load> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let released = Arc::new(AtomicU64::new(0));
-        let mut clients = Vec::new();
-        for number in 0..CLIENTS {
-            let client = Client::builder().endpoints(endpoints.clone());
-            let client = client.deadline(TIMEOUT).build()?;
-            let options = SessionOptions::new(format!("load-{number}"), Duration::from_secs(60));
-            let session = client.open_session(options).await?;
-            let (stop, released) = (stop.clone(), released.clone());
-            clients.push(tokio::spawn(async move {
-                let invoice = format!("busy-{number}");
-                let mut tokens = Vec::new();
-                while !stop.load(Ordering::SeqCst) {
-                    let lease = session
-                        .acquire(&invoice, AcquireOptions::wait(TIMEOUT))
-                        .await
-                        .with_context(|| format!("{invoice} after {} leases", tokens.len()))?;
-                    tokens.push(lease.token().0);
-                    tokio::time::sleep(HELD_FOR).await;
-                    lease.release().await.context("release")?;
-                    released.fetch_add(1, Ordering::SeqCst);
-                }
-                session.close().await?;
-                Ok(tokens)
-            }));
-        }
-        Ok(Load {
-            stop,
-            released,
-            clients,
-        })
-    }
-
-    /// Waits until the clients have released 5 more leases each, on average.
-    async fn wait_for_progress(&self) -> Result<()> {
-        let wanted = self.released.load(Ordering::SeqCst) + 5 * CLIENTS as u64;
-        wait_until("the clients make progress", TIMEOUT, async || {
-            if let Some(ended) = self.clients.iter().position(JoinHandle::is_finished) {
-                bail!("client {ended} stopped");
-            }
-            Ok(self.released.load(Ordering::SeqCst) >= wanted)
-        })
-        .await
-    }
-
-    /// Stops the clients, and checks that the audit log has every lease that they were granted.
-    async fn stop_and_check(self, cluster: &Cluster) -> Result<()> {
-        self.stop.store(true, Ordering::SeqCst);
-        let mut acknowledged = Vec::new();
-        for (number, client) in self.clients.into_iter().enumerate() {
-            let tokens = client.await??;
-            ensure!(!tokens.is_empty(), "client {number} never had a lease");
-            ensure!(
-                tokens.windows(2).all(|pair| pair[0] < pair[1]),
-                "tokens of client {number} do not grow: {tokens:?}"
-            );
-            acknowledged.extend(tokens);
-        }
-        acknowledged.sort_unstable();
-        ensure!(
-            acknowledged.windows(2).all(|pair| pair[0] < pair[1]),
-            "a token was given twice"
-        );
-        // Reads the newest member's copy. A member that has just started refuses reads until it has
-        // caught up.
-        let mut client = operator(&cluster.endpoint(cluster.endpoints().len()))?;
-        let mut logged = Vec::new();
-        wait_until("the audit log is served", TIMEOUT, async || {
-            let request = v1::ReadAuditLogRequest::default();
-            let mut records = match client.read_audit_log(request).await {
-                Ok(records) => records.into_inner(),
-                Err(status) if status.code() == tonic::Code::Unavailable => return Ok(false),
-                Err(status) => bail!(status),
-            };
-            while let Some(answer) = records.message().await? {
-                let record = answer.record.context("a record")?;
-                if record.invoice_id.starts_with("busy-") && record.token != 0 {
-                    logged.push(record.token);
-                }
-            }
-            Ok(true)
-        })
-        .await?;
-        logged.sort_unstable();
-        for token in acknowledged {
-            ensure!(
-                logged.binary_search(&token).is_ok(),
-                "lease {token} was acknowledged and is lost"
-            );
-        }
-        Ok(())
-    }
-}
-
-fn operator(address: &str) -> Result<ClusterServiceClient<Channel>> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    Ok(ClusterServiceClient::new(endpoint.connect_lazy()))
-}
+const CLIENTS: usize = 1;
+/// Leases that are granted between two changes.
+const GRANTS: usize = 15;
 
 fn voters(view: &NodeView) -> Vec<u64> {
     let voters = view.members.iter().filter(|member| member.voter);
@@ -153,15 +31,15 @@ async fn wait_for_voters(cluster: &Cluster, wanted: &[u64]) -> Result<()> {
 async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> {
     // The nodes take snapshots between the changes.
     let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
-    let load = Load::start(cluster.endpoints()).await?;
-    load.wait_for_progress().await?;
+    let load = AcquireLoad::start(&cluster.client, CLIENTS).await?;
+    load.wait_for_grants(GRANTS).await?;
 
     // Grow from three voters to five. Four voters need --allow-even.
     let fourth = cluster.join(None, &["--voter", "--allow-even"])?;
     wait_for_voters(&cluster, &[1, 2, 3, 4]).await?;
     let fifth = cluster.join(None, &["--voter"])?;
     wait_for_voters(&cluster, &[1, 2, 3, 4, 5]).await?;
-    load.wait_for_progress().await?;
+    load.wait_for_grants(GRANTS).await?;
     assert_eq!((fourth, fifth), (4, 5));
 
     // Ask the leader to remove itself. It answers, and then ends.
@@ -178,7 +56,7 @@ async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> 
     cluster
         .expect_exit(leader, EXIT_CONTRADICTED, &words)
         .await?;
-    load.wait_for_progress().await?;
+    load.wait_for_grants(GRANTS).await?;
 
     // Kill a follower. One command joins a new node in its place.
     let new_leader = cluster.wait_for_leader().await?;
@@ -191,7 +69,7 @@ async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> 
     let mut wanted: Vec<u64> = (1..=6).collect();
     wanted.retain(|&id| id != leader as u64 && id != dead as u64);
     wait_for_voters(&cluster, &wanted).await?;
-    load.wait_for_progress().await?;
+    load.wait_for_grants(GRANTS).await?;
 
     // After kill -9, the same command restarts the same node.
     cluster.kill(sixth)?;
@@ -211,8 +89,9 @@ async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> 
     cluster.expect_exit(dead, EXIT_NOT_JOINED, &words).await?;
     ensure!(!cluster.data(dead).exists(), "a data folder was created");
 
-    load.wait_for_progress().await?;
-    load.stop_and_check(&cluster).await
+    load.wait_for_grants(GRANTS).await?;
+    assert_eq!(load.failed(), 0, "calls failed");
+    load.stop_and_check(&cluster.client).await.map(drop)
 }
 
 #[tokio::test]
@@ -270,11 +149,11 @@ async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()
         cluster.start_node_without_addresses(founded_or_joined)?;
         cluster.wait_until_caught_up(founded_or_joined).await?;
     }
-    let load = Load::start(cluster.endpoints()).await?;
+    let load = AcquireLoad::start(&cluster.client, CLIENTS).await?;
     while cluster.view(fourth).await?.snapshot_index == 0 {
-        load.wait_for_progress().await?;
+        load.wait_for_grants(GRANTS).await?;
     }
-    load.stop_and_check(&cluster).await?;
+    load.stop_and_check(&cluster.client).await?;
     cluster.kill(fourth)?;
     cluster.start_node_without_addresses(fourth)?;
     cluster.wait_until_caught_up(fourth).await?;

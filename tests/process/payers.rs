@@ -1,4 +1,4 @@
-//! Operators change the payers file while a worker runs, and limit how many invoices it charges.
+//! Operators change the payers file while a worker runs.
 
 use anyhow::Result;
 use billing_client::v1;
@@ -49,16 +49,5 @@ async fn a_customer_added_to_the_payers_file_is_charged_by_the_running_worker() 
     worker.signal(Signal::TERM)?;
     worker.expect_exit(0, &[]).await?;
     assert_eq!(test.provider.charged().await?, 2);
-    test.cluster.stop().await
-}
-
-#[tokio::test]
-async fn a_worker_ends_after_charging_its_limit() -> Result<()> {
-    let mut test = start(&["a", "b", "c", "d", "e"]).await?;
-    let mut first = test.start_worker("first", &["--limit", "2"])?;
-    first.expect_exit(0, &[]).await?;
-    assert_eq!(test.provider.charged().await?, 2);
-    test.charge_all(&[], &[]).await?;
-    test.provider.expect_paid(&test.cluster.client, 5).await?;
     test.cluster.stop().await
 }

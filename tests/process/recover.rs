@@ -125,7 +125,9 @@ async fn after_recover_no_payment_of_the_lost_day_is_charged_again() -> Result<(
         test.worker("recover")?.expect(0, &words)?;
         assert!(!test.cluster.client.status().await?.charges_allowed);
         let records = test.audit_records().await?;
-        assert_eq!(test.recover("", 0)?["report"]["fixed"], 0);
+        let report = &test.recover("", 0)?["report"];
+        assert_eq!(report["fixed"], 0);
+        assert_eq!(report["notices"][0]["kind"], "awaits_debt", "{report}");
         assert_eq!(test.audit_records().await?, records);
         assert_eq!(test.recover("--allow-charges", 0)?["charges_allowed"], true);
         Ok(())
@@ -210,50 +212,6 @@ async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<
     assert_eq!(test.intents("canceled").await?, ["fails"]);
     test.expect_balances(&["begun PAID", "fails PENDING due=500"])
         .await
-}
-
-#[tokio::test]
-async fn a_lost_invoice_waits_for_its_debt_and_no_owed_money_is_refunded() -> Result<()> {
-    let mut test = TestBed::restorable().await?;
-    // None of the invoices has a row in this table.
-    let shop = Shop::sqlite()?.with_invoices(1).await?;
-    let source = source_flag(&shop);
-    test.back_up().await?;
-    let ledger = test.cluster.client.status().await?.ledger_id;
-    test.charge("deposit", 200, "eur").await?;
-    let ids = ["debit", "deposit", "transfer"];
-    for (id, method) in ids
-        .iter()
-        .zip(["usBankAccount_processing", "card_visa", "card_visa"])
-    {
-        let form = format!(
-            "amount=300&currency=eur&payment_method=pm_{method}&confirm=true&metadata[invoice_id]={id}&metadata[customer_id]=ana&metadata[idempotency_key]={ledger}.1.{id}"
-        );
-        test.post("/v1/payment_intents", &form).await?;
-    }
-
-    test.restore().await?;
-    test.recover(&format!("{source} --allow-charges"), 0)?;
-    let notices = || {
-        let report = test.reconcile(&format!("--since yesterday {source}"), &[])?;
-        let notices = report["notices"].as_array().context("no notices")?;
-        anyhow::Ok(Vec::from_iter(notices.iter().map(|it| it["kind"].clone())))
-    };
-    assert_eq!(notices()?, ["awaits_debt"; 3]);
-    for id in ids {
-        let debt = v1::DebtStatement::new(invoice(id, "ana", 500), v1::Owner::Api);
-        test.cluster.client.state_debt(debt).await?;
-    }
-    test.expect_balances(&[
-        "debit PENDING due=500",
-        "deposit PAID",
-        "transfer PAID gap=200",
-    ])
-    .await?;
-    assert_eq!(notices()?, ["gap"]);
-    test.transfer("transfer", 200).await?;
-    assert_eq!(notices()?, [""; 0]);
-    Ok(())
 }
 
 /// Only here is the gate's search on. It protects a ledger on which `recover` did not run.

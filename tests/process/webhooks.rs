@@ -255,7 +255,9 @@ async fn a_payment_intent_and_its_charge_are_one_payment() -> Result<()> {
     let client = &test.cluster.client;
     let closed = async || Ok(!client.get_balance(INVOICE, false).await?.closing_object);
     wait_until("the worker has closed the object", TIMEOUT, closed).await?;
-    test.check(&success, "200 ignored", Status::Paid).await?;
+    for event in [&success, &failure] {
+        test.check(event, "200 ignored", Status::Paid).await?;
+    }
     let returned = test.return_debit().await?;
     test.check(&returned, "200 recorded", Status::Failed)
         .await?;
@@ -333,22 +335,6 @@ async fn a_cancellation_ends_only_the_attempt_with_its_object() -> Result<()> {
     assert!(test.invoice().await?.next_attempt_in_ms > 80_000_000);
     test.retry_with(ENDLESS_DEBIT, Status::Waiting).await?;
     test.check(&cancelled, "200 ignored", Status::Waiting).await
-}
-
-#[tokio::test]
-async fn three_d_secure_pays_a_failed_invoice() -> Result<()> {
-    let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
-    let failure = test.event(FAILED).await?;
-    let (id, card) = (object_id(&failure), format!("payment_method={SECURE_CARD}"));
-    test.stripe(&format!("/v1/payment_intents/{id}/confirm"), &card)
-        .await?;
-    test.stripe(&format!("/_config/authenticate/{id}"), "outcome=success")
-        .await?;
-    let success = test.event(SUCCEEDED).await?;
-    test.check(&success, "200 recorded", Status::Paid).await?;
-    test.check(&failure, "200 ignored", Status::Paid).await?;
-    assert_eq!(test.cluster.client.status().await?.charge_alarms, 0);
-    Ok(())
 }
 
 #[tokio::test]

@@ -2,7 +2,10 @@
 //! must still have its token.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -20,11 +23,14 @@ const LEASES_MAX: usize = 20_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-struct Granted(Mutex<Vec<LeaseGuard>>);
+struct Granted {
+    leases: Mutex<Vec<LeaseGuard>>,
+    failed: AtomicUsize,
+}
 
 impl Granted {
     fn leases(&self) -> MutexGuard<'_, Vec<LeaseGuard>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -63,6 +69,11 @@ impl AcquireLoad {
 
     pub fn granted(&self) -> usize {
         self.granted.leases().len()
+    }
+
+    /// The calls that were not applied, or whose outcome is unknown.
+    pub fn failed(&self) -> usize {
+        self.granted.failed.load(Ordering::Relaxed)
     }
 
     /// Waits until `count` more leases are granted. Returns how long it took.
@@ -137,7 +148,9 @@ async fn acquire_leases(
                 granted.leases().push(lease);
             }
             // The outcome is unknown, or nothing happened. Continue with another invoice.
-            Err(Failure::Unknown(_) | Failure::NotApplied(_)) => {}
+            Err(Failure::Unknown(_) | Failure::NotApplied(_)) => {
+                granted.failed.fetch_add(1, Ordering::Relaxed);
+            }
             Err(refused) => return Err(refused).context("a new invoice was refused"),
         }
         tokio::time::sleep(PAUSE).await;

@@ -1,5 +1,4 @@
-//! Restarts and orderly ends lose no acknowledged change, and each answer says what happened to its
-//! command.
+//! A restart loses no acknowledged change, and each answer says what happened to its command.
 
 use std::time::Duration;
 
@@ -23,24 +22,6 @@ async fn a_restart_of_all_gives_the_same_state() -> Result<()> {
         let token = token_last(cluster.node(id)).await?;
         assert_eq!(token, newest.token, "no token is granted by a restart");
     }
-    cluster.same_state().await
-}
-
-#[tokio::test]
-async fn an_orderly_end_hands_the_leadership_over() -> Result<()> {
-    let mut cluster = Cluster::tuned(3, patient).await?;
-    let first = cluster.leader().await?;
-    let term = cluster.node(first).status().term;
-    cluster.stop(first).await?;
-    let second = cluster.leader().await?;
-    assert_ne!(first, second);
-    assert_eq!(
-        cluster.node(second).status().term,
-        term + 1,
-        "one election, asked for"
-    );
-    open_session(cluster.node(second)).await?;
-    cluster.restart(first).await?;
     cluster.same_state().await
 }
 

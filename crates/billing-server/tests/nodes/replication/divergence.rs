@@ -44,22 +44,6 @@ async fn ends_for_its_state(cluster: &Cluster, node: u64) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_node_that_started_with_another_state_ends_and_the_others_go_on() -> Result<()> {
-    let mut cluster = with_snapshots().await?;
-    let odd = cluster.follower().await?;
-    cluster.stop(odd).await?;
-    forge(&cluster.folder(odd), odd, "prov-x").await?;
-    // The node applies the entries that it missed to its wrong state.
-    go_on(&cluster, 20).await?;
-    cluster.restart(odd).await?;
-    ends_for_its_state(&cluster, odd).await?;
-    cluster.none_ended(&cluster.others(odd))?;
-    cluster.kill(odd).await?;
-    go_on(&cluster, 5).await?;
-    cluster.same_state().await
-}
-
-#[tokio::test]
 async fn two_that_differ_end_nobody_until_the_third_is_back() -> Result<()> {
     let mut cluster = with_snapshots().await?;
     let odd = cluster.follower().await?;

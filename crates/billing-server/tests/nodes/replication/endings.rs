@@ -37,9 +37,11 @@ async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
         .node(leader)
         .read(Consistency::Linearizable, |ledger| ledger.now());
     read.await?;
+    let term = cluster.node(leader).status().term;
     cluster.stop(leader).await?;
     // The other follower is dead, so only the stopped leader can have made this one the leader.
     leads(cluster.node(live)).await?;
+    assert_eq!(cluster.node(live).status().term, term + 1, "one election");
     cluster.restart(dead).await?;
     open_session(cluster.node(dead)).await?;
     assert_eq!(cluster.leader().await?, live);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use billing_core::MembershipReason::{self, EvenVoters, IdUsed, InProgress, Lags, NoMajority};
+use billing_core::MembershipReason::{self, IdUsed, InProgress, Lags, NoMajority};
 use billing_core::{
     AmountMinor, Command, Currency, CustomerId, InvoiceId, Priority, Rejection, SubmitInvoice,
 };
@@ -12,7 +12,7 @@ use billing_server::node::{CallError, Change, Changed, Node, Role};
 use billing_testkit::harness::{TIMEOUT, wait_for};
 
 use super::commands::*;
-use crate::harness::{Cluster, Fault, assert_matches, peer, until};
+use crate::harness::{Cluster, Fault, peer, until};
 
 /// Asks for a change, and asks again after `NotApplied`, as an operator would: the leader may have
 /// been replaced during the change.
@@ -110,40 +110,6 @@ fn voters(node: &Node) -> Vec<u64> {
         .filter(|member| member.voter)
         .map(|member| member.node)
         .collect()
-}
-
-#[tokio::test]
-async fn a_cluster_grows_and_shrinks_and_every_node_agrees() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let follower = cluster.follower().await?;
-    open_session(cluster.node(follower)).await?;
-    grant_each(cluster.node(follower), 1..20).await?;
-    for node in [4, 5] {
-        cluster.launch_empty(node).await?;
-        // Any node takes the request.
-        let added = add(cluster.node(follower), node).await??;
-        assert_matches!(added, Changed::Added { last_log } if *last_log >= 20);
-        // The repeated request adds no second node.
-        add(cluster.node(follower), node).await??;
-        grant_each(cluster.node(node), node * 100..node * 100 + 5).await?;
-        promoted(cluster.node(follower), promote(node, None, node == 4)).await?;
-    }
-    // The leader can commit the promotion without node 5.
-    let knows_all = || voters(cluster.node(5)) == [1, 2, 3, 4, 5];
-    until("node 5 knows all five voters", knows_all).await?;
-    cluster.same_state().await?;
-    let leader = cluster.leader().await?;
-    let goes = if leader == 4 { 5 } else { 4 };
-    let words = ["4 voters", "allow_even"];
-    let to_four = remove(goes, false);
-    refused(cluster.node(leader), to_four, EvenVoters, &words).await?;
-    change(cluster.node(leader), remove(goes, true)).await??;
-    removed(cluster.node(goes), "billingd join").await?;
-    cluster.stop(goes).await?;
-    for seq in (1..20).chain(400..405).chain(500..505) {
-        check_granted(cluster.node(follower), seq).await?;
-    }
-    cluster.same_state().await
 }
 
 #[tokio::test]

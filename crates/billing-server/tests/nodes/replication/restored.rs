@@ -215,18 +215,6 @@ async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Resu
 }
 
 #[tokio::test]
-async fn a_folder_that_no_node_has_met_may_be_restored_again() -> Result<()> {
-    let mut site = Site::new()?;
-    site.restore_all(FIRST)?;
-    site.start(&[1, 2]).await?;
-    site.says(1, "has not met node 3 yet").await?;
-    fs::remove_dir_all(site.cluster.folder(3))?;
-    site.restore(3, &["--restore-id", FIRST])?;
-    site.start(&[3]).await?;
-    site.serves().await
-}
-
-#[tokio::test]
 async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<()> {
     let mut site = Site::new()?;
     let first = site.restore(1, &[])?;

@@ -210,6 +210,7 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
 
     let again = entry("inv-2", "pi_again", EntryKind::Payment, 500);
     assert_eq!(cluster.record(again).await?, InvoiceStatus::Review);
+    assert_eq!(cluster.status(1).await?.charge_alarms, 1);
     assert_matches!(cluster.note("inv-2").await?, note if note.contains("refund 5.00 EUR"));
     let mut refund = entry("inv-2", "re_1", EntryKind::Refund, 0);
     refund.payment_id = "pi_again".into();

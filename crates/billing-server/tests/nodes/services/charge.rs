@@ -95,22 +95,6 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
 }
 
 #[tokio::test]
-async fn a_second_charge_puts_the_invoice_in_review_and_is_counted() -> Result<()> {
-    let (cluster, mut charges, held) = with_leased_invoice().await?;
-    let attempt = cluster.begun(begin_at("stripe", &held)).await?;
-    for (reference, status) in [
-        ("pi_1", v1::InvoiceStatus::Paid),
-        ("pi_2", v1::InvoiceStatus::Review),
-    ] {
-        let settle = settle(&held, &attempt, charged(reference));
-        let settled = charges.settle_charge(settle).await?;
-        assert_eq!(settled.get_ref().status(), status);
-    }
-    assert_eq!(cluster.status(1).await?.charge_alarms, 1);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_charge_without_terms_uses_the_manual_profile_and_an_operator_resolves_it() -> Result<()>
 {
     let (cluster, mut charges, held) = with_leased_invoice().await?;

@@ -82,19 +82,6 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_waiting_client_is_granted_the_lease_that_another_node_releases() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let (leader, followers) = cluster.leader_and_followers().await?;
-    let held = cluster.leased(leader, "inv-7", "ana").await?;
-    let waiting = cluster.queued(followers[0], "inv-7", "ben").await?;
-    cluster.released(followers[1], &held).await?;
-    let granted = calls::granted(waiting).await?;
-    assert_eq!(granted.holder, "ben");
-    assert!(granted.token > held.token);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_cancelled_acquire_leaves_the_queue_and_is_never_granted() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;

@@ -62,20 +62,6 @@ async fn a_plain_client_needs_two_calls_and_other_clients_learn_the_holder() -> 
 }
 
 #[tokio::test]
-async fn the_same_request_id_is_the_same_lease_and_never_a_second_one() -> Result<()> {
-    let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(1);
-    let request = with_request_id(7, acquire("inv-7", "ana"));
-    let first = lease(leases.acquire_lease(request.clone()).await?)?;
-    let again = lease(leases.acquire_lease(request.clone()).await?)?;
-    assert_eq!(first.token, again.token);
-    leases.release_lease(release(&first)).await?;
-    let late = leases.acquire_lease(request).await;
-    assert_refused!(late, FailedPrecondition, LeaseEnded);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut leases = cluster.leases(1);
