@@ -526,7 +526,7 @@ pub enum Outcome {
     /// No usable answer: a time-out, a dropped connection, 409, another 4xx, 5xx, or a body that
     /// cannot be parsed.
     Unknown { detail: Option<Detail> },
-    /// The customer was not charged. With the provider's message, and the gate's schedule for the
+    /// The customer was not charged. With the gate's reason, and the gate's schedule for the
     /// next attempt.
     NotCharged(Box<NotCharged>),
     /// A look-up found no payment, but the provider had an error of its own and may still carry out
@@ -574,7 +574,7 @@ impl Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotCharged {
     pub code: DeclineCode,
-    /// The provider's message, for people.
+    /// Why nothing was charged, for people.
     pub reason: Option<Detail>,
     pub finality: Finality,
     pub retry: Retry,

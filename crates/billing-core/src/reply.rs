@@ -274,8 +274,7 @@ pub struct InvoiceView {
     pub review: Option<ReviewReason>,
     /// The code of the last decline.
     pub declined: Option<DeclineCode>,
-    /// Why the last attempt failed or no attempt was made yet, in the words of the provider or the
-    /// worker.
+    /// Why the last attempt failed or no attempt was made yet, in the worker's words.
     pub reason: Option<Detail>,
     pub extension: InvoiceExtension,
     /// Of the unresolved attempt.

@@ -266,7 +266,7 @@ pub enum What {
         object: ObjectId,
         evidence: Evidence,
     },
-    /// Like [`What::Declined`], with the provider's message. `retry_in`: None if there is no
+    /// Like [`What::Declined`], with the gate's reason. `retry_in`: None if there is no
     /// further attempt or `proven` is false.
     NotCharged {
         code: DeclineCode,

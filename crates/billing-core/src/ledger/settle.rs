@@ -253,7 +253,7 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A decline with the provider's message and the gate's schedule.
+    /// A decline with the gate's reason and the gate's schedule.
     fn not_charged(&mut self, invoice: &mut Taken, settle: &SettleCharge, ended: &NotCharged) {
         let id = &settle.invoice;
         invoice.change().notes_mut().reason = ended.reason.clone();

@@ -299,8 +299,7 @@ impl Application {
                 let revision = shown.map_or(0, |it| it.revision);
                 self.state(world, nth, &debt.id, (debt.statement().clone(), revision))?;
             }
-            // The shop drops a correction that has come too late. Its job asks for whole invoices,
-            // so payments that cover a call are no deposit, and leave no rest for a new id.
+            // The shop drops a correction that has come too late.
             (_, Some(NextStep::AskOperator | NextStep::StopCollecting)) => {
                 debt.wanted = debt.accepted
             }
