@@ -126,7 +126,11 @@ impl Ledger {
         let changes_gap = is_same_payer && gap > 0 && fall <= gap;
         // A charge of 80 is running. For a debt of 85 it would leave a rest of 5.
         let is_running = invoice.unresolved_attempt().is_some();
-        if (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower) {
+        let is_late =
+            (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower);
+        // Until charges are allowed after a restore, a correction repeats one of the lost log. There
+        // 80 fell to 50 before our debit of 80 succeeded, so 30 are to be refunded.
+        if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }
         let is_cancelled = invoice.phase == Phase::Cancelled || invoice.is_given_up();
@@ -159,11 +163,12 @@ impl Ledger {
         self.change_money(invoice, Cause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
             invoice.change().extension.decision = None;
-            if invoice.phase == Phase::Paid {
+            if invoice.phase == Phase::Paid && invoice.entries().iter().any(|it| it.own) {
                 // `narrow_gap` lowers it to the part that no entry covers.
                 invoice.change().extension.gap = Some(submit.amount);
             }
             ledger.store_submission(invoice, submit);
+            ledger.withdraw_outdated(invoice);
             ledger.close_object(invoice);
         });
         let changed = invoice.change();

@@ -652,14 +652,16 @@ impl Ledger {
                 .entries()
                 .iter()
                 .any(|it| it.question == Some(Question::Uncounted));
-        if (invoice.charges.len() > 1 && balance.to_refund > 0 && !is_asked)
-            || (balance.due > 0 && invoice.entries().iter().any(is_part))
-        {
+        let has_rest = balance.due > 0 && invoice.entries().iter().any(is_part);
+        if (has_rest || (invoice.charges.len() > 1 && balance.to_refund > 0)) && !is_asked {
             return;
         }
         self.change_money(invoice, Cause::Other, |_, invoice| {
             let changed = invoice.change();
             changed.end_entry_questions();
+            if has_rest {
+                return;
+            }
             changed.owe_again();
             let Sums { kept, whole, .. } = changed.sums();
             // Without a decision, the invoice still follows its row. A closed row would ask again.

@@ -1,6 +1,7 @@
 //! Invoices: submitted, corrected, cancelled, requeued and closed. Never changes a charge attempt.
 
 use super::entries::invalid;
+use super::rebalance::Cause;
 use super::state::{Phase, Submission};
 use super::*;
 use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
@@ -138,7 +139,19 @@ impl Ledger {
         for entry in owed.extension.entries.iter_mut().flatten() {
             entry.loss_counted |= entry.question.take().is_some();
         }
-        if owed.has_entries() && owed.balance().due == 0 {
+        let is_settled = owed.has_entries() && owed.balance().due == 0;
+        let what = What::Requeued {
+            reason: requeue.reason.clone(),
+        };
+        let is_answer = invoice.questions_only_disputes() && !invoice.is_of_release_3();
+        if is_answer && (is_settled || invoice.has_closed_row()) {
+            self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+            self.change_money(invoice, Cause::Answer, |_, invoice| {
+                invoice.change().count_disputes_in_question();
+            });
+            return invoice.status_reply();
+        }
+        if is_settled {
             return Err(invalid(
                 "invoice_id",
                 "an invoice on which something is due",
@@ -158,9 +171,6 @@ impl Ledger {
             changed.attempts.retain(|attempt| !attempt.is_unresolved());
         }
         changed.restart_schedule(now);
-        let what = What::Requeued {
-            reason: requeue.reason.clone(),
-        };
         self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
         Ok(Reply::Status {
             status: InvoiceStatus::Pending,

@@ -47,13 +47,15 @@ impl Invoice {
             };
             self.extension.decision = Some(Decision::Cancelled { kept, by_row });
             // Nothing is charged, whether the row counts a dispute or not.
-            for entry in self
-                .entries_mut()
-                .iter_mut()
-                .filter(|it| !it.kind.is_money_in())
-            {
-                entry.loss_counted |= entry.question.take().is_some();
-            }
+            self.count_disputes_in_question();
+        }
+    }
+
+    /// Ends each question about a dispute with the answer that the row's amount includes it.
+    pub(super) fn count_disputes_in_question(&mut self) {
+        let entries = self.extension.entries.iter_mut().flatten();
+        for entry in entries.filter(|it| !it.kind.is_money_in()) {
+            entry.loss_counted |= entry.question.take().is_some();
         }
     }
 
@@ -242,6 +244,7 @@ impl Ledger {
         }
         invoice.change().narrow_gap();
         invoice.change().follow_reopened_row();
+        invoice.change().question_disputes_of_paid_row();
         invoice.change().end_idle_entry_questions();
         self.note_shared_change(invoice);
         invoice.change().end_idle_share_questions();
@@ -270,7 +273,7 @@ impl Ledger {
         }
     }
 
-    fn withdraw_outdated(&mut self, invoice: &mut Taken) {
+    pub(super) fn withdraw_outdated(&mut self, invoice: &mut Taken) {
         let attempt = invoice.unresolved_attempt();
         let Some(attempt) = attempt.filter(|attempt| attempt.state == AttemptState::Open) else {
             return;

@@ -232,13 +232,33 @@ impl Invoice {
         }
     }
 
-    /// Whether the bank has taken back a payment that billingd has not made.
-    fn has_outside_dispute(&self) -> bool {
-        let entries = self.entries();
-        let is_outside = |id: &Reference| entries.iter().any(|it| it.id == *id && !it.own);
-        entries.iter().any(|it| {
-            matches!(&it.kind, EntryKind::Dispute { payment } if !it.struck && is_outside(payment))
-        })
+    /// The payment of which this entry is a dispute, if billingd has not made that payment.
+    fn outside_payment_disputed_by<'a>(&self, entry: &'a Entry) -> Option<&'a Reference> {
+        let EntryKind::Dispute { payment } = &entry.kind else {
+            return None;
+        };
+        let is_outside = self.entries().iter().any(|it| it.id == *payment && !it.own);
+        (is_outside && !entry.struck).then_some(payment)
+    }
+
+    /// A row of 80 is paid, and then asks for 50 again, which a transfer pays. Only now does the
+    /// ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they may include it.
+    pub(super) fn question_disputes_of_paid_row(&mut self) {
+        if !self.has_closed_row() || self.is_of_release_3() {
+            return;
+        }
+        let (sums, stated) = (self.sums(), self.submission.as_ref());
+        let is_unclear =
+            sums.balance.due > 0 && stated.is_some_and(|it| it.amount.get() < sums.whole);
+        for (nth, entry) in self.entries().into_owned().iter().enumerate() {
+            if let Some(payment) = self.outside_payment_disputed_by(entry) {
+                let mut row = self.extension.row.iter();
+                let is_asked = is_unclear
+                    && !entry.loss_counted
+                    && row.any(|row| row.counted.contains(payment));
+                self.entries_mut()[nth].question = is_asked.then_some(Question::Uncounted);
+            }
+        }
     }
 
     /// A closed row keeps its last open amount, which says whether its payments cover it.
@@ -288,8 +308,10 @@ impl Invoice {
             |it: &Entry| it.kind.is_money_in() && !it.struck && !after.is_counted(&it.id);
         let balance = after.balance();
         let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_uncounted);
-        let asks_for_loss =
-            row.closed_by.is_none() && balance.due > 0 && self.has_outside_dispute();
+        let is_outside_loss = |it: &Entry| self.outside_payment_disputed_by(it).is_some();
+        let asks_for_loss = row.closed_by.is_none()
+            && balance.due > 0
+            && self.entries().iter().any(is_outside_loss);
         !(is_overpaid || asks_for_loss)
     }
 }

@@ -150,3 +150,20 @@ fn a_debt_may_name_the_customer_of_an_early_entry_by_either_id() {
         ));
     }
 }
+
+#[test]
+fn until_charges_are_allowed_a_correction_of_the_lost_log_reaches_a_paid_invoice() {
+    check("
+        from release 4
+         0s  app states inv of 80                                 => submitted
+         0s  app states other of 80                               => submitted
+         1s  op restores                                          => restored L
+         2s  fix records payment pi_1 of 80 on inv attempt 1      => PAID
+         2s  fix records payment pi_2 of 80 on other attempt 1    => PAID
+         3s  app states inv of 50 replacing 1                     => corrected
+             alarm: inv pi_1: charged with another sum than invoiced
+         3s  step of inv                                          => Refund 30, pi_1
+         4s  op allows charges                                    => done
+         5s  app states other of 50 replacing 1                   => refused: invoice other is paid already, reference pi_2
+    ");
+}

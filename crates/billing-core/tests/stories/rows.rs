@@ -254,8 +254,10 @@ fn a_dispute_reopens_the_debt_of_a_paid_row_and_not_of_a_void_one() {
         check(&format!(
             "
         from release 3
-         0s  db reports inv of 50 remainder counting pi_a     => submitted
-         0s  hook records payment pi_a of 30 on inv           => PENDING
+         0s  db reports inv of 80 remainder                   => submitted
+         0s  hook records payment pi_a of 30 on inv           => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         0s  db reports inv of 50 remainder counting pi_a     => corrected
          1s  db reports inv of 50 {closed} counting pi_a      => corrected
          2s  hook records dispute du_1 from pi_a on inv       => {status}
         "
@@ -415,4 +417,23 @@ fn a_paid_row_may_count_the_rest_of_our_disputed_payment() {
          6s  db reports inv of 38 closed                      => unchanged
     ",
     );
+}
+
+#[test]
+fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
+    check("
+        from release 4
+         0s  db reports inv of 80                                => submitted
+         1s  db reports inv of 50 remainder counting pi_a        => corrected
+         1s  hook records payment pi_a of 30 on inv              => PENDING
+         2s  db reports inv of 60 remainder counting pi_a        => corrected
+         3s  db reports inv of 60 closed counting pi_a/t1        => corrected
+         3s  op records transfer t1 of 60 on inv                 => PAID
+         4s  hook records dispute du_1 of 10 from pi_a on inv    => FAILED
+         5s  db reports inv of 60 closed counting pi_a/t1        => corrected
+             alarm: inv t1: charged with another sum than invoiced
+         5s  step of inv                                         => CheckDispute 10, du_1
+         6s  op requeues inv                                     => PAID
+         6s  balance of inv                                      => PAID, owed 80, paid 80, disputed 10
+    ");
 }

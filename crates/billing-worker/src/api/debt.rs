@@ -22,9 +22,8 @@ const CANCELLED_BY_API: &str = "an application has cancelled it";
 const CANCEL_WAIT: Duration = Duration::from_secs(5);
 
 impl Call {
-    /// A worker with a test key needs no token, so it must not change real invoices. Returns the
-    /// release of the cluster.
-    async fn check_may_correct(&self) -> Result<u32, ApiError> {
+    /// A worker with a test key needs no token, so it must not change real invoices.
+    async fn check_may_correct(&self) -> Result<v1::GetLedgerResponse, ApiError> {
         let Charger { client, gate, .. } = &self.worker.charger;
         let ledger = client.ledger(false).await?;
         if ModeConflict::between(gate.is_live(), ledger.live) == Some(ModeConflict::TestOnLive) {
@@ -33,7 +32,7 @@ impl Call {
                 Barred::TestOnLiveLedger.to_string(),
             ));
         }
-        self.check_time().map(|()| ledger.release)
+        self.check_time().map(|()| ledger)
     }
 
     /// Waits while a worker has the invoice.
@@ -42,7 +41,8 @@ impl Call {
         debt: &Debt,
         replaces_revision: u32,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        if self.check_may_correct().await? < release::DEBTS {
+        let ledger = self.check_may_correct().await?;
+        if ledger.release < release::DEBTS {
             return Err(needs_upgrade());
         }
         let mut state = self.state(&debt.invoice).await?;
@@ -57,12 +57,15 @@ impl Call {
         loop {
             let mut statement = v1::DebtStatement::new(debt.to_invoice(), Owner::Api);
             statement.replaces_revision = replaces_revision;
+            // No worker ends an attempt of a restored ledger before charges are allowed.
+            let waits_for_worker = match status(&state) {
+                InvoiceStatus::Processing | InvoiceStatus::Charging => true,
+                InvoiceStatus::InDoubt => ledger.charges_allowed,
+                _ => false,
+            };
             if let Some(former) = former_payer(&state, debt)
                 && state.revision == replaces_revision
-                && !matches!(
-                    status(&state),
-                    InvoiceStatus::Processing | InvoiceStatus::Charging | InvoiceStatus::InDoubt
-                )
+                && !waits_for_worker
             {
                 let looked = self.look_at_payments(former, state.owner()).await;
                 looked.map_err(|error| error.about(&state))?;
@@ -137,7 +140,7 @@ impl Call {
         id: InvoiceId,
         even_if_unknown: bool,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        if self.check_may_correct().await? < release::DEBTS && even_if_unknown {
+        if self.check_may_correct().await?.release < release::DEBTS && even_if_unknown {
             return Err(needs_upgrade());
         }
         let mut cancel = v1::CancelDebtRequest::default();
@@ -172,7 +175,7 @@ impl Call {
         mut entry: v1::RecordEntryRequest,
     ) -> Result<v1::InvoiceBalance, ApiError> {
         let id = InvoiceId::new(&entry.invoice_id)?;
-        if self.check_may_correct().await? >= release::DEBTS {
+        if self.check_may_correct().await?.release >= release::DEBTS {
             entry.awaited.get_or_insert_default().set_owner(Owner::Api);
         }
         let refusal = match self.worker.charger.client.record_entry(entry).await {
