@@ -1,7 +1,7 @@
 //! Makes the sentence of a next step. It names a command for each answer to the step's question,
 //! because operators follow it to the letter.
 
-use billing_proto::v1::{self, EntryKind, NextStepKind};
+use billing_proto::v1::{self, NextStepKind};
 
 use crate::balance::InvoiceState;
 use crate::invoice::{id, payments};
@@ -56,9 +56,16 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         NextStepKind::ConfirmOrStrike => {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
             let is_early = |it: &v1::Entry| !it.own && it.currency == state.currency();
+            let excess = state.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
             let does = match state.entries().iter().find(|it| it.entry_id == *entry) {
-                Some(entry) if is_early(entry) => "belongs to this invoice",
-                _ => "pays the invoice",
+                Some(entry) if is_early(entry) => "belongs to this invoice".to_owned(),
+                // We charged 90 and the row asks for 2. A confirmation alone would keep the 88.
+                _ if (1..step.amount_minor).contains(&excess) => format!(
+                    "is for this invoice, refund up to {} that your books show as not owed, and \
+                     if the review stays",
+                    state.money(excess)
+                ),
+                _ => "pays the invoice".to_owned(),
             };
             let rest = match state.open_minor() {
                 open if open == 0 || open == state.amount_minor() => String::new(),
@@ -87,6 +94,10 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
              owes the row's whole amount: billingctl source counted {id} --reference {reference}; \
              if it pays something else: {strike}"
         ),
+        NextStepKind::CheckDispute if state.row_closed => format!(
+            "if the table has booked the dispute {entry}, and the row is paid all the same: \
+             {requeue}; if not, book it in the table, and a worker reads the new amount"
+        ),
         NextStepKind::CheckDispute => format!(
             "if the row's amount includes the dispute {entry}: {requeue}; if not, book it in the \
              table, and a worker reads the new amount"
@@ -102,35 +113,32 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
              revision, by billingctl invoice submit --correct-attempted, or in its row"
         ),
         NextStepKind::StateDebt => {
-            // If our payment of 80 were struck, the statement would let a worker take 80 again.
-            let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
-            let typed = state
-                .entries()
-                .iter()
-                .rfind(|it| is_typed(it.kind()) && !it.struck);
+            let typed = state.entries().iter().rfind(|it| {
+                matches!(
+                    it.kind(),
+                    v1::EntryKind::Transfer | v1::EntryKind::CreditNote
+                ) && !it.struck
+            });
             let mistake =
                 typed.map(|it| format!("; if the id is a mistake: {}", strike_of(&it.entry_id)));
             format!(
-                "state the debt under this id: repeat the application's call, submit the invoice, \
-                 or let a worker read its row{}",
+                "state the debt under this id: repeat the application's call, submit the invoice \
+                 with its whole amount, or let a worker read its row{}",
                 mistake.unwrap_or_default()
             )
         }
         NextStepKind::SplitPayment => split(&invoice_id, entry, &step.other_invoice_id),
+        NextStepKind::TakeShare if state.owner == i32::from(v1::Owner::Api) => format!(
+            "{}; if a rest is due, let the application repeat its charge call",
+            split(&step.other_invoice_id, entry, &invoice_id)
+        ),
         NextStepKind::TakeShare => split(&step.other_invoice_id, entry, &invoice_id),
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }
 
 fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
-    // 50 are too much, and no payment has more than 30 left. The next step names the other 20.
-    let part = |it: &v1::Entry| state.kept_minor(it).min(step.amount_minor);
-    let best = state
-        .receipts()
-        .max_by_key(|it| (part(it), it.entry_id == step.entry_id));
-    let (payment, minor) = best.map_or((&step.entry_id, step.amount_minor), |it| {
-        (&it.entry_id, part(it))
-    });
+    let (payment, minor) = state.refund_for(step);
     let how = if state.is_at_stripe(payment) {
         "at Stripe; a webhook or billing-worker reconcile --fix records that".to_owned()
     } else {
@@ -141,12 +149,7 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
             decimal(minor, state.currency())
         )
     };
-    // After a deposit of 50, a job's first call asks for the other 30. The 20 are not too much.
-    let may_be_rest = state.owner == i32::from(v1::Owner::Api)
-        && state.revision == 1
-        && state.sum(|it| it.owed_minor) == state.amount_minor()
-        && state.receipts().all(|it| !it.own);
-    let check = match may_be_rest {
+    let check = match state.may_be_rest() {
         true => "if the application has stated only a rest, let it PUT the whole debt; otherwise ",
         false => "",
     };

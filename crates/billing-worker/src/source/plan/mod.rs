@@ -109,8 +109,8 @@ fn plan_awaited(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row
     }
 }
 
-/// A closed row as it was at our first payment, which took all that was open: a row that has our 50
-/// and an earlier deposit of 30 was open with 50. `None`: an operator must state the debt.
+/// A closed row as it was at our first payment, which took all that was open. `None`: an operator
+/// must state the debt. If the row lists our 50 and another 30, those may be a deposit or too much.
 fn as_charged(
     setup: &Setup,
     awaited: &v1::Awaited,
@@ -119,17 +119,14 @@ fn as_charged(
 ) -> Option<v1::Row> {
     let ours = entries.iter().filter(|it| it.own && was_charged(row, it));
     let first = ours.min_by_key(|it| second_of(it))?;
-    let is_later = |it: &v1::Entry| it.own || second_of(it) > second_of(first);
-    // A transfer of 30 that was recorded again today may be that deposit, or 30 too much.
-    let is_unclear =
-        |it: &v1::Entry| it.kind() == EntryKind::Transfer && is_later(it) && is_listed(row, it);
+    let is_own = |id: &String| entries.iter().any(|it| it.own && it.entry_id == *id);
     // Two sellers may share the table of results, and neither's `owed` returns a closed row.
     let is_ours = match &row.written_by {
         Some(source) => source == setup.name,
         None => row.debt.is_ok() || setup.is_only_source,
     };
     let debt = match &row.debt {
-        _ if !is_ours || entries.iter().any(is_unclear) => return None,
+        _ if !is_ours || !row.counted.iter().all(is_own) => return None,
         Ok(total) if !row.is_remainder => total.clone(),
         _ => Debt {
             customer: CustomerId::new(&awaited.customer_id).ok()?,
@@ -138,8 +135,7 @@ fn as_charged(
         },
     };
     let mut report = statement(row, &debt, &[]);
-    report.counted_payment_ids =
-        counted_ids(row, entries, |it| is_listed(row, it) && !is_later(it));
+    report.counted_payment_ids.clear();
     Some(report)
 }
 

@@ -98,7 +98,7 @@ impl Question {
                 "if the row is right, cancel the invoice. Once it is CANCELLED, bill what is owed under a new id"
             }
             Self::OtherPaidDebt(..) => {
-                "change the row back, and bill only the difference under a new id"
+                "run `billing-worker reconcile --fix`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
             }
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
@@ -115,7 +115,9 @@ impl Question {
             }
             Self::ReopenedAfterFailure => "`billingctl invoice retry` charges it",
             Self::ClosedAfterFailure => "`billingctl invoice requeue` charges it",
-            Self::ReopenedAfterPayment => "after a refund run `billingctl charge strike`",
+            Self::ReopenedAfterPayment => {
+                "only if the payment has gone back and the customer owes it again, run `billingctl charge strike`"
+            }
             Self::LedgerLacksPayment => "run `billing-worker reconcile --fix`",
             Self::ClosedWithoutPayment(_) => "book it in the application",
             Self::LossNotInRow => {

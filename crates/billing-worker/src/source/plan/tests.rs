@@ -95,10 +95,10 @@ const TABLE: &str = "
     awaiting, ours 80                       | open 80                        | open 80
     awaiting, ours 80                       | open 80 unfenced               | PaymentLost
     awaiting, ours 80                       | open 80 unfenced date=1        | open 80
-    awaiting, page 30, ours 50              | paid lists=page names=ours     | open 50 page
+    awaiting, ours 80                       | paid lists=ours names=ours     | open 80
+    awaiting, page 80, ours 80              | paid lists=page names=ours     | Nothing
+    awaiting, ours 50                       | paid lists=cheque names=ours   | Nothing
     awaiting, ours 80                       | gone unfenced                  | Nothing
-    awaiting, ours 50, page 30              | paid lists=page names=ours     | open 50
-    awaiting, wire 30, ours 50              | paid lists=wire names=ours     | open 50 wire
     awaiting, ours 50, wire 30              | paid lists=wire names=ours     | Nothing
     awaiting, ours 80, again 80 ours        | paid names=again               | open 80
     awaiting, page 80                       | paid lists=page                | Nothing
