@@ -206,10 +206,13 @@ impl People {
                 | Act::FollowAdvice
         );
         shop.debts[debt].undisturbed &= of_the_whole_shop;
-        // If both restores lose an invoice's traces, nothing ties its payment to its row.
+        // Only its due date ties a row to a payment that the database has lost. A restore of the
+        // ledger loses that date. So does a charge in the due second, where it looks like `now()`.
         if act == Act::RestoreDatabase || shop.counts.get("RestoreDatabase") > Some(&0) {
             for debt in &mut shop.debts {
-                debt.undisturbed &= !shop.lost.contains(&debt.id);
+                let mut payments = shop.payments.of(&debt.id);
+                debt.undisturbed &=
+                    !shop.lost.contains(&debt.id) && !payments.any(|it| it.created_s == debt.due_s);
             }
         }
         let invoice = if of_the_whole_shop {

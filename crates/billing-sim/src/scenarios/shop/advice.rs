@@ -45,7 +45,9 @@ impl Sitting {
         for (debt, said) in invoices.iter().enumerate() {
             let id = shop.debts[debt].id.clone();
             let mut is_new = |step: String| {
-                let line = format!("advice on {id}, row closed {}: {step}", said.row_closed);
+                let (is_closed, refunded) = (said.row_closed, refunded_minor(said));
+                let line =
+                    format!("advice on {id}, row closed {is_closed}, refunded {refunded}: {step}");
                 let is_new = self.taken.insert(line.clone());
                 if is_new {
                     shop.world.note(format_args!("{line}"));
@@ -56,6 +58,9 @@ impl Sitting {
                 .iter()
                 .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id));
             let steps = named.flat_map(|it| &it.next_step);
+            if steps.clone().any(|it| *it == NextStep::Wait) {
+                continue;
+            }
             let mut steps = steps.filter(|it| !matches!(it, NextStep::Ledger { .. }));
             if let Some(step) = said.next_step.iter().find(|it| is_new(format!("{it:?}"))) {
                 shop.count(&format!("step {:?}", step.kind()), 1);
@@ -67,6 +72,10 @@ impl Sitting {
         }
         Ok(self.taken.len() > known)
     }
+}
+
+fn refunded_minor(said: &v1::InvoiceBalance) -> i64 {
+    said.balance.as_ref().map_or(0, |it| it.refunded_minor)
 }
 
 /// The operator with one invoice on the screen.
@@ -83,7 +92,8 @@ impl Desk<'_, '_> {
         let excess = truth.excess_over(truth.price);
         match step.kind() {
             NextStepKind::Refund => self.refund(entry, amount)?,
-            NextStepKind::ConfirmOrStrike if excess < amount => self.confirm(entry)?,
+            NextStepKind::ConfirmOrStrike if excess == 0 => self.confirm(entry)?,
+            NextStepKind::ConfirmOrStrike if excess < amount => self.refund(entry, excess)?,
             NextStepKind::ConfirmOrStrike => {
                 self.ask(Request::Strike(entry.clone()));
                 self.refund(entry, amount)?;
@@ -136,10 +146,7 @@ impl Desk<'_, '_> {
                 }
             }
             // Workers and `--fix` run after each step. A row that is not due is not collected yet.
-            NextStep::Fix
-            | NextStep::Wait
-            | NextStep::RunWorker
-            | NextStep::IdentifyPayment { .. } => {}
+            NextStep::Fix | NextStep::RunWorker | NextStep::IdentifyPayment { .. } => {}
             // The shop takes no discount back, so the judge sees the row as it is.
             NextStep::CorrectRow => {}
             _ => return Err(self.cannot_take(step)),
@@ -270,15 +277,16 @@ impl Desk<'_, '_> {
             debts[to].reported.insert(payment.clone());
         }
         let amount = debts[from].moved.get(&payment).copied().unwrap_or(0);
-        let to = debts[to].id.clone();
-        self.shop.ask(
-            from,
-            Request::Split {
-                payment,
-                to,
-                amount,
-            },
-        );
+        let split = Request::Split {
+            payment,
+            to: debts[to].id.clone(),
+            amount,
+        };
+        self.shop.ask(from, split);
+        if to == self.debt && self.shop.debts[to].way == Way::Api && amount < unpaid {
+            self.shop.wait_for_operator()?;
+            self.shop.state(to)?;
+        }
         Ok(())
     }
 }

@@ -14,6 +14,8 @@ pub struct Payment {
     /// The first one, if it lists several.
     pub invoice: String,
     pub amount: u64,
+    /// In unix seconds.
+    pub created_s: u64,
     pub status: String,
     /// billingd created it.
     pub ours: bool,
@@ -92,6 +94,7 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
         id: text(&intent["id"]).to_owned(),
         invoice: invoices.next().unwrap_or_default().to_owned(),
         amount: intent["amount"].as_u64().unwrap_or_default(),
+        created_s: intent["created"].as_u64().unwrap_or_default(),
         status: text(&intent["status"]).to_owned(),
         ours: intent["metadata"]["idempotency_key"].is_string(),
         was_confirmed: !parts.is_empty() || intent["status"] == "requires_action",

@@ -17,7 +17,8 @@ use crate::scenarios::steps::until_done;
 
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. The workers
 /// start again at once, as under systemd. The other faults pause. `in_haste`: the operator repeats
-/// the transfers of invoices that billingd has collected only after charges have begun.
+/// the transfers of invoices that billingd has collected, and their refunds, only after charges have
+/// begun.
 pub fn restore_cluster(
     shop: &mut Shop,
     backup: &[u8],
@@ -59,15 +60,12 @@ pub fn restore_cluster(
             .any(|it| it.ours && it.has_succeeded() && !it.disputed)
     };
     let late = Vec::from_iter(requests.extract_if(.., |(id, request)| {
-        in_haste
-            && is_collected(id)
-            && matches!(
-                request,
-                Request::Record {
-                    kind: EntryKind::Transfer,
-                    ..
-                }
-            )
+        let is_of_transfer = match request {
+            Request::Record { kind, .. } => *kind == EntryKind::Transfer,
+            Request::Refunded { payment, .. } => shop.payments.find(payment).is_none(),
+            _ => false,
+        };
+        in_haste && is_collected(id) && is_of_transfer
     }));
     repeat(shop, requests)?;
     let allow = async |client: Client| client.allow_charges("recovered").await;
@@ -87,21 +85,15 @@ pub fn restore_cluster(
 
 /// States the debts that were corrected, and those that a split needs. The others can wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
-    let mut has_open_attempt = false;
     for (nth, said) in shop.read_invoices()?.into_iter().enumerate() {
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
-            let invoice = said.as_ref().and_then(|it| it.invoice.as_ref());
-            has_open_attempt |= invoice.is_some_and(|it| it.open_attempt.is_some());
             shop.restate(nth, said.map_or(0, |it| it.revision))?;
         }
     }
-    // A correction may wait for a restored attempt, which ends only once charges are allowed.
-    let until = shop.world.elapsed() + Duration::from_secs(30);
-    shop.wait_until("the debts are stated", |it| {
-        !it.application.is_stating() || (has_open_attempt && it.world.elapsed() > until)
-    })
+    shop.wait_for_operator()?;
+    shop.wait_until("the debts are stated", |it| !it.application.is_stating())
 }
 
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {

@@ -247,6 +247,26 @@ const STORIES: &[(Keeping, Webhooks, &[Step])] = &[
         BillDueIn(9), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::LoseDispute), Days(5), Work, Work,
         Expect(Paid), Chores, Chores, Work, Work, Expect(Failed), Do(Act::Transfer), Chores, Work, Work, Expect(Paid),
     ]),
+    // 50. A restore loses a discount that came while our debit was running.
+    (Files, Absent, &[
+        Bill(DEBIT), Work, Backup, Do(Act::Discount), Work, Days(5), Work, Work, Do(Act::RestoreBackup), Expect(Review),
+    ]),
+    // 51. The backup has an open payment form. The lost log has ended it, and charged another payer.
+    (Api, Absent, &[
+        Bill(ASKS), Work, Work, Do(Act::PayNow), Work, Backup, Days(1), Work, Work, Do(Act::NewCustomer), Work, Work,
+        Expect(Paid), Do(Act::RestoreBackup), Work, Work, Expect(Paid),
+    ]),
+    // 52. A restore loses a running debit of 80, and the row falls to 10 before it succeeds.
+    (TableWithPayments, Absent, &[
+        Backup, Bill(DEBIT), Work, Do(Act::RestoreBackup), Part(70), Do(Act::TransferPart), Chores, Work, Work,
+    ]),
+    // 53. The shop books a dispute and the transfer that replaces it before billingd hears of the dispute.
+    (TableWithPayments, Absent, &[
+        Bill(ASKS), Work, Part(30), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::Reconcile), Work, Work, Part(10),
+        Do(Act::LosePartDispute), Chores, Chores, Work, Work, Do(Act::Transfer), Chores, Work, Work,
+    ]),
+    // 54. The customer passes 3-D Secure on a declined payment.
+    (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
 ];
 
 pub fn run(world: &mut World) -> Result<()> {
