@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
-    AccountId, AmountMinor, Bill, Detail, EntryKind, Evidence, FencingToken, Fingerprint,
-    IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds, Outcome, ProviderId,
-    RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms, WallTime,
+    AccountId, AmountMinor, AuditRecord, Bill, CHAIN_START, Detail, EntryKind, Evidence,
+    FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds,
+    Outcome, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms,
+    WallTime,
 };
 use billing_proto::{Failure, convert, v1};
 use tonic::Status;
@@ -49,6 +50,17 @@ impl LedgerPort for Client {
             }
             read => Ok(read?.into_iter().map(Option::unwrap_or_default).collect()),
         }
+    }
+
+    async fn history(&self, invoice: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
+        let sent = match self.get_invoice_history(invoice.as_str(), false).await {
+            // The audit log no longer reaches back to the invoice.
+            Err(Failure::Rejected(Rejection::NotFound { .. })) => Vec::new(),
+            sent => sent?,
+        };
+        // Leaves out the kinds of records that a later release has added.
+        let read = |it: &v1::AuditRecord| AuditRecord::from_canonical(&it.canonical, CHAIN_START);
+        Ok(sent.iter().flat_map(read).collect())
     }
 
     async fn record(&self, entry: RecordEntry) -> Result<InvoiceStatus, Failure> {

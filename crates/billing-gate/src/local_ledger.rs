@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{
-    AmountMinor, AttachProviderObject, BeginCharge, BeginPayment, Command, Detail, Evidence,
-    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, ObjectId, Outcome,
-    PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
+    AmountMinor, AttachProviderObject, AuditRecord, BeginCharge, BeginPayment, Command, Detail,
+    Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, ObjectId,
+    Outcome, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
     SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
@@ -22,6 +22,11 @@ pub trait LocalLedger: Send + Sync {
 
     /// None: the ledger does not know the invoice.
     fn view(&self, invoice: &InvoiceId) -> Option<InvoiceView>;
+
+    /// The invoice's audit records, the oldest first.
+    fn audit_records(&self, _invoice: &InvoiceId) -> Vec<AuditRecord> {
+        Vec::new()
+    }
 
     /// The time on the gate's clock.
     fn boottime(&self) -> BootTime;
@@ -57,6 +62,10 @@ impl<L: LocalLedger> LedgerPort for L {
             Failure::Rejected(Rejection::NotFound { invoice })
         })?;
         Ok(balance::to_wire(view, 0))
+    }
+
+    async fn history(&self, invoice: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
+        Ok(self.audit_records(invoice))
     }
 
     async fn record(&self, entry: RecordEntry) -> Result<InvoiceStatus, Failure> {

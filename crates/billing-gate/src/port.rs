@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use billing_core::{
-    AccountId, AmountMinor, AttemptState, ChargeAttempt, Charged, Detail, EntryKind, Evidence,
-    FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, Outcome,
-    ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
+    AccountId, AmountMinor, AttemptState, AuditRecord, ChargeAttempt, Charged, Detail, EntryKind,
+    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
+    Outcome, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -155,6 +155,14 @@ pub trait LedgerPort: Send + Sync {
         invoices: &[InvoiceId],
     ) -> impl Future<Output = Result<Vec<v1::InvoiceBalance>, Failure>> + Send {
         read_each(self, invoices)
+    }
+
+    /// The invoice's audit records that the ledger still has, the oldest first.
+    fn history(
+        &self,
+        _invoice: &InvoiceId,
+    ) -> impl Future<Output = Result<Vec<AuditRecord>, Failure>> + Send {
+        async { Ok(Vec::new()) }
     }
 
     /// Records a payment, a refund or a lost dispute.

@@ -22,10 +22,6 @@ use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
 
-/// From this attempt on, a wrong payer fails the invoice. The waits before it add up to two weeks,
-/// as those after declines do.
-const WRONG_PAYER_ATTEMPTS_MAX: u32 = 31;
-
 /// What the gate tells the ledger about an attempt.
 enum Report<'a> {
     Outcome(Settlement),
@@ -229,6 +225,9 @@ impl Gate {
         if job.params.by_application && refusal.is_of_unknown_customer() {
             refusal.code = decline_code(UNKNOWN_CUSTOMER);
         }
+        if self.has_waited_for_payer(job, &refusal).await {
+            refusal.retry = RetryAdvice::Stop;
+        }
         let settlement = self.not_charged(job.attempt, &refusal, finality);
         let account_refused = self.refusals.add(job, &refusal);
         // The outcome is logged, and the message may quote an application's details.
@@ -269,9 +268,6 @@ impl Gate {
             RetryAdvice::Stop => Retry::Never,
             RetryAdvice::TryLater => after(waits.collect()),
             RetryAdvice::RepeatDebit => after(waits.take(DEBIT_REPEATS_MAX).collect()),
-            RetryAdvice::CorrectPayer if attempt.key.number.get() >= WRONG_PAYER_ATTEMPTS_MAX => {
-                Retry::Never
-            }
             RetryAdvice::CorrectPayer
             | RetryAdvice::NotOffered
             | RetryAdvice::CorrectAccount

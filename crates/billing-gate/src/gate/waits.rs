@@ -4,12 +4,14 @@
 
 use std::time::Duration;
 
-use billing_core::{Bill, ObjectId, RetryInMs};
+use billing_core::{
+    AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, What, refusal_kind,
+};
 use billing_env::doubled;
 
-use super::Gate;
-use crate::port::Attempt;
-use crate::provider::ReadQuery;
+use super::{ChargeJob, Gate};
+use crate::port::{Attempt, LedgerPort};
+use crate::provider::{ReadQuery, Refusal, RetryAdvice};
 
 pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
 /// Allows 120 look-ups in 30 days.
@@ -24,6 +26,8 @@ const PENDING_FACTOR_MAX: u32 = 6;
 pub(super) const CUSTOMER_PRESENT_S: u64 = 3_600;
 /// The same for a bank transfer, from when the customer has chosen it.
 const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
+/// An invoice waits this long for a correction of its payer, as it does for a bank that declines.
+const PAYER_AWAITED: Duration = Duration::from_secs(14 * 86_400);
 
 /// The wait after an attempt that does not count. Doubles with each attempt of the invoice.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
@@ -36,7 +40,47 @@ pub(super) fn bounded(wait: Duration) -> RetryInMs {
     RetryInMs::new(ms.max(1_000)).unwrap_or(RetryInMs::MAX)
 }
 
+/// How long the provider has refused the invoice with this code, up to the newest record.
+///
+/// A card lacks 80 for twelve days, and is then removed. Its refusals begin on the twelfth day. A
+/// rate limit does not interrupt them. A requeue, a correction or a new charge call does.
+fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
+    let interrupts = |what: &What| match what {
+        What::NotCharged { code, counted, .. } => {
+            code != refused && refusal_kind(code.as_str(), *counted) != RefusalKind::Obstacle
+        }
+        _ => matches!(
+            what,
+            What::Declined { .. }
+                | What::Pending { .. }
+                | What::Requeued { .. }
+                | What::Corrected { .. }
+                | What::ChargeRequested
+                | What::DefaultMethodChosen
+        ),
+    };
+    let since = history.rsplit(|it| interrupts(&it.what)).next();
+    let first = (since.into_iter().flatten())
+        .find(|it| matches!(&it.what, What::NotCharged { code, .. } if code == refused));
+    let ends = first.zip(history.last());
+    Duration::from_millis(ends.map_or(0, |(first, last)| first.at.ms_until(last.at)))
+}
+
 impl Gate {
+    /// Whether the provider has refused the customer or the method in this way for `PAYER_AWAITED`.
+    pub(super) async fn has_waited_for_payer<L: LedgerPort, H>(
+        &self,
+        job: &ChargeJob<'_, L, H>,
+        refusal: &Refusal,
+    ) -> bool {
+        if refusal.retry != RetryAdvice::CorrectPayer || self.overdue(job.bill) < PAYER_AWAITED {
+            return false;
+        }
+        // After a failed read, the next attempt decides.
+        let history = job.ledger.history(&job.bill.invoice).await;
+        history.is_ok_and(|history| refused_for(&history, &refusal.code) >= PAYER_AWAITED)
+    }
+
     /// The wait for a customer who has no default payment method at the provider.
     pub(super) fn default_method_wait(&self, bill: &Bill) -> Duration {
         (self.overdue(bill) / 4).clamp(WAIT_MIN, WAIT_MAX)

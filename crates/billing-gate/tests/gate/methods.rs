@@ -95,10 +95,10 @@ async fn a_saved_wallet_is_charged_and_the_payment_names_the_invoice() {
 }
 
 #[tokio::test]
-async fn a_canadian_debit_waits_for_its_mandate() {
+async fn a_canadian_debit_waits_two_weeks_for_its_mandate() {
     const DEBIT: &str = "pm_sandbox_acssDebit";
     for (method, mandate, expected) in [
-        (DEBIT, "", (InvoiceStatus::Pending, 0)),
+        (DEBIT, "", (InvoiceStatus::Failed, 0)),
         (DEBIT, "mandate_1", (InvoiceStatus::Paid, 1)),
         ("", "mandate_1", (InvoiceStatus::Paid, 1)),
     ] {
@@ -110,5 +110,6 @@ async fn a_canadian_debit_waits_for_its_mandate() {
         let gate = world.gate("");
         gate.set_payers(Payers::Everyone(payer.with_mandate(mandate)));
         assert_eq!(collect(&world, &gate).await, expected, "{method} {mandate}");
+        assert_eq!(world.attempts("inv-1") > 1, mandate.is_empty());
     }
 }

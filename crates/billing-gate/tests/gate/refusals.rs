@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use billing_core::{CancelInvoice, Command, InvoiceStatus};
+use billing_core::{CancelInvoice, Command, InvoiceStatus, RequeueInvoice};
+use billing_env::Clock;
 use billing_gate::{Outcome, ProviderProblem, Slowed};
 use serde_json::json;
 
@@ -83,16 +84,40 @@ async fn no_message_of_the_provider_reaches_the_ledger() {
     }
 }
 
-#[tokio::test]
-async fn a_removed_card_fails_its_invoice_after_two_weeks() {
-    let world = World::with_invoice().await;
-    let (gate, mut waited_ms) = (world.gate("pm_sandbox_detached"), 0);
-    for _ in 0..30 {
-        world.check(&gate, "inv-1", "declined: PENDING").await;
-        waited_ms += world.view("inv-1").next_try_in_ms;
+/// Charges `inv-1` to a removed card until it is FAILED. Returns the days since the first refusal.
+async fn days_until_a_removed_card_fails(world: &World) -> u64 {
+    let gate = world.gate("pm_sandbox_detached");
+    world.check(&gate, "inv-1", "declined: PENDING").await;
+    let first = world.clock.monotonic();
+    for _ in 0..40 {
+        if summary(&world.run(&gate, "inv-1").await) == "declined: FAILED" {
+            return world.clock.monotonic().since(first).as_secs() / 86_400;
+        }
     }
-    world.check(&gate, "inv-1", "declined: FAILED").await;
-    assert_eq!(waited_ms / 86_400_000, 14);
+    panic!("the invoice is {}", world.status("inv-1"));
+}
+
+#[tokio::test]
+async fn a_removed_card_fails_its_invoice_after_two_weeks_and_a_requeue_gives_it_two_more() {
+    let world = World::with_invoice().await;
+    assert_eq!(days_until_a_removed_card_fails(&world).await, 14);
+    world.desk.accept(Command::RequeueInvoice(RequeueInvoice {
+        invoice: id("inv-1"),
+        reason: None,
+    }));
+    assert_eq!(days_until_a_removed_card_fails(&world).await, 14);
+}
+
+#[tokio::test]
+async fn the_two_weeks_of_a_removed_card_begin_after_the_last_decline() {
+    let world = World::with_invoice().await;
+    for (method, attempts) in [("pm_sandbox_detached", 25), ("pm_card_chargeDeclined", 6)] {
+        let gate = world.gate(method);
+        for _ in 0..attempts {
+            world.check(&gate, "inv-1", "declined: PENDING").await;
+        }
+    }
+    assert_eq!(days_until_a_removed_card_fails(&world).await, 14);
 }
 
 #[tokio::test]

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use billing_core::{
-    AcquireLease, Actor, AmountMinor, Bill, Bootstrap, ClusterTime, Command, Config, Currency,
-    CustomerId, EntryKind, FencingToken, FinishUpgrade, HolderId, InvoiceId, InvoiceStatus,
-    InvoiceView, Ledger, LedgerId, Priority, RecordEntry, Reference, Rejection, ReleaseLease,
-    Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, WaitMs, WallTime,
+    AcquireLease, Actor, AmountMinor, AuditRecord, Bill, Bootstrap, ClusterTime, Command, Config,
+    Currency, CustomerId, EntryKind, FencingToken, FinishUpgrade, HolderId, InvoiceId,
+    InvoiceStatus, InvoiceView, Ledger, LedgerId, Priority, RecordEntry, Reference, Rejection,
+    ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, WaitMs, WallTime,
 };
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, PausePoints, RealClock};
 use billing_gate::{
@@ -167,6 +167,10 @@ impl LocalLedger for Desk {
             .lock()
             .expect("the ledger")
             .invoice_view(invoice)
+    }
+
+    fn audit_records(&self, invoice: &InvoiceId) -> Vec<AuditRecord> {
+        self.ledger.lock().expect("the ledger").history(invoice)
     }
 
     fn boottime(&self) -> BootTime {
