@@ -37,6 +37,7 @@ use billing_env::{BootTime, Env, doubled};
 use billing_proto::Failure;
 use http::header::HeaderMap;
 use parking_lot::RwLock;
+use prometheus_client::metrics::counter::Counter;
 
 pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
@@ -81,6 +82,8 @@ pub struct Gate {
     headers: HeaderMap,
     pace: RequestPace,
     metrics: GateMetrics,
+    /// `GateMetrics` is released, so it takes no new field.
+    searches_refused: Counter,
     payers: RwLock<Payers>,
     /// By the kind of payment.
     payments: [payments_cache::PaymentsCache; 2],
@@ -230,6 +233,7 @@ impl Gate {
             headers: provider.headers(&config.key)?,
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
+            searches_refused: Counter::default(),
             payers: RwLock::new(config.payers.clone()),
             payments: Default::default(),
             searches: shared_search::SharedSearches::default(),
@@ -276,6 +280,11 @@ impl Gate {
     /// What the gate has counted since its start.
     pub fn metrics(&self) -> &GateMetrics {
         &self.metrics
+    }
+
+    /// How many searches the provider has refused. The gate lists the account's payments instead.
+    pub fn searches_refused(&self) -> u64 {
+        self.searches_refused.get()
     }
 
     /// Replaces the payers. Attempts that have begun keep their payment method.

@@ -40,8 +40,6 @@ pub struct GateMetrics {
     pub request_seconds: Histogram,
     /// How long all requests together have waited for the rate limit or for a pause.
     pub wait_seconds: Counter<f64, AtomicU64>,
-    /// Searches that the provider has refused. The gate lists the account's payments instead.
-    pub searches_refused: Counter,
 }
 
 /// Counts by kind. Each kind exists from the start, so that Prometheus sees its first increase.
@@ -75,7 +73,6 @@ impl GateMetrics {
             webhooks: KindCounts::new(&WEBHOOK_RESULTS),
             request_seconds: Histogram::new(exponential_buckets(0.005, 2.0, 15)),
             wait_seconds: Counter::default(),
-            searches_refused: Counter::default(),
         }
     }
 

@@ -141,7 +141,7 @@ impl Gate {
                     continue;
                 }
             };
-            if self.metrics.searches_refused.inc() == 0 {
+            if self.searches_refused.inc() == 0 {
                 tracing::warn!(why = refusal, "{SEARCH_REFUSED}");
             }
             return self.find_in_account(kind, invoice).await;

@@ -199,6 +199,6 @@ async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
         looks.skip_search = skip_search;
         let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
         world.check(&gate, "inv-1", outcome).await;
-        assert_eq!(gate.metrics().searches_refused.get(), refused);
+        assert_eq!(gate.searches_refused(), refused);
     }
 }

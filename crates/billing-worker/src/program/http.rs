@@ -161,10 +161,10 @@ fn add_gate(scrape: &mut Scrape, gate: &Gate) {
         "Time that requests have waited for the rate limit or a pause",
         metrics.wait_seconds.clone(),
     );
-    scrape.add(
+    scrape.counter(
         "billingd_gate_searches_refused_total",
         "Searches for other payments that the provider has refused",
-        metrics.searches_refused.clone(),
+        gate.searches_refused(),
     );
     if let Some(rate) = gate.rate_limit() {
         scrape.gauge(

@@ -231,6 +231,15 @@ traits! {
     BadSignature: [Eq + Error];
 }
 
+// A program cannot build this struct, but it can name all of its fields.
+const _: fn(&GateMetrics) = |metrics| {
+    let GateMetrics {
+        answers: _answers,
+        webhooks: _webhooks,
+        request_seconds: _request_seconds,
+        wait_seconds: _wait_seconds,
+    } = metrics;
+};
 const _: usize = ANSWER_BYTES_MAX;
 const _: usize = CONNECTIONS_MAX;
 const _: &str = SHIPPED;
