@@ -1,5 +1,7 @@
 //! The route for Stripe's libraries. `verdict/` runs real jobs through it.
 
+use billing_client::v1::{EntryKind, RecordEntryRequest};
+
 use super::*;
 
 const CREATE: &str = "POST /v1/payment_intents";
@@ -9,6 +11,35 @@ const CHARGE: &str = "amount=4900&currency=eur&customer=cus_42&confirm=true&off_
 fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
     let message = refusal.is(status, json!({}))["error"]["message"].to_string();
     assert!(words.iter().all(|it| message.contains(it)), "{message}");
+}
+
+/// The steps of a job and its shop, in euro cents.
+impl TestBed {
+    async fn ask(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
+        let form = CHARGE.replace("4900", &amount.to_string());
+        let form = form.replace("inv-1", id) + more;
+        self.send(Request::new(CREATE).form(&form)).await
+    }
+
+    async fn state_debt(&self, id: &str, amount: u64, revision: u32) -> Result<Response> {
+        let debt = json!({"amount_minor": amount, "currency": "EUR", "customer": "cus_42", "replaces_revision": revision});
+        let put = Request::new(&format!("PUT /v1/invoices/{id}"));
+        self.send(put.json(&debt)).await
+    }
+
+    /// Records 10 euros under the id `entry-1`.
+    async fn credit(&self, id: &str, kind: &str) -> Result<Response> {
+        let entry = json!({"kind": kind, "amount_minor": 1000, "currency": "EUR"});
+        let put = Request::new(&format!("PUT /v1/invoices/{id}/credits/entry-1"));
+        self.send(put.json(&entry)).await
+    }
+}
+
+#[track_caller]
+fn assert_advises(refusal: &Response, step: &str, words: &[&str]) {
+    refusal.is(400, json!({"error": {"next_step": step}}));
+    assert_names(refusal, 400, words);
+    assert!(!refusal.body.contains("new id"), "{refusal}");
 }
 
 #[tokio::test]
@@ -42,22 +73,17 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
     let test = TestBed::start(&[]).await?;
     // The job for inv-1 calls before the whole debt of 59 is stated.
     for (id, revision) in [("inv-1", 1), ("inv-2", 0)] {
-        let ask = async |amount| {
-            let form = CHARGE.replace("inv-1", id).replace("4900", amount);
-            test.send(Request::new(CREATE).form(&form)).await
-        };
+        let ask = async |amount| test.ask(id, amount, "").await;
         let deposit = test.pay_in_shop(id, "pm_card_visa").await?;
         let deposit = deposit["id"].as_str().context("no id")?;
         if revision == 1 {
-            assert_names(&ask("4900").await?, 400, &["3900 are due", deposit]);
+            assert_names(&ask(4900).await?, 400, &["3900 are due", deposit]);
         }
-        let debt = json!({"amount_minor": 5900, "currency": "EUR", "customer": "cus_42", "replaces_revision": revision});
-        let put = Request::new(&format!("PUT /v1/invoices/{id}")).json(&debt);
-        test.send(put).await?.ok()?;
-        let paid = ask("4900").await?.is(200, json!({"amount": 4900}));
-        ask("4900").await?.is(200, paid);
-        assert_names(&ask("5900").await?, 400, &["paid another way", deposit]);
-        assert_names(&ask("1000").await?, 400, &["is paid", "5900"]);
+        test.state_debt(id, 5900, revision).await?.ok()?;
+        let paid = ask(4900).await?.is(200, json!({"amount": 4900}));
+        ask(4900).await?.is(200, paid);
+        assert_names(&ask(5900).await?, 400, &["paid another way", deposit]);
+        assert_names(&ask(1000).await?, 400, &["is paid", "5900"]);
         assert_eq!(test.books(id).await?, (vec![1000, 4900], 0));
     }
     Ok(())
@@ -66,14 +92,9 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
 #[tokio::test]
 async fn a_job_gets_another_program_s_payment_only_if_that_is_no_deposit() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let ask = async |id, more: &str| {
-        let form = CHARGE.replace("inv-1", id).replace("4900", "1000") + more;
-        test.send(Request::new(CREATE).form(&form)).await
-    };
+    let ask = async |id, more: &str| test.ask(id, 1000, more).await;
     let (visa, other_card) = ("&payment_method=pm_card_visa", "pm_card_mastercard");
-    let debt = json!({"amount_minor": 1000, "currency": "EUR", "customer": "cus_42"});
-    let put = Request::new("PUT /v1/invoices/stated").json(&debt);
-    test.send(put).await?.ok()?;
+    test.state_debt("stated", 1000, 0).await?.ok()?;
     let poor = format!("&payment_method={POOR}");
     ask("declined", &poor).await?.is(402, json!({}));
     for (id, card, more, is_its_payment) in [
@@ -90,23 +111,69 @@ async fn a_job_gets_another_program_s_payment_only_if_that_is_no_deposit() -> Re
             if is_its_payment {
                 answer.is(200, json!({"id": payment}));
             } else {
-                answer.is(400, json!({"error": {"next_step": "ask_operator"}}));
-                assert_names(
-                    &answer,
-                    400,
-                    &[payment.as_str().context("no id")?, "new id"],
-                );
+                let words = [payment.as_str().context("no id")?, "or a deposit"];
+                assert_advises(&answer, "ask_operator", &words);
             }
         }
         assert_eq!(test.books(id).await?.0, [1000], "{id}");
     }
-    ask("other-card-rest", visa).await?.ok()?;
-    assert_eq!(test.books("other-card-rest").await?.0, [1000]);
+    // It was a deposit. The customer transfers the rest, and the shop states the whole invoice.
+    test.credit("other-card", "transfer").await?.ok()?;
+    let whole = test.state_debt("other-card", 2000, 1).await?;
+    whole.is(200, json!({"status": "paid"}));
+    assert_eq!(test.books("other-card").await?.0, [1000]);
+    Ok(())
+}
 
-    let transfer = json!({"kind": "transfer", "amount_minor": 1000, "currency": "EUR"});
-    let put = Request::new("PUT /v1/invoices/transferred/credits/t-1").json(&transfer);
-    test.send(put).await?.ok()?;
-    assert_names(&ask("transferred", visa).await?, 400, &["t-1", "new id"]);
+#[tokio::test]
+async fn a_job_states_no_debt_over_money_that_has_come_first() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    for (id, kind, whole, taken) in [
+        ("deposit", "transfer", 2000, vec![1000]),
+        ("discount", "credit_note", 2000, vec![1000]),
+        ("paid", "transfer", 1000, vec![]),
+    ] {
+        test.credit(id, kind).await?.ok()?;
+        assert_advises(&test.ask(id, 1000, "").await?, "state_debt", &["entry-1"]);
+        test.state_debt(id, whole, 0).await?.ok()?;
+        let answer = test.ask(id, 1000, "").await?;
+        match taken.is_empty() {
+            true => assert_advises(&answer, "stop_collecting", &["entry-1"]),
+            false => drop(answer.is(200, json!({"amount": 1000}))),
+        }
+        assert_eq!(test.books(id).await?.0, taken, "{id}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_gets_a_rest_that_is_smaller_than_the_deposit_without_an_operator() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.pay_in_shop("inv-1", "pm_card_visa").await?;
+    let words = [
+        "refund nothing",
+        "PUT /v1/invoices/{id}, and repeat this call",
+    ];
+    assert_names(&test.ask("inv-1", 400, "").await?, 400, &words);
+    test.state_debt("inv-1", 1400, 1).await?.ok()?;
+    test.ask("inv-1", 400, "").await?.ok()?;
+    assert_eq!(test.books("inv-1").await?.0, [1000, 400]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn billingd_s_own_payment_is_never_taken_for_a_deposit() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.pay_in_shop("inv-1", "pm_card_visa").await?;
+    assert_advises(&test.ask("inv-1", 1400, "").await?, "check_amount", &[]);
+    // A restore has lost the attempt for the other 4 euros, and `recover` records its payment.
+    let client = &test.cluster.client;
+    let mut own = RecordEntryRequest::new("inv-1", "pi_own", EntryKind::Payment);
+    own.idempotency_key = format!("{}.2.inv-1", client.ledger(false).await?.ledger_id);
+    (own.amount_minor, own.test) = (400, true);
+    client.record_entry(own).await?;
+    let answer = test.ask("inv-1", 1400, "").await?;
+    assert_advises(&answer, "stop_collecting", &["pi_own of 400"]);
     Ok(())
 }
 
@@ -141,7 +208,7 @@ async fn a_mandate_does_not_lift_the_decline_of_a_card() -> Result<()> {
 async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let create = async |form: String| test.send(Request::new(CREATE).form(&form)).await;
-    let poor = format!("{CHARGE}&payment_method={POOR}&metadata[plan]=gold");
+    let poor = format!("{CHARGE}&payment_method={POOR}&metadata[plan]=gold&level3[a]=7");
     let declined = create(poor.clone()).await?;
     assert_eq!(declined.header("idempotent-replayed"), None);
     assert_eq!(declined.header("stripe-should-retry"), Some("false"));
@@ -149,6 +216,8 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let error = json!({"type": "card_error", "decline_code": "insufficient_funds", "payment_intent": intent});
     declined.is(402, json!({"error": error}));
     test.wait_for_status("inv-1", "failed").await?;
+    let stored = test.cluster.client.get_balance("inv-1", false).await?.order;
+    assert!(stored.context("no order")?.details.contains("level3"));
     let repeated = create(poor).await?;
     assert_eq!(repeated.header("idempotent-replayed"), Some("true"));
     assert_names(&repeated, 402, &["the bank is asked again from 2"]);

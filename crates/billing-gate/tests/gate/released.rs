@@ -1,11 +1,12 @@
 //! Attempts that a worker of 0.2 has opened. The bodies and the fingerprint are built here as
-//! that release built them.
+//! that release built them. Also orders that a later release has stored.
 
 use billing_core::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};
 use billing_gate::{HeldLease, LedgerPort};
+use billing_proto::v1;
 use billing_testkit::http::Request;
 
-use crate::world::{World, id};
+use crate::world::{VISA, World, id, summary};
 
 const CREATE: &str = "amount=1500&currency=eur&automatic_payment_methods%5Benabled%5D=true\
     &automatic_payment_methods%5Ballow_redirects%5D=never\
@@ -89,4 +90,30 @@ async fn an_object_that_excludes_the_customers_wallet_is_replaced() {
     let gate = world.gate_of_customer("cus_ana", "pm_sandbox_paypal");
     world.check(&gate, "inv-1", "cancelled: PENDING").await;
     world.check_paid_once(&gate, "inv-1").await;
+}
+
+/// A gate of 0.3 meets `level3` in the same way.
+#[tokio::test]
+async fn an_order_with_an_unknown_parameter_is_left_to_a_gate_that_knows_it() {
+    let mut order = v1::Order::default();
+    (order.payment_method, order.details) = (VISA.into(), "level4[a]=1".into());
+    for (other_gate_dies_at, outcome, charges) in [
+        (None, "postponed", 0),
+        (Some("before_send"), "nothing found: IN_DOUBT", 0),
+        (Some("before_settle"), "charged: PAID", 1),
+    ] {
+        let world = World::with_invoice().await;
+        let gate = world.gate(VISA);
+        if let Some(place) = other_gate_dies_at {
+            world.dies_at(place, &gate, "inv-1").await;
+        }
+        let held = world.lease("inv-1");
+        let open = held.known.as_ref();
+        let found = gate.charge_order(&world.desk, &held, &held.bill, open, &order);
+        assert_eq!(summary(&found.await), outcome);
+        assert_eq!(world.charged("inv-1"), charges);
+        if charges == 0 {
+            world.check_paid_once(&gate, "inv-1").await;
+        }
+    }
 }

@@ -2,9 +2,9 @@
 //! makes. Its answer always comes from the ledger.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditRecord, InvoiceId, MethodId, What, release};
+use billing_core::{InvoiceId, MethodId, What, release};
 use billing_env::within;
-use billing_gate::{Outcome, ReadQuery};
+use billing_gate::{LedgerPort, Outcome, ReadQuery};
 use serde_json::Value;
 
 use super::call::{Call, due_invoice};
@@ -73,7 +73,8 @@ impl Call {
         if payment.is_some_and(|it| it.own) {
             return Ok(());
         }
-        let is_whole = exact::is_whole_debt(&self.history(&call.invoice).await?);
+        let history = self.worker.charger.client.history(&call.invoice).await?;
+        let is_whole = exact::is_whole_debt(state, &history);
         match payment {
             Some(payment) if is_whole || self.repeats(call, &payment.entry_id).await? => Ok(()),
             _ => Err(exact::paid_otherwise(state, call.amount, is_whole)),
@@ -120,16 +121,6 @@ impl Call {
         Err(ApiError::new(Reason::Unavailable, why))
     }
 
-    /// The records that the ledger still has, the oldest first.
-    async fn history(&self, id: &InvoiceId) -> Result<Vec<AuditRecord>, Failure> {
-        let client = &self.worker.charger.client;
-        let sent = client.get_invoice_history(id.as_str(), false).await?;
-        let records = sent.iter().map(|it| &it.canonical);
-        Ok(Vec::from_iter(records.filter_map(|it| {
-            AuditRecord::from_canonical(it, [0; 32]).ok()
-        })))
-    }
-
     /// Whether the ledger has granted only this call's request since attempt `after`. If our card was
     /// declined and another call's card has then paid the 80, only that call may report them as new.
     async fn is_only_request(
@@ -141,7 +132,7 @@ impl Call {
         if state.invoice.iter().any(|it| it.attempts == after + 1) {
             return true;
         }
-        let history = self.history(id);
+        let history = self.worker.charger.client.history(id);
         let Some(Ok(history)) = within(self.clock(), self.time_left() / 2, history).await else {
             return false;
         };

@@ -5,22 +5,30 @@ use billing_client::v1::{self, EntryKind, InvoiceStatus};
 use billing_core::{AmountMinor, AuditRecord, What};
 
 use super::error::{ApiError, NextStep, Reason};
-use super::next_step::{Debt, due_minor, status, submitted};
+use super::next_step::{Debt, check_open, due_minor, status, submitted};
 
 /// A job asks for the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
 const IN_REVIEW: &str = "the invoice is in review. If the call is for the rest of a larger invoice, \
-    refund nothing: send the whole invoice to PUT /v1/invoices/{id}, and have an operator retry it";
+    refund nothing: send the whole invoice to PUT /v1/invoices/{id}, and repeat this call";
 
-/// A paid invoice is never raised, and no worker charges it again, so a second id is safe here.
-const MAY_BE_DEPOSIT: &str = "billingd has charged nothing. Other payments cover this amount, and \
-    billingd does not know the whole invoice. If they are all of it, book them and collect nothing. \
-    If they are a deposit, charge the rest as an invoice of its own, under a new id";
+/// A job asks for 40, and the shop has taken 40. Only the books show whether the invoice is 40 or 80.
+const MAY_BE_DEPOSIT: &str = "other payments cover this amount, so the invoice is paid and no call \
+    charges it. billingd cannot tell whether they are the whole invoice or a deposit";
+
+/// A transfer of 40 waits, and a job asks for 40. A debt of 40 would be paid, and is never raised to 80.
+const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the whole invoice. \
+    The debt is the invoice's amount before these entries, in minor units";
 
 /// The debt under which the call goes on.
 ///
 /// An invoice of 80 has a deposit of 30. A call for 50 goes on under the debt of 80, and a call for
 /// 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it is refused too.
 pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiError> {
+    if state.awaits_debt && entries(state).next().is_some() && !has_own_payment(state) {
+        check_open(state)?;
+        let why = format!("{NEEDS_WHOLE_DEBT}: {}", named_entries(state));
+        return Err(ApiError::new(Reason::AmountNotDue, why).advise(NextStep::StateDebt));
+    }
     let wanted = asked.to_invoice();
     let known = submitted(state)
         .filter(|it| it.customer_id == wanted.customer_id && it.currency == wanted.currency);
@@ -47,11 +55,13 @@ pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiErro
 ///
 /// A job's first call for 40 states a debt of 40, also if a deposit has paid another 40 of 80. The
 /// debt is the whole invoice if it was stated apart from a charge call, or corrected. It is also
-/// owed in full if an attempt got its object, because the look before that has left it due.
-pub fn is_whole_debt(history: &[AuditRecord]) -> bool {
-    let is_stated_apart = history.first().is_some_and(|first| {
-        let is_its_call = |it: &AuditRecord| it.what == What::ChargeRequested && it.at == first.at;
-        matches!(first.what, What::Submitted { .. }) && !history.iter().any(is_its_call)
+/// owed in full if an attempt got its object or its payment, because the look before that has left
+/// it due.
+pub fn is_whole_debt(state: &v1::InvoiceBalance, history: &[AuditRecord]) -> bool {
+    let is_statement = |it: &&AuditRecord| matches!(it.what, What::Submitted { .. });
+    let is_stated_apart = history.iter().rfind(is_statement).is_some_and(|stated| {
+        let is_its_call = |it: &AuditRecord| it.what == What::ChargeRequested && it.at == stated.at;
+        !history.iter().any(is_its_call)
     });
     let is_proof = |it: &AuditRecord| {
         matches!(
@@ -59,7 +69,7 @@ pub fn is_whole_debt(history: &[AuditRecord]) -> bool {
             What::Corrected { .. } | What::ObjectAttached { .. }
         )
     };
-    is_stated_apart || history.iter().any(is_proof)
+    is_stated_apart || has_own_payment(state) || history.iter().any(is_proof)
 }
 
 /// The refusal of a call whose invoice is paid, but not by a payment that the call may book.
@@ -73,6 +83,18 @@ pub fn paid_otherwise(state: &v1::InvoiceBalance, asked: AmountMinor, is_whole: 
 
 /// Names the sums and all entries.
 fn refusal(state: &v1::InvoiceBalance, asked: AmountMinor, reason: Reason, fact: &str) -> ApiError {
+    let why = format!(
+        "{fact}. In minor units, the call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
+        asked.get(),
+        state.revision,
+        submitted(state).map_or(0, |it| it.amount_minor),
+        due_minor(state),
+        named_entries(state)
+    );
+    ApiError::new(reason, why)
+}
+
+fn named_entries(state: &v1::InvoiceBalance) -> String {
     let named = entries(state).map(|entry| {
         let kind = entry.kind().as_str_name().trim_start_matches("ENTRY_KIND_");
         format!(
@@ -82,15 +104,7 @@ fn refusal(state: &v1::InvoiceBalance, asked: AmountMinor, reason: Reason, fact:
             entry.amount_minor
         )
     });
-    let why = format!(
-        "{fact}. In minor units, the call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
-        asked.get(),
-        state.revision,
-        submitted(state).map_or(0, |it| it.amount_minor),
-        due_minor(state),
-        Vec::from_iter(named).join(", ")
-    );
-    ApiError::new(reason, why)
+    Vec::from_iter(named).join(", ")
 }
 
 /// The newest PaymentIntent that has paid this amount. Another program's payment counts only if it
@@ -101,6 +115,12 @@ pub fn payment_of(state: &v1::InvoiceBalance, amount: AmountMinor) -> Option<&v1
         .filter(|it| it.own || it.amount_minor == debt_minor)
         .filter(|it| it.kind() == EntryKind::Payment && it.entry_id.starts_with("pi_"))
         .rfind(|it| it.amount_minor == amount.get().cast_signed())
+}
+
+/// Also one that was disputed or struck since.
+fn has_own_payment(state: &v1::InvoiceBalance) -> bool {
+    let mut all = state.balance.iter().flat_map(|balance| &balance.entries);
+    all.any(|entry| entry.own)
 }
 
 fn entries(state: &v1::InvoiceBalance) -> impl DoubleEndedIterator<Item = &v1::Entry> {
