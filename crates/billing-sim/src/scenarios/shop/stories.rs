@@ -262,8 +262,8 @@ const STORIES: &[(Keeping, Webhooks, &[Step])] = &[
     ]),
     // 53. The shop books a dispute and the transfer that replaces it before billingd hears of the dispute.
     (TableWithPayments, Absent, &[
-        Bill(ASKS), Work, Part(30), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::Reconcile), Work, Work, Part(10),
-        Do(Act::LosePartDispute), Chores, Chores, Work, Work, Do(Act::Transfer), Chores, Work, Work,
+        Bill(ASKS), Work, Do(Act::PayOnPage), Days(5), Chores, Do(Act::Reconcile), Work, Work, Part(30),
+        Do(Act::LosePartDispute), Chores, Do(Act::MarkPaid), Work, Chores, Work, Work, Expect(Review),
     ]),
     // 54. The customer passes 3-D Secure on a declined payment.
     (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
