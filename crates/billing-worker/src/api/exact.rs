@@ -5,7 +5,7 @@ use billing_client::v1::{self, EntryKind, InvoiceStatus};
 use billing_core::{AmountMinor, AuditRecord, What};
 
 use super::error::{ApiError, NextStep, Reason};
-use super::next_step::{Debt, check_open, due_minor, status, submitted};
+use super::next_step::{Debt, check_callable, due_minor, status, submitted};
 
 /// A job asks for the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
 const IN_REVIEW: &str = "the invoice is in review. If the call is for the rest of a larger invoice, \
@@ -25,7 +25,7 @@ const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the
 /// 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it is refused too.
 pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiError> {
     if state.awaits_debt && entries(state).next().is_some() && !has_own_payment(state) {
-        check_open(state)?;
+        check_callable(state)?;
         let why = format!("{NEEDS_WHOLE_DEBT}: {}", named_entries(state));
         return Err(ApiError::new(Reason::AmountNotDue, why).advise(NextStep::StateDebt));
     }

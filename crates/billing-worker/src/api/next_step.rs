@@ -273,6 +273,15 @@ pub fn check_open(state: &v1::InvoiceBalance) -> Result<(), ApiError> {
     }
 }
 
+/// As [`check_open`]. But if 30 have come for an id that was cancelled before its debt, the review
+/// waits for a call to state that debt.
+pub fn check_callable(state: &v1::InvoiceBalance) -> Result<(), ApiError> {
+    match status(state) {
+        InvoiceStatus::Review if state.awaits_debt => Ok(()),
+        _ => check_open(state),
+    }
+}
+
 /// `account`: that of this worker. `state` is empty for an unknown invoice.
 pub fn next_step(
     state: &v1::InvoiceBalance,
@@ -285,7 +294,7 @@ pub fn next_step(
         return Err(error);
     }
     check_mode(state, account)?;
-    check_open(state)?;
+    check_callable(state)?;
     let order = state.order.as_ref();
     let is_ours = order.is_some_and(|order| order.account.as_ref() == Some(account));
     let next_in_ms = state.invoice.as_ref().map_or(0, |it| it.next_attempt_in_ms);
@@ -464,6 +473,7 @@ mod tests {
             (Waiting, "form", "Unresolved: RepeatCall"),
             (Cancelled, "no debt", "Cancelled: StopCollecting"),
             (Review, "", "InReview: AskOperator"),
+            (Review, "no debt, entry", "StateDebt"),
             (Charging, "", "Wait"),
             (InDoubt, "", "Charge"),
             (InDoubt, "other account", "Wait"),
