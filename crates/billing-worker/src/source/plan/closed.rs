@@ -98,14 +98,16 @@ impl Pair<'_> {
     fn is_closing_proved(self) -> bool {
         let (setup, invoice, row) = (self.setup, self.invoice, self.row);
         let (has_fence, entries) = (row.fence.is_some(), &invoice.balance.entries);
+        let is_all_outside = invoice.money_in().all(|it| !it.own);
         match invoice.status() {
             // The row may be in another database with a table of this name.
             _ if row.has_no_trace() && invoice.is_old => false,
             InvoiceStatus::Paid => {
                 let is_clear = !setup.was_written || setup.lists_payments || row.is_void();
-                has_fence && is_clear && invoice.has_newer_payment_than(row)
+                let is_voided = is_all_outside && row.is_void() && !self.is_gone();
+                (has_fence || is_voided) && is_clear && invoice.has_newer_payment_than(row)
             }
-            InvoiceStatus::Review => has_fence || invoice.money_in().all(|it| !it.own),
+            InvoiceStatus::Review => has_fence || is_all_outside,
             InvoiceStatus::Failed if !self.is_void() && !invoice.has_object => {
                 // A payment that version 0.2 has struck has no entry.
                 let mut struck = invoice.invoice.struck_references.iter();

@@ -51,6 +51,8 @@ const TABLE: &str = "
     paid 80, ours 80                        | open 80 names=ours reopened    | ReopenedAfterPayment
 
     # Payments of other programs. The ledger asks about each one that a report leaves out.
+    paid 80, page 80                        | void unfenced                  | void
+    paid 80, page 80                        | gone unfenced                  | PaidRowGone
     review 80, page 80 asked                | paid                           | paid page
     review 80, page 30 asked, page2 50      | paid                           | paid page page2
     review 80 row=50, page 30, page2 50     | paid                           | paid
