@@ -663,6 +663,10 @@ impl Ledger {
                 return;
             }
             changed.owe_again();
+            if !changed.is_of_release_3() {
+                // We charged 80 for a row of 10, and 70 are refunded. The row gets the 10.
+                changed.assign_refunds();
+            }
             let Sums { kept, whole, .. } = changed.sums();
             // Without a decision, the invoice still follows its row. A closed row would ask again.
             changed.extension.decision =

@@ -168,7 +168,7 @@ impl Invoice {
 
     /// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
     /// the invoice PAID by money that the customer has got back.
-    fn assign_refunds(&mut self) {
+    pub(super) fn assign_refunds(&mut self) {
         let sums = self.sums();
         let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
         let entries = self.entries().into_owned();
