@@ -1,12 +1,12 @@
 //! `billingctl lease acquire ... -- COMMAND`: the command's environment and exit code, and the end
 //! of its descendants before the next holder starts.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{
-    Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports, run,
-    wait_for, wait_until,
+    Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports, mount,
+    private_mounts, run, wait_for, wait_until,
 };
 use rustix::process::{Pid, kill_process, kill_process_group};
 use tempfile::TempDir;
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use crate::common::{billingctl, command, end_sessions, one_node, start_cluster};
 
-/// Starts a child, and an orphan in a session of its own. Both ignore SIGTERM. Then writes the ids
-/// of the shell and of both to the file `ids`.
+/// Starts a child without an environment, and an orphan in a session of its own. Both ignore
+/// SIGTERM. Then writes the ids of the shell and of both to the file `ids`.
 const FAMILY: &str = "
 trap '' TERM
-sleep 300 & child=$!
+env -i sleep 300 & child=$!
 orphan=$(setsid sleep 300 >/dev/null & echo $!)
 trap 'echo terminated >> signals; exit 7' TERM
 echo $PPID > watchdog
@@ -84,6 +84,22 @@ impl Site {
         let check = "for id in $(cat ids); do ! cat /proc/$id/stat || exit 9; done";
         let mut next = self.hold("next", "--wait forever", check)?;
         next.expect_exit(0, &[]).await
+    }
+
+    /// Makes `/bin/sh` run `script` for the processes that this test starts. False: skipped.
+    fn replace_shell(&self, script: &str) -> Result<bool> {
+        if !billing_testkit::require("the right to mount", private_mounts().is_ok()) {
+            return Ok(false);
+        }
+        let (real, fake) = (
+            self.folder.path().join("sh"),
+            self.folder.path().join("fake"),
+        );
+        fs::copy("/bin/sh", &real)?;
+        fs::write(&fake, format!("#!{}\n{script}", real.display()))?;
+        fs::set_permissions(&fake, fs::Permissions::from_mode(0o700))?;
+        mount(&["--bind", &fake.to_string_lossy(), "/bin/sh"])?;
+        Ok(true)
     }
 
     async fn is_held(&self) -> Result<bool> {
@@ -215,6 +231,87 @@ async fn descendants_end_before_the_lease_when_the_watchdog_is_killed() -> Resul
     kill_process(pid(&site.read("watchdog"))?, Signal::KILL)?;
     site.next_holder_is_alone().await?;
     first.expect_exit(2, &["the watchdog ended"]).await
+}
+
+#[tokio::test]
+async fn descendants_end_when_billingctl_and_the_watchdog_are_killed_together() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 5m", "wait").await?;
+    // Neither may notice the end of the other.
+    first.signal(Signal::STOP)?;
+    kill_process(pid(&site.read("watchdog"))?, Signal::KILL)?;
+    first.kill()?;
+    let gone = async || Ok(site.survivors().is_empty());
+    wait_until("the family has ended", TIMEOUT, gone).await?;
+    ensure!(site.is_held().await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lost_lease_ends_the_descendants_of_a_stopped_watchdog() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 10s", "wait").await?;
+    kill_process(pid(&site.read("watchdog"))?, Signal::STOP)?;
+    end_sessions(&site.cluster.client, "first").await?;
+    first.expect_exit(2, &[LOST, "sh was stopped"]).await?;
+    assert_eq!(site.survivors(), [""; 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watchdog_that_reads_no_orders_is_killed_with_the_descendants() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 10s", "wait").await?;
+    kill_process(pid(&site.read("watchdog"))?, Signal::STOP)?;
+    // Each signal is an order, so the socket fills sooner.
+    wait_until("billingctl gives up", TIMEOUT, async || {
+        first.signal(Signal::HUP)?;
+        Ok(first.exited()?.is_some())
+    })
+    .await?;
+    assert_eq!(site.survivors(), [""; 0]);
+    first.expect_exit(2, &["the watchdog ended or hung"]).await
+}
+
+#[tokio::test]
+async fn an_earlier_child_of_billingctl_is_neither_killed_nor_reported() -> Result<()> {
+    let site = Site::start().await?;
+    let script = r#"sleep 300 & echo $! > earlier; exec "$0" lease acquire job -- sh -c "$1""#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).arg(binary("billingctl")?);
+    shell.arg("kill -9 $PPID; sleep 300");
+    let mut first = site.spawn("first", shell)?;
+    first.expect_exit(2, &["the watchdog ended"]).await?;
+    kill_process(pid(&site.read("earlier"))?, Signal::KILL)?;
+    let printed = first.printed();
+    ensure!(!printed.contains("still run"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_command_runs_without_a_working_shell() -> Result<()> {
+    let site = Site::start().await?;
+    if site.replace_shell("exit 1")? {
+        billingctl(&site.cluster, "lease acquire job -- setsid false", 1, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_command_whose_lease_is_lost_before_its_start_is_reported_as_not_run() -> Result<()> {
+    let site = Site::start().await?;
+    // The watchdog waits for its shell before it starts the command.
+    let waits = site.folder.path().join("waits");
+    if !site.replace_shell(&format!("echo yes > {}; sleep 300", waits.display()))? {
+        return Ok(());
+    }
+    let line = "billingctl lease acquire job --holder first --ttl 10s -- touch ran";
+    let mut first = site.spawn("first", command(line)?)?;
+    site.wait_for_file("waits").await?;
+    end_sessions(&site.cluster.client, "first").await?;
+    first.expect_exit(2, &[LOST, "touch was not run"]).await?;
+    ensure!(!site.folder.path().join("ran").exists());
+    Ok(())
 }
 
 #[tokio::test]

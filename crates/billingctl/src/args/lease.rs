@@ -31,8 +31,10 @@ pub enum Lease {
     /// most 5 s. Choose a --ttl of more than twice the time of a fail-over.
     ///
     /// Out of reach are other users' processes (sudo), other machines (ssh), and a machine that was
-    /// suspended. After a force-release the next holder can start first. The token covers these
-    /// cases, if the systems that the command changes check it.
+    /// suspended. If billingctl and its lease-watchdog are both killed, a descendant that has
+    /// cleared its environment can survive. After a
+    /// force-release the next holder can start first. The token covers these cases, if the systems
+    /// that the command changes check it.
     Acquire(Acquire),
     /// Release a lease.
     ///

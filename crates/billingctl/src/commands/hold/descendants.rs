@@ -1,4 +1,4 @@
-//! Finds, signals and ends all processes below this one, whatever their process group or session.
+//! Finds, signals and ends all processes below this one, also in other process groups and sessions.
 
 use std::{collections::BTreeMap, fs, io, time::Duration};
 
@@ -34,10 +34,8 @@ impl Descendants {
             return Err(io::Error::other("/proc shows another PID namespace"));
         }
         set_child_subreaper(Some(this))?;
-        let children = children_by_parent().remove(&this.as_raw_pid());
-        let spared = children.into_iter().flatten().map(|child| child.id);
         Ok(Descendants {
-            spared: spared.collect(),
+            spared: own_children(),
         })
     }
 
@@ -55,20 +53,27 @@ impl Descendants {
         reached
     }
 
-    /// Collects the children that have exited. Returns whether any descendant remains.
-    pub fn reap(&self, mut exited: impl FnMut(Pid, WaitStatus)) -> bool {
+    /// Collects the children that have exited. Returns whether a child remains that is not spared.
+    pub fn reap(&mut self, mut exited: impl FnMut(Pid, WaitStatus)) -> bool {
         loop {
             match wait(WaitOptions::NOHANG) {
-                Ok(Some((id, status))) => exited(id, status),
+                Ok(Some((id, status))) => {
+                    // A descendant may get this id next.
+                    self.spared.retain(|spared| *spared != id);
+                    exited(id, status);
+                }
                 Err(Errno::CHILD) => return false,
-                Ok(None) | Err(_) => return true,
+                Ok(None) | Err(_) => {
+                    let is_descendant = |child| !self.spared.contains(child);
+                    return self.spared.is_empty() || own_children().iter().any(is_descendant);
+                }
             }
         }
     }
 
     /// Sends SIGTERM now and SIGKILL from `kill_at` on, until no descendant is left. False: some
     /// remain that this process may not signal.
-    pub async fn end(&self, clock: &dyn Clock, kill_at: BootTime) -> bool {
+    pub async fn end(&mut self, clock: &dyn Clock, kill_at: BootTime) -> bool {
         if clock.boottime() < kill_at {
             self.signal(Signal::TERM);
             // A stopped process handles SIGTERM only when it continues.
@@ -87,6 +92,11 @@ impl Descendants {
         }
         true
     }
+}
+
+fn own_children() -> Vec<Pid> {
+    let children = children_by_parent().remove(&getpid().as_raw_pid());
+    Vec::from_iter(children.into_iter().flatten().map(|child| child.id))
 }
 
 /// Leaves out a process that exits during the search, or that `/proc` hides.

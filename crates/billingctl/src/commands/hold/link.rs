@@ -17,6 +17,8 @@ pub struct Job {
     pub arguments: Vec<OsString>,
     /// The process group that the command joins. `None`: a new one.
     pub group: Option<i32>,
+    /// The name of a variable that only this command and its descendants have.
+    pub marker: String,
     pub ttl: Duration,
     /// As in [`Order::ValidUntil`].
     pub valid_until_ns: u64,
@@ -33,7 +35,16 @@ pub enum Order {
     Leave,
 }
 
-/// The messages of the watchdog. billingctl acts on the first one.
+/// The messages of the watchdog.
+#[derive(Serialize, Deserialize)]
+pub enum Message {
+    /// The watchdog starts the command next. Without this message the command has never run.
+    Starting,
+    /// billingctl acts on the first one.
+    Report(Report),
+}
+
+/// Why the command does not run, or must stop.
 #[derive(Serialize, Deserialize)]
 pub enum Report {
     /// The command could not be started. `code` is the exit code of a shell for that.
@@ -76,11 +87,17 @@ impl Link {
         Ok(Link(BufReader::new(stream).lines()))
     }
 
-    /// Fails only if the other process is gone, which [`Link::receive`] reports.
+    /// Waits while the socket is full. Fails only if the other process is gone, which
+    /// [`Link::receive`] reports.
     pub async fn send(&mut self, message: &impl Serialize) {
         if let Ok(line) = serde_json::to_string(message) {
             let _ = self.0.get_mut().write_all((line + "\n").as_bytes()).await;
         }
+    }
+
+    /// Ends the stream to the other process, whose messages can still be received.
+    pub async fn close(&mut self) {
+        let _ = self.0.get_mut().shutdown().await;
     }
 
     /// `None`: the other process has closed its end, or is gone. Cancel safe.

@@ -1,8 +1,10 @@
 //! `billingctl lease acquire ... -- COMMAND`: holds a lease while a command runs, as `flock` does
 //! with a file. After a signal or a lost lease, all descendants end before the lease does.
 //!
-//! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent.
+//! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent. The
+//! [`backstop`] acts if both are killed.
 
+mod backstop;
 mod descendants;
 mod link;
 mod supervise;
@@ -11,7 +13,7 @@ mod watchdog;
 use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
 use billing_env::within;
 
-use self::supervise::{End, Supervised};
+use self::supervise::{End, Processes, Supervised};
 use super::{
     context::Context,
     lease_wait::{refused, wait_in_turns},
@@ -94,7 +96,8 @@ async fn hold(
         Problem::failed(what, "check that /proc is mounted")
     })?;
     let end = command.wait(&*clock, guard, signals).await;
-    if !command.finish(&*clock, &end).await {
+    let processes = command.finish(&*clock, &end).await;
+    if processes == Processes::OutOfReach {
         context.say(&format!(
             "processes of {name} still run: billingctl may not signal them"
         ));
@@ -118,10 +121,21 @@ async fn hold(
             context.say(&format!("failed: cannot run {name}: {error}"));
             Err(Problem::Reported(Exit::Command(code)))
         }
+        End::Stopped(loss) if processes == Processes::NeverStarted => Err(Problem::failed(
+            format!(
+                "the lease on {} was lost ({loss}); {name} was not run",
+                guard.invoice_id()
+            ),
+            "repeat, perhaps with a longer --ttl",
+        )),
+        End::WatchdogGone if processes == Processes::NeverStarted => Err(Problem::failed(
+            format!("the watchdog ended, so {name} was not run"),
+            "repeat",
+        )),
         End::Stopped(loss) => Err(lost(guard, &name, &loss, "was stopped")),
         End::ExitedTooLate(loss) => Err(lost(guard, &name, &loss, "exited after that")),
         End::WatchdogGone => Err(Problem::failed(
-            format!("the watchdog ended, so {name} was killed"),
+            format!("the watchdog ended or hung, so {name} was killed"),
             "check how far it got",
         )),
     }

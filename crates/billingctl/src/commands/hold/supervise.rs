@@ -4,20 +4,22 @@
 use std::{io, time::Duration};
 
 use billing_client::{LeaseGuard, Loss};
-use billing_env::{BootTime, Clock, Env};
+use billing_env::{BootTime, Clock, Env, within};
 use futures::FutureExt;
 use rustix::process::{Pid, Signal, getpgrp};
 use tokio::process::{Child, Command};
 
 use super::{
     descendants::Descendants,
-    link::{Job, Link, Order, Report},
-    watchdog::{NAME, OUT_OF_REACH, PROGRAM},
+    link::{Job, Link, Message, Order, Report},
+    watchdog::{NAME, OUT_OF_REACH, PROGRAM, Schedule},
 };
 use crate::{args::Acquire, commands::signals::Signals};
 
 /// How often in each TTL the watchdog is told until when the lease is valid.
 const UPDATES_PER_TTL: u32 = 50;
+/// How long the watchdog may take to connect and to read its job. Then the command is not run.
+const START_MAX: Duration = Duration::from_secs(60);
 
 /// Why the command no longer runs.
 pub enum End {
@@ -34,7 +36,18 @@ pub enum End {
     Stopped(Loss),
     /// The lease was lost first, as when the machine slept.
     ExitedTooLate(Loss),
+    /// The watchdog was killed, or reads no more orders.
     WatchdogGone,
+}
+
+/// What has become of the command's processes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Processes {
+    NeverStarted,
+    /// They have ended, or may stay.
+    Settled,
+    /// Some remain that billingctl may not signal.
+    OutOfReach,
 }
 
 /// A command that runs below its watchdog.
@@ -43,7 +56,9 @@ pub struct Supervised {
     link: Link,
     /// They become billingctl's children if the watchdog is killed.
     descendants: Descendants,
-    ttl: Duration,
+    schedule: Schedule,
+    /// The watchdog has sent [`Message::Starting`].
+    started: bool,
     in_terminal: bool,
 }
 
@@ -59,7 +74,8 @@ impl Supervised {
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
         let descendants = Descendants::adopt()?;
-        let socket = format!("{NAME}-{:032x}", u128::from_le_bytes(env.random.id()));
+        let random = u128::from_le_bytes(env.random.id());
+        let socket = format!("{NAME}-{random:032x}");
         let listener = Link::listen(&socket)?;
         // In a group of its own, neither Ctrl-Z nor a SIGKILL to billingctl's group reaches it.
         let mut watchdog = Command::new(PROGRAM)
@@ -71,23 +87,35 @@ impl Supervised {
             .spawn()?;
         let id = watchdog.id().and_then(|id| i32::try_from(id).ok());
         let id = id.and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
-        let mut link = tokio::select! {
-            link = Link::accept(&listener, id) => link?,
-            status = watchdog.wait() => return Err(io::Error::other(status?.to_string())),
+        let connecting = async {
+            let mut link = tokio::select! {
+                link = Link::accept(&listener, id) => link?,
+                status = watchdog.wait() => return Err(io::Error::other(status?.to_string())),
+            };
+            let job = Job {
+                program: program.clone(),
+                arguments: arguments.to_vec(),
+                group: in_terminal.then(|| getpgrp().as_raw_pid()),
+                marker: format!("BILLING_HOLD_{random:032X}"),
+                ttl: acquire.ttl,
+                valid_until_ns: guard.loss().map_or(guard.valid_until().0, |_| 0),
+            };
+            link.send(&job).await;
+            Ok(link)
         };
-        let job = Job {
-            program: program.clone(),
-            arguments: arguments.to_vec(),
-            group: in_terminal.then(|| getpgrp().as_raw_pid()),
-            ttl: acquire.ttl,
-            valid_until_ns: guard.valid_until().0,
+        let Some(link) = within(&*env.clock, START_MAX, connecting).await else {
+            watchdog.start_kill()?;
+            return Err(io::ErrorKind::TimedOut.into());
         };
-        link.send(&job).await;
         Ok(Supervised {
             watchdog,
-            link,
+            link: link?,
             descendants,
-            ttl: acquire.ttl,
+            schedule: Schedule {
+                ttl: acquire.ttl,
+                valid_until_ns: guard.valid_until().0,
+            },
+            started: false,
             in_terminal,
         })
     }
@@ -100,23 +128,33 @@ impl Supervised {
         guard: &LeaseGuard,
         signals: &mut Signals,
     ) -> End {
-        let mut interrupted = false;
+        let (mut interrupted, ttl) = (false, self.schedule.ttl);
         let report = loop {
+            let signal = tokio::select! {
+                biased;
+                signal = signals.next() => Some(signal),
+                report = self.next_report() => break report,
+                loss = guard.lost() => return End::Stopped(loss),
+                () = clock.sleep(ttl / UPDATES_PER_TTL) => None,
+            };
+            interrupted |= signal.is_some();
+            // Ctrl-C has reached the command already.
+            let signal = signal.filter(|signal| !(self.in_terminal && *signal == Signal::INT));
+            self.schedule.valid_until_ns = guard.valid_until().0;
+            let (link, schedule) = (&mut self.link, &self.schedule);
+            let sending = async {
+                if let Some(signal) = signal {
+                    link.send(&Order::Signal(signal.as_raw())).await;
+                }
+                link.send(&Order::ValidUntil(schedule.valid_until_ns)).await;
+            };
+            // The socket fills up while the watchdog is stopped.
             tokio::select! {
                 biased;
-                signal = signals.next() => {
-                    interrupted = true;
-                    // Ctrl-C has reached the command already.
-                    if !(self.in_terminal && signal == Signal::INT) {
-                        self.link.send(&Order::Signal(signal.as_raw())).await;
-                    }
-                }
-                report = self.link.receive() => break report,
+                () = sending => {}
                 loss = guard.lost() => return End::Stopped(loss),
-                () = clock.sleep(self.ttl / UPDATES_PER_TTL) => {}
+                () = clock.sleep(ttl) => return End::WatchdogGone,
             }
-            let update = Order::ValidUntil(guard.valid_until().0);
-            self.link.send(&update).await;
         };
         // Ctrl-C reaches the command at the same moment, and its exit can be read first. tokio
         // hands the signal on only in the next turn of its driver.
@@ -133,17 +171,45 @@ impl Supervised {
         }
     }
 
-    /// Ends all descendants, unless the command ended by itself. False: some are out of reach.
-    pub async fn finish(mut self, clock: &dyn Clock, end: &End) -> bool {
-        if matches!(end, End::ByItself(_)) {
-            self.link.send(&Order::Leave).await;
+    /// `None`: the watchdog is gone. Cancel safe.
+    async fn next_report(&mut self) -> Option<Report> {
+        loop {
+            match self.link.receive().await? {
+                Message::Starting => self.started = true,
+                Message::Report(report) => return Some(report),
+            }
         }
-        drop(self.link);
-        let status = self.watchdog.wait().await;
-        match status.ok().and_then(|status| status.code()) {
-            Some(0) => true,
-            Some(code) if code == i32::from(OUT_OF_REACH) => false,
+    }
+
+    /// Ends all descendants, unless the command ended by itself. If the watchdog has not done that
+    /// when SIGKILL is due, billingctl kills it with them.
+    pub async fn finish(mut self, clock: &dyn Clock, end: &End) -> Processes {
+        let may_stay = matches!(end, End::ByItself(_));
+        let now = clock.boottime();
+        let limit = self.schedule.kill_at(now).since(now);
+        let exit = async {
+            if may_stay {
+                self.link.send(&Order::Leave).await;
+            }
+            self.link.close().await;
+            self.watchdog.wait().await.ok()?.code()
+        };
+        let settled = match within(clock, limit, exit).await {
+            Some(Some(0)) => true,
+            Some(Some(code)) if code == i32::from(OUT_OF_REACH) => false,
+            None if may_stay => true,
             Some(_) | None => self.descendants.end(clock, BootTime(0)).await,
+        };
+        if !settled {
+            return Processes::OutOfReach;
+        }
+        if !self.started {
+            // The watchdog has exited, so this only reads what it has sent.
+            self.next_report().await;
+        }
+        match self.started {
+            true => Processes::Settled,
+            false => Processes::NeverStarted,
         }
     }
 }

@@ -14,8 +14,9 @@ use rustix::process::{Pid, Signal, getppid};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
+    backstop::Backstop,
     descendants::Descendants,
-    link::{Job, Link, Order, Report},
+    link::{Job, Link, Message, Order, Report},
 };
 
 /// The name of the process. It lacks "billingctl", so that `pkill -9 billingctl` spares it.
@@ -34,9 +35,9 @@ const NOT_FOUND: u8 = 127;
 const NOT_RUNNABLE: u8 = 126;
 
 /// When the descendants get their signals.
-struct Schedule {
-    ttl: Duration,
-    valid_until_ns: u64,
+pub struct Schedule {
+    pub ttl: Duration,
+    pub valid_until_ns: u64,
 }
 
 impl Schedule {
@@ -48,7 +49,7 @@ impl Schedule {
 
     /// When SIGKILL follows a SIGTERM at `now`. The client learns of a forced release within a third
     /// of the TTL, so with half a TTL of grace the command is gone within one.
-    fn kill_at(&self, now: BootTime) -> BootTime {
+    pub fn kill_at(&self, now: BootTime) -> BootTime {
         let latest = self.before_expiry(self.lead() / 5);
         latest.min(now + GRACE_MAX.min(self.ttl / 2))
     }
@@ -81,22 +82,46 @@ async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
     for ignored in [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM] {
         drop(signal(SignalKind::from_raw(ignored.as_raw()))?);
     }
-    let mut exits = signal(SignalKind::child())?;
-    let descendants = Descendants::adopt()?;
     let mut link = Link::connect(socket, getppid().ok_or(io::ErrorKind::NotFound)?).await?;
     let job: Job = link.receive().await.ok_or(io::ErrorKind::UnexpectedEof)?;
-    let group = job.group.map_or_else(new_group, Ok)?;
+    let backstop = Backstop::start(&job.marker);
+    let code = run(&job, link, backstop.as_ref(), clock).await;
+    if let Some(backstop) = backstop {
+        backstop.dismiss();
+    }
+    code
+}
+
+/// Starts the command, and follows billingctl's orders. Fails only before the command starts.
+async fn run(
+    job: &Job,
+    mut link: Link,
+    backstop: Option<&Backstop>,
+    clock: &dyn Clock,
+) -> io::Result<ExitCode> {
+    let mut exits = signal(SignalKind::child())?;
+    let mut descendants = Descendants::adopt()?;
+    let group = job.group.or(backstop.map(|it| it.group.as_raw_pid()));
+    let group = group.map_or_else(new_group, Ok)?;
+    let tell_backstop = |command| backstop.into_iter().for_each(|it| it.set_command(command));
     let mut schedule = Schedule {
         ttl: job.ttl,
         valid_until_ns: job.valid_until_ns,
     };
-    let command = match start(&job, group, clock.boottime() < schedule.stop_at()) {
+    let started = if clock.boottime() < schedule.stop_at() {
+        link.send(&Message::Starting).await;
+        start(job, group)
+    } else {
+        Err(Report::Overdue)
+    };
+    let command = match started {
         Ok(command) => command,
         Err(report) => {
-            link.send(&report).await;
+            link.send(&Message::Report(report)).await;
             return Ok(ExitCode::SUCCESS);
         }
     };
+    tell_backstop(Some(command));
     loop {
         let left = schedule.stop_at().since(clock.boottime());
         tokio::select! {
@@ -112,12 +137,13 @@ async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
                 None => break,
             },
             () = std::future::ready(()), if left.is_zero() => {
-                link.send(&Report::Overdue).await;
+                link.send(&Message::Report(Report::Overdue)).await;
                 break;
             }
             _ = exits.recv() => {
-                if let Some(report) = reap(&descendants, command) {
-                    link.send(&report).await;
+                if let Some(report) = reap(&mut descendants, command) {
+                    tell_backstop(None);
+                    link.send(&Message::Report(report)).await;
                 }
             }
             () = clock.sleep(left.min(CHECK_EVERY)) => {}
@@ -139,12 +165,10 @@ fn new_group() -> io::Result<i32> {
     Ok(Pid::from_child(&leader.process_group(0).spawn()?).as_raw_pid())
 }
 
-fn start(job: &Job, group: i32, in_time: bool) -> Result<Pid, Report> {
-    if !in_time {
-        return Err(Report::Overdue);
-    }
+fn start(job: &Job, group: i32) -> Result<Pid, Report> {
     let mut command = Command::new(&job.program);
-    let started = command.args(&job.arguments).process_group(group).spawn();
+    command.args(&job.arguments).env(&job.marker, "1");
+    let started = command.process_group(group).spawn();
     let started = started.map(|child| Pid::from_child(&child));
     started.map_err(|error| Report::NotStarted {
         code: match error.kind() {
@@ -156,7 +180,7 @@ fn start(job: &Job, group: i32, in_time: bool) -> Result<Pid, Report> {
 }
 
 /// Collects the children that have exited. Returns a report if the command is among them.
-fn reap(descendants: &Descendants, command: Pid) -> Option<Report> {
+fn reap(descendants: &mut Descendants, command: Pid) -> Option<Report> {
     let mut report = None;
     descendants.reap(|id, status| {
         if id == command {
