@@ -1,7 +1,7 @@
 //! `billingctl cluster snapshot|backup|verify|restore`: its output, word for word, and the files
 //! that it leaves.
 
-use std::{fs, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration};
 
 use crate::{
     golden::replay_with,
@@ -82,6 +82,25 @@ fn an_interrupted_backup_leaves_no_file_and_keeps_the_previous_one() {
     let previous = fs::read_to_string(folder.path().join("previous")).expect("the previous backup");
     assert_eq!(previous, "previous backup");
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 1);
+}
+
+#[test]
+fn a_backup_waits_for_a_slow_node_but_not_without_end() {
+    for (pause_s, flags, code, said) in [
+        (100, "", 0, ""),
+        (130, "", 2, "no part of the backup came within 2m"),
+        (130, "--timeout 3m", 0, ""),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let slow = Script {
+            backup_pause: Duration::from_secs(pause_s),
+            ..Script::three_nodes()
+        };
+        let command = format!("cluster backup --out DIR/new {flags}");
+        let result = run(&slow, folder.path(), &command);
+        assert_eq!(result.code, code, "{}", result.stderr);
+        assert!(result.stderr.contains(said), "{}", result.stderr);
+    }
 }
 
 #[test]

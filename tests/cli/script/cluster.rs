@@ -295,6 +295,11 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         if node.script.faulty {
             parts.pop();
         }
-        Ok(stream::iter(parts).map(Ok).boxed())
+        let pause = node.script.backup_pause;
+        let late = move |part| async move {
+            tokio::time::sleep(pause).await;
+            Ok(part)
+        };
+        Ok(stream::iter(parts).then(late).boxed())
     });
 }

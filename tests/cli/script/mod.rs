@@ -51,6 +51,8 @@ pub struct Script {
     pub faulty: bool,
     /// How far the header of a backup and its last log entry are in the future.
     pub backup_days_ahead: (u64, u64),
+    /// The pause before each part of a backup.
+    pub backup_pause: Duration,
     /// Index of an audit record whose shown text differs from the hashed one.
     pub forged_record: Option<u64>,
     /// The client gets no answer when it withdraws a request.

@@ -10,12 +10,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use billing_core::{Ledger, LedgerId, WallTime};
+use billing_env::{Clock, within};
 use billing_proto::backup::{
     BackupError, Checker, Whole, check_clock, verify as verify_file, write as write_part,
 };
 use billing_proto::restore::RestoreId;
 use billing_proto::{Failure, v1};
 use tokio::process::Command;
+use tonic::Code;
 
 use super::backup_folder::{BackupFolder, UNFINISHED};
 use super::context::Context;
@@ -33,6 +35,9 @@ use crate::{
 const BILLINGD: &str = "billingd";
 /// Only the owner may read a backup: it contains the whole ledger.
 const MODE: u32 = 0o600;
+/// How long each part of a backup may take, unless `--timeout` is longer. A part has up to 1 MiB,
+/// and a node makes it with a low priority.
+const PART_PATIENCE: Duration = Duration::from_secs(120);
 
 pub async fn snapshot(
     mut context: Context<'_, '_>,
@@ -192,16 +197,41 @@ async fn receive(
 ) -> Result<Whole, Problem> {
     let client = context.cluster.client().await?;
     let mut parts = client.backup().await?;
+    let patience = PART_PATIENCE.max(context.options.timeout);
     let (streams, clock) = (&mut *context.streams, &*context.env.clock);
     let mut progress = Progress::new(streams.stderr, streams.stderr_is_terminal, clock, None);
     let mut checker = Checker::new();
-    while let Some(part) = parts.next().await.map_err(interrupted)? {
+    while let Some(part) = next_part(&mut parts, clock, patience).await? {
         checker.take(&part).map_err(|error| broken_off(&error))?;
         write(streams.stdout, &part)?;
         progress.update(checker.bytes(), &bytes(checker.bytes()));
     }
     progress.finish();
     checker.finish().map_err(|error| broken_off(&error))
+}
+
+/// Waits beyond the client's time-out, which is short so that a call can move to another node. No
+/// other node can continue a backup.
+async fn next_part(
+    parts: &mut billing_client::Backup,
+    clock: &dyn Clock,
+    patience: Duration,
+) -> Result<Option<v1::BackupResponse>, Problem> {
+    let part = async {
+        loop {
+            match parts.next().await {
+                Err(Failure::NotApplied(status)) if status.code() == Code::DeadlineExceeded => {}
+                part => return part.map_err(interrupted),
+            }
+        }
+    };
+    within(clock, patience, part).await.unwrap_or_else(|| {
+        let patience = humantime::format_duration(patience);
+        Err(Problem::failed(
+            format!("no part of the backup came within {patience}"),
+            "repeat, at another node or with a longer --timeout",
+        ))
+    })
 }
 
 /// A backup changes nothing in the cluster, so its outcome is never unknown.
