@@ -96,6 +96,10 @@ async fn damage_to_the_log_is_found_while_the_nodes_run() -> Result<()> {
         cluster.wait_until_caught_up(id).await?;
     }
     damage(cluster.data(2).join("log/db"))?;
-    check(&cluster, "FAIL damage the log of node 2 is damaged").await?;
+    check(&cluster, "FAIL damage node 2 has a damaged file").await?;
+    check(&cluster, "the log of node 2 is damaged: do not restart").await?;
+    // The `doctor` of version 0.3 fails only if both are set.
+    let answer = cluster.client.damage_of(&cluster.endpoint(2)).await?;
+    assert!(answer.repairing && !answer.obstacle.is_empty());
     cluster.all_running()
 }

@@ -220,7 +220,7 @@ pub(crate) fn io<'a>(
 /// For `map_err`, after opening a file that the node cannot do without.
 pub(crate) fn missing_is_damage(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {
     move |error| match error.kind() {
-        io::ErrorKind::NotFound => {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
             StoreError::damaged(path.display().to_string(), "the file is missing")
         }
         _ => StoreError::io("opening", path, error),

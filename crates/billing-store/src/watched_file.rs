@@ -81,7 +81,11 @@ impl WatchedFile {
 
     /// Fails if the next start would not find this file. Writes and syncs of a deleted file succeed.
     pub fn check_in_place(&self) -> Result<(), StoreError> {
-        self.check_same(fs::metadata(&self.path))
+        match self.check_same(fs::metadata(&self.path)) {
+            // Changed permissions or a lack of memory do not show that the file is gone.
+            Err(StoreError::Io { .. }) => Ok(()),
+            checked => checked,
+        }
     }
 
     fn check_same(&self, found: io::Result<Metadata>) -> Result<(), StoreError> {

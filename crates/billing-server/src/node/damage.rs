@@ -1,8 +1,14 @@
 //! What a node has found damaged on its disk, for `doctor` and the metrics.
 
+use std::time::Duration;
+
+use billing_env::within;
 use billing_store::{Archive, LogCursor, RepairObstacle, StoreError};
 
 use super::Node;
+
+/// A failing disk can take minutes for a read. `doctor` must still hear of the damage that is known.
+const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
@@ -26,10 +32,12 @@ impl Node {
     }
 
     /// Checks the log's small files and its newest entries on the disk, which takes milliseconds.
-    /// [`Node::damage`] has the result.
+    /// [`Node::damage`] has the result. A slower check continues in the background.
     pub async fn check_small_files(&self) {
+        let clock = &*self.running.node.env.clock;
         if let Some(check) = self.running.log_check.clone()
-            && let Err(error) = check.step(LogCursor::default()).await
+            && let Some(Err(error)) =
+                within(clock, CHECK_WAIT_MAX, check.step(LogCursor::default())).await
         {
             tracing::warn!(%error, "the log was not checked");
         }

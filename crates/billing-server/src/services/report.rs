@@ -17,8 +17,8 @@ use super::time_left::{count_from_now, leases_of};
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
-const REPLACE_NODE: &str = "do not restart this node, it may not start again: make a backup, then \
-    replace the node while it runs (billingd join --help)";
+const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
+    replace the node while it runs: billingd join --help";
 
 pub struct Reports(pub Backend, pub Arc<Searches>);
 
@@ -124,9 +124,13 @@ impl ReportService for Reports {
         let mut response = v1::GetDamageResponse::default();
         response.found = damage.found;
         response.newest = damage.newest;
-        response.repairing = damage.repairing;
+        // Without this flag, the `doctor` of version 0.3 calls any damage repaired.
+        response.repairing = damage.repairing || damage.log_damaged;
         response.obstacle = match damage.log_damaged {
-            true => REPLACE_NODE.to_owned(),
+            true => {
+                let node = self.0.node.status().node;
+                format!("the log of node {node} is damaged: {REPLACE_NODE}")
+            }
             false => (damage.obstacle.map(|it| it.to_string())).unwrap_or_default(),
         };
         Ok(Response::new(response))

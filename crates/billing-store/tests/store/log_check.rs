@@ -177,6 +177,15 @@ async fn nothing_is_acknowledged_after_the_folder_is_gone() {
 }
 
 #[tokio::test]
+async fn a_failed_look_at_the_folder_does_not_stop_the_log() {
+    let (device, disk) = Device::sled().created();
+    // A loop of links makes the look-up fail for every user. Root would pass wrong permissions.
+    fs::rename(device.node(), device.node().with_extension("old")).expect("renames");
+    std::os::unix::fs::symlink(device.node(), device.node()).expect("links");
+    append(&disk, entries(1..=1)).await;
+}
+
+#[tokio::test]
 async fn a_deleted_snapshot_counts_as_damaged() {
     let (device, disk) = Device::sled().created();
     let id = write_snapshot(&disk, 5, "the ledger").await.id;

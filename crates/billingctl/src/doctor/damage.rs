@@ -8,20 +8,16 @@ use super::check::{Check, Finding};
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
     let found = answers.iter().filter_map(|(node, answer)| {
         let (what, count) = (&answer.newest, answer.found);
-        let said = format!("the archive of node {node} is damaged: {what}");
+        let said = format!("node {node} has a damaged file: {what}");
         match (answer.repairing, answer.obstacle.as_str()) {
             (true, "") => Some(Finding::warn(said, "wait: the node is repairing it")),
             (true, obstacle) => Some(Finding::fail(said, obstacle)),
-            (false, "") => (count > 0).then(|| {
+            (false, _) => (count > 0).then(|| {
                 Finding::warn(
                     format!("node {node} has repaired damage ({count} since its start): {what}"),
                     "check that disk, and replace the node if it happens again: billingd join --help",
                 )
             }),
-            (false, obstacle) => Some(Finding::fail(
-                format!("the log of node {node} is damaged: {what}"),
-                obstacle,
-            )),
         }
     });
     let ok = || "no node has found damage on its disk".to_owned();
@@ -46,7 +42,6 @@ mod tests {
         assert_eq!(level(1, false, ""), Some(Level::Warn));
         assert_eq!(level(1, true, ""), Some(Level::Warn));
         assert_eq!(level(1, true, "restore"), Some(Level::Fail));
-        assert_eq!(level(1, false, "replace"), Some(Level::Fail));
         assert_eq!(damage_check(&[]), None);
     }
 }
