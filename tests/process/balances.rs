@@ -34,7 +34,8 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
     }
     rows[1_099].invoice = None;
     let reported = client.report_rows("shop", rows).await?;
-    assert_eq!(reported.submitted, 1_099);
+    // The client repeats a request whose answer is late, and the repeat finds its rows unchanged.
+    assert_eq!(reported.submitted + reported.unchanged, 1_099);
     assert_eq!(reported.refused[0].position, 1_099);
     let ids = Vec::from_iter(ids.iter().map(String::as_str));
     let found = client.get_balances(&ids, false).await?;

@@ -58,7 +58,8 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
     bills[1].amount_minor = 100_000_000_000;
     cluster.submit(bills).await?;
     let stolen = ["--payment-method", "pm_card_visa_chargeDeclinedStolenCard"];
-    test.charge_all(&stolen, &["declined=3"]).await?;
+    test.charge_all(&stolen, &["declined=2", "rejected=1"])
+        .await?;
     check(
         cluster,
         "WARN failed 1 invoice FAILED without a bank's decline: inv-1 (amount_",

@@ -300,6 +300,7 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
             tokio::time::sleep(pause).await;
             Ok(part)
         };
-        Ok(stream::iter(parts).then(late).boxed())
+        let rest = stream::iter(parts.split_off(1)).then(late);
+        Ok(stream::iter(parts).map(Ok).chain(rest).boxed())
     });
 }

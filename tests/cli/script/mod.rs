@@ -51,7 +51,7 @@ pub struct Script {
     pub faulty: bool,
     /// How far the header of a backup and its last log entry are in the future.
     pub backup_days_ahead: (u64, u64),
-    /// The pause before each part of a backup.
+    /// The pause before each part of a backup, except for its header.
     pub backup_pause: Duration,
     /// Index of an audit record whose shown text differs from the hashed one.
     pub forged_record: Option<u64>,
