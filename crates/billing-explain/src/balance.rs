@@ -169,9 +169,8 @@ impl InvoiceState {
 
     /// The payments and transfers that count, the oldest first.
     pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &v1::Entry> {
-        let is_receipt = |kind| matches!(kind, EntryKind::Payment | EntryKind::Transfer);
         let entries = self.entries().iter();
-        entries.filter(move |entry| is_receipt(entry.kind()) && !entry.struck)
+        entries.filter(|entry| is_receipt(entry) && !entry.struck)
     }
 
     /// When the newest payment or transfer was made. None: there is none, or an earlier release
@@ -193,7 +192,7 @@ impl InvoiceState {
     /// more than 30 left, that is 30. The next step names the other 20.
     pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
         let part = |it: &v1::Entry| self.kept_minor(it).min(step.amount_minor);
-        let receipts = self.receipts();
+        let receipts = self.receipts().filter(|it| it.currency == self.currency());
         match receipts.max_by_key(|it| (part(it), it.entry_id == step.entry_id)) {
             Some(best) => (&best.entry_id, part(best)),
             None => (&step.entry_id, step.amount_minor),
@@ -209,11 +208,17 @@ impl InvoiceState {
             && self.receipts().all(|it| !it.own)
     }
 
+    /// The newest transfer or credit note that counts. Only such an entry can have a mistyped
+    /// invoice id. If our payment of 80 were struck, a worker would take 80 again.
+    pub fn last_typed_entry(&self) -> Option<&v1::Entry> {
+        let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
+        let mut entries = self.entries().iter();
+        entries.rfind(|it| is_typed(it.kind()) && !it.struck)
+    }
+
     /// The attempts to charge. The ledger also gives a number to each payment from outside.
     pub fn charge_attempts(&self) -> usize {
-        let is_receipt = |kind| matches!(kind, EntryKind::Payment | EntryKind::Transfer);
-        let entries = self.entries().iter();
-        let outside = entries.filter(|it| is_receipt(it.kind()) && !it.own);
+        let outside = self.entries().iter().filter(|it| is_receipt(it) && !it.own);
         (self.attempts as usize).saturating_sub(outside.count())
     }
 
@@ -275,6 +280,11 @@ impl InvoiceState {
         };
         v1::NextStep::new(kind, entry_id, if kind == Refund { to_refund } else { 0 })
     }
+}
+
+/// Whether money came in by this entry.
+pub fn is_receipt(entry: &v1::Entry) -> bool {
+    matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer)
 }
 
 /// `payment`, `credit note` and so on.

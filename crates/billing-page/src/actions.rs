@@ -134,10 +134,10 @@ impl Action {
     pub fn fits(self, state: &InvoiceState) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
         let (status, attempt) = (state.status(), state.open_attempt.as_ref());
-        // Requeue and cancel do not decide about money in a review.
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
         let asks_about_money = !payments(state).is_empty() || !step.entry_id.is_empty();
+        // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
             owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
@@ -157,7 +157,7 @@ impl Action {
             Action::Keep => is_next && payments(state).len() == 1,
             Action::Confirm | Action::Counted => is_next && has_choice,
             Action::Split | Action::StateDebt => is_next,
-            Action::MarkPaid => is_open,
+            Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt,
             // A table lowers the amount of its row instead.
             Action::Credit => {
@@ -186,20 +186,23 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
             Some(Remedy::PayNow) | None => &[],
         };
     };
+    // Only its owner corrects a debt.
+    let may_correct = state.owner == i32::from(v1::Owner::Operator);
     match step.kind() {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
         NextStepKind::Refund => &[Refund, Keep],
         NextStepKind::ConfirmOrStrike => &[Confirm, Strike],
-        NextStepKind::ListPayment if state.row_closed || state.open_minor() == 0 => {
-            &[Refund, Confirm]
-        }
+        NextStepKind::ListPayment if state.row_closed => &[Refund, Confirm],
         NextStepKind::ListPayment => &[Counted, Strike],
         NextStepKind::CheckDispute => &[Requeue],
+        NextStepKind::RecordLostEntries if may_correct => &[Transfer, Credit, StateDebt],
         NextStepKind::RecordLostEntries => &[Transfer, Credit],
-        NextStepKind::StateDebt if step.entry_id.is_empty() => &[StateDebt, Strike],
-        NextStepKind::StateDebt if state.owner == i32::from(v1::Owner::Operator) => &[StateDebt],
-        // Only its owner corrects a debt.
+        NextStepKind::StateDebt if step.entry_id.is_empty() => match state.last_typed_entry() {
+            Some(_) => &[StateDebt, Strike],
+            None => &[StateDebt],
+        },
+        NextStepKind::StateDebt if may_correct => &[StateDebt],
         NextStepKind::StateDebt => &[Confirm, Refund],
         NextStepKind::SplitPayment | NextStepKind::TakeShare => &[Split],
         _ => &[],

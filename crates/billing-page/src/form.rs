@@ -2,7 +2,7 @@
 //! The checks here catch a person's mistakes, like those of `billingctl`. Calls nothing.
 
 use billing_core::{Evidence, Reference};
-use billing_explain::balance::InvoiceState;
+use billing_explain::balance::{InvoiceState, entry_amount, is_receipt};
 use billing_explain::entry::{Mistake, TypedEntry, currency_of, minor_units, share_minor};
 use billing_explain::invoice::{id, newest_key};
 use billing_explain::text::{customer_id, decimal, folded};
@@ -30,8 +30,10 @@ pub enum ActionError {
     Invalid(String),
     /// The ledger would accept the request, and leave the invoice as it is.
     NoEffect,
-    /// The reference looks like a mistake, but the operator may insist. Nothing changed.
-    SuspectReference(String),
+    /// The new entry looks like a mistake, but the operator may insist. Nothing changed.
+    SuspectEntry(String),
+    /// The change was made, but so was another one that the form did not show.
+    Overlapped,
     Call(Failure),
 }
 
@@ -137,7 +139,8 @@ impl Form {
     ) -> Result<Change, ActionError> {
         let state = &InvoiceState::from(found.clone());
         let choices = action.choices(state);
-        if !choices.is_empty() && choices.iter().all(|it| it.entry_id != self.entry) {
+        let picked = choices.iter().find(|it| it.entry_id == self.entry);
+        if !choices.is_empty() && picked.is_none() {
             return Err(invalid("Pick one of the recorded entries"));
         }
         if action.has_amount() && action != Action::Charged && self.amount.is_empty() {
@@ -175,9 +178,11 @@ impl Form {
             }
             Action::Charged => resolve(Word::Charged(self.found_payment(state)?)),
             Action::NotCharged => resolve(Word::NotCharged(NotCharged {})),
+            // If the entry is struck meanwhile, the ledger records it again with these values.
             Action::Keep | Action::Confirm => resolve(Word::Charged(Charged {
                 reference: self.entry.clone(),
-                ..Default::default()
+                amount_minor: picked.map_or(0, |it| it.amount_minor),
+                currency: picked.map(|it| it.currency.clone()).unwrap_or_default(),
             })),
             Action::Counted => {
                 let row = row_counting(found, &self.entry);
@@ -270,10 +275,17 @@ impl Form {
         Ok(request)
     }
 
-    /// Why the new entry may count money a second time, as sentences.
-    pub fn suspicions(&self, action: Action, state: &InvoiceState) -> Vec<String> {
+    /// Why the `new` entry may count money a second time, as sentences.
+    pub fn suspicions(&self, action: Action, state: &InvoiceState, new: &v1::Entry) -> Vec<String> {
         let (typed, object) = (&self.reference, &state.provider_object);
+        let step = state.step().unwrap_or_default();
         let mut found = Vec::new();
+        if step.kind() == NextStepKind::TakeShare && is_receipt(new) {
+            found.push(format!(
+                "If this money is a part of \"{}\" on invoice {}, split that payment instead.",
+                step.entry_id, step.other_invoice_id
+            ));
+        }
         if action == Action::Charged && !object.is_empty() && object != typed {
             found.push(format!(
                 "The open attempt pays through {object}, not through {typed}."
@@ -286,15 +298,16 @@ impl Form {
                 self.entry
             ));
         }
-        let is_same_kind = |entry: &&v1::Entry| match entry.kind() {
-            EntryKind::Payment | EntryKind::Transfer => action.records_payment(),
-            EntryKind::CreditNote => action == Action::Credit,
-            EntryKind::Refund => action == Action::Refund,
-            _ => false,
-        };
-        let known = state.entries().iter().filter(is_same_kind);
-        let alike = known.filter(|it| !it.struck && resembles(&it.entry_id, typed));
-        found.extend(alike.map(|it| format!("The entry {} is recorded already.", it.entry_id)));
+        for known in state.entries().iter().filter(|it| !it.struck) {
+            let is_same_kind = known.kind == new.kind || (is_receipt(known) && is_receipt(new));
+            // Two clerks name one transfer differently, but not its amount.
+            let is_alike =
+                known.amount_minor == new.amount_minor || resembles(&known.entry_id, typed);
+            if is_same_kind && is_alike {
+                let (id, amount) = (&known.entry_id, entry_amount(known));
+                found.push(format!("\"{id}\" is recorded already, with {amount}."));
+            }
+        }
         found
     }
 }

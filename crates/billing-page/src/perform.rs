@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_core::{Reference, Rejection, limits::ALL_PROVIDERS};
 use billing_env::within;
-use billing_explain::balance::InvoiceState;
+use billing_explain::balance::{InvoiceState, entry_amount};
 use billing_explain::fields::all_sums;
 use billing_explain::invoice::{id, payments};
 use billing_proto::Failure;
@@ -23,6 +23,30 @@ const ACTION_TIME_MAX: Duration = Duration::from_secs(50);
 
 /// Each invoice of an action, before and after it. Empty: only the action itself can tell.
 pub type Preview = Vec<(InvoiceState, InvoiceState)>;
+
+/// The entry that the action records, with its amount as the ledger has read it.
+pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
+    preview.iter().find_map(|(before, after)| {
+        let counted_before = |id: &str| {
+            let mut known = before.entries().iter();
+            known.any(|it| it.entry_id == id && !it.struck)
+        };
+        let mut entries = after.entries().iter();
+        entries.find(|it| !it.struck && !counted_before(&it.entry_id))
+    })
+}
+
+/// Whether the debt and the entries are as the preview had them. A worker may have charged what
+/// stayed open.
+fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
+    let money = |state: &InvoiceState| {
+        let entries = state.entries().iter();
+        let entries = entries.filter(|it| !(it.own && previewed.open_minor() > 0));
+        let entries = entries.map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
+        (state.sum(|it| it.owed_minor), Vec::from_iter(entries))
+    };
+    money(now) == money(previewed)
+}
 
 fn read_failed(status: Status) -> ActionError {
     ActionError::Call(Failure::from(status).of_read())
@@ -45,7 +69,10 @@ pub fn form_version(
         Vec::from_iter(pairs.map(|(before, after)| (figures(before), figures(after))))
     });
     let entry = (!action.choices(state).is_empty()).then_some(&form.entry);
-    format!("{}.{}", invoice_version(state), version_of((entry, shown)))
+    // No sum shows money in another currency, or money that waits for its invoice.
+    let amount = preview.and_then(new_entry).map(entry_amount);
+    let result = version_of((entry, amount, shown));
+    format!("{}.{result}", invoice_version(state))
 }
 
 /// Whether the invoice has changed since the form with these fields was shown.
@@ -126,11 +153,11 @@ async fn change_invoice(
     }
     let change = form.change(visit, action, &found)?;
     let preview = preview(visit, action, &state, change.clone()).await?;
-    if checks_reference {
-        suspicions.extend(form.suspicions(action, &state));
+    if checks_reference && let Some(new) = new_entry(&preview) {
+        suspicions.extend(form.suspicions(action, &state, new));
     }
     if !suspicions.is_empty() {
-        return Err(ActionError::SuspectReference(suspicions.join(" ")));
+        return Err(ActionError::SuspectEntry(suspicions.join(" ")));
     }
     if fields.get("version") != form_version(action, &state, form, Some(&preview)) {
         return Err(ActionError::NotPreviewed);
@@ -142,7 +169,17 @@ async fn change_invoice(
         within(&*clock, ACTION_TIME_MAX, api.send(change)).await
     });
     let sent = task.await.ok().flatten();
-    Ok(sent.unwrap_or_else(|| Err(no_answer()))?)
+    sent.unwrap_or_else(|| Err(no_answer()))?;
+    // The lock does not stop another node's form, billingctl or a webhook. Of two changes in the
+    // same instant, the later one sees both here.
+    for (_, previewed) in &preview {
+        let now = visit.api.invoice(&id(previewed), false).await;
+        let unread = |_| Failure::Unknown(Status::unavailable("its result could not be read"));
+        if !is_as_previewed(&now.map_err(unread).map_err(ActionError::Call)?, previewed) {
+            return Err(ActionError::Overlapped);
+        }
+    }
+    Ok(())
 }
 
 /// A sentence about another invoice with this payment. None: there is none.
@@ -196,4 +233,33 @@ async fn change_cluster(
     };
     cluster.pause_provider(request).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The ids of our own payments begin with `pi`.
+    fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceState {
+        let mut balance = v1::Balance::default();
+        (balance.owed_minor, balance.due_minor) = (owed_minor, due_minor);
+        for id in ids {
+            let mut entry = v1::Entry::default();
+            (entry.entry_id, entry.own) = ((*id).to_owned(), id.starts_with("pi"));
+            balance.entries.push(entry);
+        }
+        let mut state = InvoiceState::default();
+        state.balance = Some(balance);
+        state
+    }
+
+    #[test]
+    fn only_a_charge_of_the_rest_may_follow_a_change_unseen() {
+        let part = invoice(80, 50, &["t1"]);
+        assert!(is_as_previewed(&invoice(80, 0, &["t1", "pi"]), &part));
+        assert!(!is_as_previewed(&invoice(80, 20, &["t0", "t1"]), &part));
+        assert!(!is_as_previewed(&invoice(30, 0, &["t1"]), &part));
+        let whole = invoice(80, 0, &["t1"]);
+        assert!(!is_as_previewed(&invoice(80, 0, &["t1", "pi"]), &whole));
+    }
 }

@@ -1,5 +1,8 @@
 //! Derives the current run and its pace from samples of the invoice counts. The ledger knows no
 //! runs, and its counts include all earlier months.
+//!
+//! The pace is the invoices processed in the last minute. An invoice that waits for its retry counts
+//! as processed until the retry is due, so 100% means that workers are idle, not that all is paid.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;

@@ -31,6 +31,24 @@ function billingctl(words, ...more) {
 }
 
 const sees = (page, text) => page.getByText(text).first().waitFor();
+const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
+const ids = (page) => page.locator("tbody th").allTextContents();
+const get = (id) => JSON.parse(billingctl("invoice get -o json", id));
+
+async function fill(page, fields) {
+  for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
+}
+
+// Returns a function that posts the form as the page has it now, by default to the page's node.
+async function poster(page) {
+  const shown = await page.$eval("form.dialog", (it) => Object.fromEntries(new FormData(it)));
+  const own = new URL(page.url());
+  return (changed, host = own.host) => {
+    const url = Object.assign(new URL(own), { host });
+    const [headers, form] = [{ origin: url.origin }, { ...shown, ...changed }];
+    return page.request.post(url.href, { headers, form, maxRedirects: 0 });
+  };
+}
 
 async function search(page, text) {
   await page.getByRole("searchbox").fill(text);
@@ -56,4 +74,6 @@ async function checkAccessible(page, name) {
   }
 }
 
-module.exports = { open, billingctl, sees, search, checkAccessible };
+module.exports = {
+  open, billingctl, sees, follow, ids, get, fill, poster, search, checkAccessible,
+};

@@ -2,16 +2,12 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
+const {
+  open, billingctl, sees, follow, ids, get, fill, poster, search, checkAccessible,
+} = require("./browser.js");
 
-const get = (id) => JSON.parse(billingctl("invoice get -o json", id));
-const ids = (page) => page.locator("tbody th").allTextContents();
-const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
 const offered = (page) => page.locator("#next-actions a").allTextContents();
-
-async function fill(page, fields) {
-  for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
-}
+const status = async (response) => (await response).status();
 
 async function press(page, name) {
   await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
@@ -37,20 +33,10 @@ async function confirm(page) {
   await sees(page, "accepted your request");
 }
 
-// Returns a function that posts the form as the page has it now.
-async function poster(page) {
-  const shown = await page.$eval("form.dialog", (it) => Object.fromEntries(new FormData(it)));
-  const [url, headers] = [page.url(), { origin: new URL(page.url()).origin }];
-  return async (changed) => {
-    const form = { ...shown, ...changed };
-    return (await page.request.post(url, { headers, form, maxRedirects: 0 })).status();
-  };
-}
-
 test("the overview begins with the work, and each count is that of its list", async (t) => {
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
-  assert.deepEqual(headings, ["Needs a decision 10", "Declined 2", "Money", "Charge run", "Pace"]);
+  assert.deepEqual(headings, ["Needs a decision 12", "Declined 2", "Money", "Charge run", "Pace"]);
   await checkAccessible(page, "overview");
   const links = await page.$$eval("main a[href^='/invoices?']", (all) =>
     all.map((link) => [link.href, Number(link.textContent.match(/\d+/)[0])]),
@@ -70,28 +56,32 @@ test("an excess is kept by picking its payment, and a typed one is refused", asy
   const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
   assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);
   await checkAccessible(page, "keep");
-  assert.equal(await (await poster(page))({ reference: "4715" }), 400);
+  assert.equal(await status((await poster(page))({ reference: "4715" })), 400);
   await confirm(page);
   assert.equal(get("keep").balance.paid_minor, 17_000);
 
-  await begin(page, "keep", "Record a transfer", { amount: "170.00", reference: "4715" });
-  await press(page, "Record a transfer");
-  await sees(page, "The entry transfer 4715 is recorded already");
+  for (const [amount, reference] of [["17.00", "4715"], ["170.00", "Kiosk, December"]]) {
+    await begin(page, "keep", "Record a transfer", { amount, reference });
+    await press(page, `Record a transfer: keep, ${amount} EUR`);
+    await sees(page, '"transfer 4715" is recorded already, with 170.00 EUR');
+  }
+  await checkAccessible(page, "suspect");
   assert.equal(get("keep").balance.paid_minor, 17_000);
 });
 
 test("a transfer on top of a charge is refunded once, however often the form is sent", async (t) => {
   const page = await open(t, "/invoice?id=twice");
   await sees(page, /^Charge attempts1$/);
-  const said = [await page.innerText("main"), billingctl("invoice explain twice"), get("twice").note];
+  const said = [await page.innerText("main"), get("twice").note];
+  said.push(billingctl("invoice explain twice"), billingctl("invoice history twice"));
   assert.doesNotMatch(said.join(), /second time|other charges/);
   await begin(page, "twice", "Record a refund", { reference: "back" });
   assert((await preview(page)).includes("Refunded 0.00 20.00"));
   await checkAccessible(page, "refund");
   const post = await poster(page);
-  assert.equal(await post({ amount: "2.00" }), 409, "the form has not shown that balance");
-  assert.equal(await post({ amount: "20.01" }), 400);
-  const codes = await Promise.all(["a", "b", "c", "d"].map((it) => post({ reference: `to ${it}` })));
+  assert.equal(await status(post({ amount: "2.00" })), 409, "the form has not shown that balance");
+  assert.equal(await status(post({ amount: "20.01" })), 400);
+  const codes = await Promise.all([..."abcd"].map((it) => status(post({ reference: `to ${it}` }))));
   assert.deepEqual(codes.sort(), [303, 409, 409, 409]);
   await press(page, "Record a refund");
   await sees(page, "has changed since you saw it");
@@ -106,6 +96,9 @@ test("a transfer on top of a charge is refunded once, however often the form is 
 test("a payment is split, and the form shows both invoices", async (t) => {
   const page = await open(t, "/invoice?id=january");
   assert.deepEqual(await offered(page), ["Split the payment"]);
+  await begin(page, "february", "Record a transfer", { amount: "50.00", reference: "4717" });
+  await press(page, "Record a transfer");
+  await sees(page, "split that payment instead");
   await begin(page, "february", "Split the payment", { amount: "50.00" });
   const paid = (await preview(page)).filter((row) => row.startsWith("Paid"));
   assert.deepEqual(paid, ["Paid 130.00 80.00", "Paid 0.00 50.00"]);
@@ -114,12 +107,53 @@ test("a payment is split, and the form shows both invoices", async (t) => {
   assert.deepEqual([get("january").status, get("february").status], ["PAID", "PAID"]);
 });
 
+test("no step is offered that would guess a sum or charge it again", async (t) => {
+  const page = await open(t, "/");
+  for (const [id, steps] of [
+    // The row's 50 may be what the payment of 50 has left.
+    ["half", ["The row counts this payment", "Strike an entry"]],
+    ["unknown", ["State the debt"]],
+  ]) {
+    await page.goto(`/invoice?id=${id}`);
+    assert.deepEqual(await offered(page), steps);
+  }
+  await page.goto("/invoice?id=row");
+  assert.doesNotMatch(await page.innerText("main"), /Mark as paid/);
+  await begin(page, "other-sum", "Confirm the entry", {});
+  await sees(page, "This gives up 10.00 EUR.");
+  await checkAccessible(page, "confirm");
+
+  // No sum of the invoice shows this refund, so the button must.
+  await begin(page, "dollars", "Record a refund", { amount: "8.00", reference: "re_1" });
+  await sees(page, "Record a refund: dollars, 8.00 USD");
+  const other = await (await poster(page))({ amount: "80.00", insist: "re_1" });
+  assert.match(await other.text(), /Check the new balance/);
+});
+
+test("a reference stays text, and a refund is advised in the invoice's currency", async (t) => {
+  const page = await open(t, "/");
+  await begin(page, "mixed", "Confirm the entry", { reason: "agreed" });
+  await confirm(page);
+  const odd = '"><i>x</i>\u202e';
+  billingctl("invoice paid mixed --amount 30.00 --reference", odd);
+  billingctl("invoice paid mixed --amount 20.00 --reference less");
+  await page.goto("/invoice?id=mixed");
+  await sees(page, 'Pay 30.00 EUR of ""><i>x</i>\\u{202e}" back');
+  for (const reference of ["first", "second"]) {
+    await begin(page, "mixed", "Record a refund", { reference });
+    assert.equal(await page.locator("main i").count(), 0);
+    await confirm(page);
+  }
+  assert.equal(get("mixed").balance.refunded_minor, 5_000);
+});
+
 test("the other steps end their reviews as the form has shown", async (t) => {
   const page = await open(t, "/");
   for (const [id, action, fields, row, status] of [
     ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed 80.00 70.00", "PAID"],
     ["dollars", "Strike an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
     ["row", "The row counts this payment", {}, "Open 20.00 50.00", "PENDING"],
+    ["half", "The row counts this payment", {}, "Open 0.00 50.00", "PENDING"],
     ["short", "Record a transfer", { amount: "20.00", reference: "lost" }, "Paid 60.00 80.00", "PAID"],
     ["above", "State the debt", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
     ["unknown", "State the debt", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
@@ -152,9 +186,12 @@ test("a part payment and a credit note are recorded with their dates", async (t)
   await begin(page, id, "Record a transfer", part);
   assert((await preview(page)).includes("Open 249.00 149.00"));
   await checkAccessible(page, "transfer");
-  assert.equal(await (await poster(page))({ date: "2999-01-01" }), 400);
+  assert.equal(await status((await poster(page))({ date: "2999-01-01" })), 400);
   await page.getByRole("button", { name: "Record a transfer" }).dblclick();
   await sees(page, "accepted your request");
+  // The back button sends the preview's request again.
+  await page.goBack().catch(() => page.reload());
+  await sees(page, "has changed since you saw it");
 
   await begin(page, id, "Record a credit note", { amount: "150.00", reference: "CN-1" });
   await sees(page, "only 149.00 EUR are open");

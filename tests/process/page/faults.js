@@ -1,9 +1,9 @@
 // The page of a follower in a cluster of three, after 6 payments and 4 declines. The arguments are
-// the node id and the process id of the other follower.
+// the node id, the process id and the HTTP address of the other follower.
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, get, fill, poster, checkAccessible } = require("./browser.js");
 
 const [follower, pid] = process.argv.slice(2).map(Number);
 
@@ -24,6 +24,22 @@ test("an earlier decline does not hide a refund", async (t) => {
   billingctl("charge strike inv-2 --reference transfer --evidence refunded");
   const page = await open(t, "/");
   await sees(page.getByRole("row", { name: "inv-2" }), "may have been refunded");
+});
+
+test("of two forms on two nodes, a second one that counts is never called done", async (t) => {
+  const page = await open(t, "/");
+  for (const id of ["inv-5", "inv-6", "inv-7"]) {
+    await page.goto(`/action?do=transfer&id=${id}`);
+    await fill(page, { amount: "0.01" });
+    await page.getByRole("button", { name: "Show the new balance" }).click();
+    await sees(page, /^After$/);
+    const post = await poster(page);
+    const both = await Promise.all([post({ reference: "a" }), post({ reference: "b" }, process.argv[4])]);
+    const texts = (await Promise.all(both.map((it) => it.text()))).join();
+    const counted = get(id).balance.to_refund_minor;
+    t.diagnostic(`${id}: ${counted} counted`);
+    assert.match(texts, counted === 2 ? /so was another one/ : /has changed since you saw it/);
+  }
 });
 
 test("a follower says when it does not reach another follower", async (t) => {

@@ -106,7 +106,11 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
     let cluster = &mut test.cluster;
     let viewer = cluster.wait_for_leader().await? % 3 + 1;
     let other = viewer % 3 + 1;
-    let arguments = [other.to_string(), cluster.node(other)?.pid().to_string()];
+    let arguments = [
+        other.to_string(),
+        cluster.node(other)?.pid().to_string(),
+        cluster.http_address(other),
+    ];
     browse(cluster, viewer, "faults.js", &arguments)?;
     cluster.stop().await
 }
@@ -172,19 +176,24 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
         invoice("february", "Jana", 5_000),
         invoice("other-sum", "Otto", 8_000),
         invoice("dollars", "Dora", 8_000),
+        invoice("mixed", "Mia", 8_000),
         invoice("short", "Sam", 8_000),
         invoice("above", "Abel", 8_000),
     ];
     cluster.submit(bills).await?;
-    let mut row = v1::Row::new(invoice("row", "Rosa", 5_000));
-    row.remainder = true;
-    client.report_rows("shop", vec![row]).await?;
+    for (id, customer) in [("row", "Rosa"), ("half", "Hal")] {
+        let mut row = v1::Row::new(invoice(id, customer, 5_000));
+        row.remainder = true;
+        client.report_rows("shop", vec![row]).await?;
+    }
     // With the number of an attempt, a payment is one of ours that a restore has lost.
     for (id, reference, kind, amount_minor, currency, own_attempt) in [
         ("keep", "transfer 4715", Transfer, 17_000, "EUR", None),
         ("twice", "transfer 4716", Transfer, 2_000, "EUR", None),
         ("january", "transfer 4717", Transfer, 13_000, "EUR", None),
         ("dollars", "pi_dollars", Payment, 8_000, "USD", None),
+        ("mixed", "pi_mixed", Payment, 8_000, "USD", None),
+        ("half", "pi_half", Payment, 5_000, "EUR", None),
         ("row", "pi_row", Payment, 3_000, "EUR", None),
         ("short", "pi_short", Payment, 6_000, "EUR", Some(1)),
         ("above", "deposit", Transfer, 3_000, "EUR", None),

@@ -4,7 +4,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, ids, search, checkAccessible } = require("./browser.js");
 
 fs.writeFileSync(
   "names.csv",
@@ -17,8 +17,6 @@ formula,=SUM(1) x,500,JPY
 const columns = "invoice_id=Invoice,customer_id=Client,amount=Total,currency=Currency";
 billingctl(`invoice submit names.csv --amounts decimal --columns ${columns}`);
 billingctl("invoice generate 1100 --currency USD --submit");
-
-const ids = (page) => page.locator("tbody th").allTextContents();
 
 async function download(page) {
   const started = page.waitForEvent("download");

@@ -3,15 +3,13 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, search, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, follow, get, fill, search, checkAccessible } = require("./browser.js");
 
 const [ownNode, otherNode] = process.argv.slice(2).map(Number);
 const ODD_ID = "../<img/src=x>?a=1&b#%2e".padEnd(128, "W");
-const status = (id) => JSON.parse(billingctl("invoice get -o json", id)).status;
-const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
 
 async function confirm(page, fields = { reason: "checked" }) {
-  for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
+  await fill(page, fields);
   await page.click("button.primary");
 }
 
@@ -102,7 +100,7 @@ test("lists and actions work without JavaScript", async (t) => {
     }
     await confirm(page);
     await sees(page, "accepted your request");
-    assert.equal(status(id), after, action);
+    assert.equal(get(id).status, after, action);
   }
   await sees(page, "not cancelled yet");
 });
@@ -130,7 +128,7 @@ test("an operator's mistakes are refused", async (t) => {
   billingctl("charge strike unanswered --reference transfer-2 --evidence refunded");
   await confirm(page);
   await sees(page, "has changed since you saw it");
-  assert.equal(status("unanswered"), "FAILED");
+  assert.equal(get("unanswered").status, "FAILED");
 });
 
 test("other origins, other host names and large forms are refused", async (t) => {

@@ -17,7 +17,7 @@ use super::parts::{badge, banner, capitalized, fact, sentence};
 use super::{buttons::wording, invoice::facts, layout};
 use crate::actions::Action;
 use crate::form::{ActionError, Form, entry_field, split_invoices};
-use crate::perform::{Preview, form_version, is_stale, perform, preview};
+use crate::perform::{Preview, form_version, is_stale, new_entry, perform, preview};
 use crate::visit::{Fields, Visit, invoice_url};
 
 /// assets/page.js gives the button the same text when a field changes the result.
@@ -72,8 +72,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
         }
     };
     let version = form_version(action, &state, &form, previewed.as_ref());
-    let may_insist = matches!(error, Some(ActionError::SuspectReference(_)));
-    let sum = amount(action, &state);
+    let may_insist = matches!(error, Some(ActionError::SuspectEntry(_)));
     let body = html! {
         (subject(action, &state))
         input type="hidden" name="version" value=(version);
@@ -85,10 +84,11 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
             }
         }
         div #balances tabindex="-1" autofocus[posted && error.is_none()] {
-            (balances(&state, previewed.as_ref()))
+            (balances(action, &state, previewed.as_ref()))
         }
         div.buttons {
-            @if previewed.is_some() {
+            @if let Some(previewed) = &previewed {
+                @let sum = amount(action, previewed);
                 button.primary {
                     (wording(action).0) ": " (id(&state)) @if !sum.is_empty() { ", " (sum) }
                 }
@@ -139,10 +139,13 @@ fn dialog(
 ) -> Response {
     let must_look_again = matches!(
         error,
-        Some(ActionError::Stale | ActionError::Call(Failure::Unknown(_)))
+        Some(ActionError::Stale | ActionError::Overlapped | ActionError::Call(Failure::Unknown(_)))
     );
     let (code, alert) = error.map_or((StatusCode::OK, html! {}), explain);
-    let (title, effect) = wording(action);
+    let (title, effect) = match must_look_again {
+        true => ("Look again", ""),
+        false => wording(action),
+    };
     let main = html! {
         form.card.dialog method="post" action=(visit.url) {
             h1 { (title) }
@@ -158,12 +161,16 @@ fn dialog(
     layout::page(Some(visit), code, title, main)
 }
 
-/// The sum that the action charges, cancels, keeps or records. Empty: it is typed, or there is none.
-fn amount(action: Action, state: &InvoiceState) -> String {
-    match action {
-        Action::Keep => state.money(state.sum(|it| it.to_refund_minor)),
-        _ if action.has_amount() || !action.choices(state).is_empty() => String::new(),
-        _ => state.money(state.uncancelled_minor()),
+/// The sum that the action records, keeps, cancels or has charged. Empty: there is none.
+fn amount(action: Action, preview: &Preview) -> String {
+    use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault};
+    match (action, preview.first()) {
+        (Keep, Some((before, _))) => before.money(before.sum(|it| it.to_refund_minor)),
+        (Cancel, Some((before, _))) => before.money(before.uncancelled_minor()),
+        (Counted | Requeue | Retry | RetryWithDefault, Some((_, after))) => {
+            after.money(after.open_minor())
+        }
+        _ => new_entry(preview).map(entry_amount).unwrap_or_default(),
     }
 }
 
@@ -253,7 +260,8 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
         @if action.has_date() {
             label {
                 "Date" small { "As in the bank statement or your books." }
-                input type="date" name="date" value=(form.date) max=(visit.now().date().to_string());
+                input type="date" name="date" value=(form.date) required
+                    max=(visit.now().date().to_string());
             }
         }
         @if action.has_reason() { (reason_input(action, &form.reason)) }
@@ -261,6 +269,7 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
 }
 
 fn amount_label(action: Action, state: &InvoiceState) -> Markup {
+    let currency = state.currency();
     let lacking = state.money(state.step().unwrap_or_default().amount_minor);
     let (label, hint) = match action {
         Action::Charged => (
@@ -276,7 +285,8 @@ fn amount_label(action: Action, state: &InvoiceState) -> Markup {
         _ => ("Amount", "With its decimal places.".to_owned()),
     };
     html! {
-        (label) @if !state.currency().is_empty() { " in " (state.currency()) }
+        // A refund has the currency of its payment.
+        (label) @if action != Action::Refund && !currency.is_empty() { " in " (currency) }
         small { (clean(&hint)) }
     }
 }
@@ -294,8 +304,15 @@ fn reason_input(action: Action, reason: &str) -> Markup {
     }
 }
 
-fn balances(state: &InvoiceState, preview: Option<&Preview>) -> Markup {
+fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> Markup {
+    let owed = |state: &InvoiceState| state.sum(|it| it.owed_minor);
+    let own = preview.and_then(|invoices| invoices.first());
+    let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
     html! {
+        @if action == Action::Confirm && given_up > 0 {
+            (banner("warn", &format!("This gives up {}.", state.money(given_up)),
+                "billingd will not charge that rest.", html! {}))
+        }
         @if let Some(invoices) = preview.filter(|invoices| !invoices.is_empty()) {
             @for (before, after) in invoices { (balance(before, Some(after))) }
         } @else { (balance(state, None)) }
@@ -353,7 +370,12 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
             REFUSED,
             "This would leave the invoice as it is.".into(),
         ),
-        ActionError::SuspectReference(why) => (StatusCode::CONFLICT, REFUSED, why),
+        ActionError::SuspectEntry(why) => (StatusCode::CONFLICT, "Nothing was recorded yet.", why),
+        ActionError::Overlapped => (
+            StatusCode::CONFLICT,
+            "Your change was made, but so was another one.",
+            "Check the invoice's entries. If the same money counts twice, strike one.".into(),
+        ),
         ActionError::Call(Failure::Rejected(why)) => {
             (StatusCode::CONFLICT, REFUSED, sentence(&in_words(&why)))
         }

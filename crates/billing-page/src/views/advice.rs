@@ -45,7 +45,8 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
 }
 
 fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
-    let entry = &step.entry_id;
+    // A reference may be a customer's text from a bank statement. It must not read as advice.
+    let entry = format!("\"{}\"", step.entry_id);
     let offers = |action| next_actions(state).contains(&action);
     match step.kind() {
         NextStepKind::ResolveAttempt if offers(Action::Requeue) => {
@@ -58,12 +59,12 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         }
         NextStepKind::Refund => refund(state, step),
         NextStepKind::ConfirmOrStrike => format!(
-            "If {entry} belongs to this invoice, confirm it. If the rest came another way, record \
-             that first. If {entry} does not belong here, strike it, and record it where it \
-             belongs or pay it back."
+            "If {entry} belongs to this invoice, confirm it. That can give up the rest, so first \
+             record money that came another way. If it does not belong here, strike it, and record \
+             it where it belongs or pay it back."
         ),
         NextStepKind::ListPayment if offers(Action::Confirm) => format!(
-            "The table asks for nothing more. Compare {entry} with your books, and refund only \
+            "The table's row is closed. Compare {entry} with your books, and refund only \
              what was not owed. Then confirm it."
         ),
         NextStepKind::ListPayment => format!(
@@ -77,20 +78,26 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::RecordLostEntries => format!(
             "A restore has lost transfers or credit notes of {}, which billingd does not charge. \
-             Record each of them again.",
+             Record each of them again. If the debt was lowered instead, repeat that correction.",
             state.money(step.amount_minor)
         ),
-        NextStepKind::StateDebt if entry.is_empty() => {
-            "If the invoice comes from an application or a table, wait for it. Otherwise state the \
-             debt here. If the id is a mistake, strike the entry."
-                .into()
+        NextStepKind::StateDebt if step.entry_id.is_empty() => {
+            let typed = state.last_typed_entry();
+            let strike =
+                typed.map(|it| format!(" If the id is wrong, strike \"{}\".", it.entry_id));
+            format!(
+                "If the invoice comes from an application or a table, wait for it. Otherwise state \
+                 the debt here.{}",
+                strike.unwrap_or_default()
+            )
         }
         NextStepKind::StateDebt => format!(
             "{entry} took more than the debt, so a restore may have lost a correction. {}",
             match offers(Action::StateDebt) {
                 true => "State the debt as your books have it, even if it is the same.",
                 false =>
-                    "If your books have the higher debt, confirm it. If not, refund the excess.",
+                    "If your books ask for more, the application must correct the debt. If they \
+                     ask for less, refund the excess. If they agree with the payments, confirm it.",
             }
         ),
         NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
@@ -111,9 +118,12 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     }
     sentences.push(match state.is_at_stripe(payment) {
         true => format!(
-            "Refund {sum} of {payment} at Stripe. billingd records that when Stripe reports it."
+            "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. It \
+             appears here after Stripe's webhook or the next reconciliation."
         ),
-        false => format!("Pay {sum} of {payment} back to the customer, then record the refund."),
+        false => {
+            format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
+        }
     });
     if Action::Keep.fits(state) {
         sentences.push("Or keep the excess.".to_owned());

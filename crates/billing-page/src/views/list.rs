@@ -29,12 +29,9 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         (customer, _) => format!("Invoices of {}", customer_name(customer)),
     });
     let tab = |to: &str, name: &str, count: u64| {
-        let value = |field: &str| {
-            if field == "status" {
-                to
-            } else {
-                visit.query.get(field)
-            }
+        let value = |field: &str| match field {
+            "status" => to,
+            field => visit.query.get(field),
         };
         html! {
             a href=(url("/invoices", &FIELDS.map(|field| (field, value(field)))))

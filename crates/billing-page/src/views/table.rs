@@ -69,7 +69,13 @@ fn dates(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
     let due = day(state.invoice.as_ref().map(due).unwrap_or_default());
     let paid = state.payment_date();
     html! {
-        @if let Some(at) = paid { span.day { @if state.open_minor() > 0 { "Payment " } @else { "Paid " } (day(local_stamp(&at, &visit.zone))) } " " }
+        @if let Some(at) = paid {
+            span.day {
+                @if state.open_minor() > 0 { "Payment " } @else { "Paid " }
+                (day(local_stamp(&at, &visit.zone)))
+            }
+            " "
+        }
         @if !due.is_empty() { span.day.soft[paid.is_some()] { "Due " (due) } }
     }
 }

@@ -2,7 +2,7 @@
 //! numbers of milliseconds.
 
 use billing_core::{AuditRecord, CHAIN_START, What};
-use billing_proto::{convert::timestamp, v1};
+use billing_proto::{convert::timestamp, note::review_reason, v1};
 
 use super::{
     Json, Row,
@@ -15,6 +15,14 @@ impl Row for v1::AuditRecord {
         "INDEX", "TIME", "ACTOR", "WHAT", "INVOICE", "TOKEN", "DETAIL",
     ];
     fn cells(&self) -> Vec<String> {
+        let mut cells = self.csv_cells();
+        // The record's own words call a transfer a charge. Scripts and `audit verify` read those.
+        if let (Some(What::PutInReview { reason }), Some(detail)) = (what(self), cells.last_mut()) {
+            *detail = review_reason(reason);
+        }
+        cells
+    }
+    fn csv_cells(&self) -> Vec<String> {
         let at = self.wall_time.as_ref().map(|wall| moment(&time(wall)));
         vec![
             self.index.to_string(),
@@ -43,22 +51,24 @@ impl Row for v1::AuditRecord {
     }
 }
 
+/// None: a newer server has written a kind of record that this billingctl cannot decode. The hash
+/// is not checked.
+fn what(record: &v1::AuditRecord) -> Option<What> {
+    let decoded = AuditRecord::from_canonical(&record.canonical, CHAIN_START);
+    decoded.ok().map(|it| it.what)
+}
+
 /// The record's detail. A number of seconds or milliseconds in it becomes a date or a span.
 fn detail(record: &v1::AuditRecord) -> String {
     let detail = record.detail.clone();
-    // A newer server has kinds of records that this billingctl cannot decode. The hash is not
-    // checked.
-    let Ok(decoded) = AuditRecord::from_canonical(&record.canonical, CHAIN_START) else {
-        return detail;
-    };
-    match decoded.what {
-        What::Pending { expected_by } => {
+    match what(record) {
+        Some(What::Pending { expected_by }) => {
             format!("expected by {}", date(&time(&timestamp(expected_by))))
         }
-        What::NotCharged {
+        Some(What::NotCharged {
             retry_in: Some(wait),
             ..
-        } => {
+        }) => {
             let seconds = format!("{} s)", wait.get() / 1_000);
             match detail.strip_suffix(&seconds) {
                 Some(text) => format!("{text}{})", span(wait.get())),
