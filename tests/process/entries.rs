@@ -87,7 +87,7 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
     assert_eq!(Vec::from_iter(charged), [4_000]);
     let story = [
         "It is paid.",
-        r#"A transfer of 30.00 EUR was recorded: "t1"."#,
+        r#"The amount of "t1" is 30.00 EUR."#,
         "Credit note CN-1 lowered the invoice by 10.00 EUR.",
     ];
     check(cluster, "invoice explain a", 0, &story).await?;

@@ -63,14 +63,15 @@ pub fn sentence(state: &InvoiceState) -> Option<String> {
 }
 
 /// The words of a worker or the provider that [`sentence`] does not replace. The ledger does not
-/// store who wrote them, so a message to the cardholder is known by its "your".
+/// store who wrote them. A worker names the decline's code. Earlier releases stored the provider's
+/// message to the cardholder, which is known by its "your".
 pub fn other_reason(state: &InvoiceState) -> Option<&str> {
-    let is_for_cardholder = |reason: &str| {
-        let mut words = reason.split(' ');
-        bank_decline(state).is_some() && words.any(|word| word.eq_ignore_ascii_case("your"))
+    let is_replaced = |reason: &str| {
+        let says_your = reason.split(' ').any(|it| it.eq_ignore_ascii_case("your"));
+        bank_decline(state).is_some_and(|code| says_your || reason.contains(&format!("({code}")))
     };
     match state.reason.as_str() {
         "" => last_decline(state).filter(|_| bank_decline(state).is_none()),
-        reason => Some(reason).filter(|reason| !is_for_cardholder(reason)),
+        reason => Some(reason).filter(|reason| !is_replaced(reason)),
     }
 }

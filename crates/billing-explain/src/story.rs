@@ -193,7 +193,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             };
             match kind {
                 EntryKind::Payment => format!("Payment {id} was for {sum}."),
-                EntryKind::Transfer => format!("A transfer of {sum} was recorded: \"{id}\"."),
+                EntryKind::Transfer => format!("The amount of \"{id}\" is {sum}."),
                 EntryKind::CreditNote => format!("Credit note {id} lowered the invoice by {sum}."),
                 EntryKind::Refund { payment } => {
                     format!("Refund {id} gave back {sum} of payment {payment}.")
@@ -315,8 +315,8 @@ pub fn question(state: &InvoiceState) -> String {
         ),
         NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
         NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
-        NextStepKind::SplitPayment => format!("payment {entry} may also pay invoice {other}."),
-        NextStepKind::TakeShare => format!("payment {entry} of invoice {other} may pay it too."),
+        NextStepKind::SplitPayment => format!("\"{entry}\" may also pay invoice {other}."),
+        NextStepKind::TakeShare => format!("\"{entry}\" of invoice {other} may pay it too."),
         // The rest of the note repeats the balance.
         _ => format!("{}.", state.note.split("; ").next().unwrap_or_default()),
     }
@@ -392,7 +392,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         (Some(AWAITS_CUSTOMER), _) => "The customer has abandoned 3-D Secure. ",
         _ => match decline::remedy(state) {
             Some(Remedy::PayNow) => {
-                "A retry cannot pass 3-D Secure. Ask the customer to use \"pay now\" on your site. "
+                "Ask the customer to use \"pay now\" on your site. A retry of this card fails again. "
             }
             Some(Remedy::OtherMethod) => "Ask the customer for another payment method. ",
             Some(Remedy::Retry) | None => "",

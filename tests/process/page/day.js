@@ -38,7 +38,7 @@ test("the overview begins with the work, and each count is that of its list", as
   const headings = await page.locator("h2").allTextContents();
   assert.deepEqual(headings, ["Needs a decision 12", "Declined 2", "Money", "Charge run", "Pace"]);
   await checkAccessible(page, "overview");
-  const links = await page.$$eval("main a[href^='/invoices?']", (all) =>
+  const links = await page.$$eval("main a[href^='/invoices?']:not(td a)", (all) =>
     all.map((link) => [link.href, Number(link.textContent.match(/\d+/)[0])]),
   );
   assert.equal(links.length, 7);
@@ -85,8 +85,8 @@ test("a transfer on top of a charge is refunded once, however often the form is 
   assert.deepEqual(codes.sort(), [303, 409, 409, 409]);
   await press(page, "Record a refund");
   await sees(page, "has changed since you saw it");
-  const { status, balance } = get("twice");
-  assert.deepEqual([status, balance.refunded_minor, balance.entries.length], ["PAID", 2_000, 3]);
+  const { refunded_minor, entries } = get("twice").balance;
+  assert.deepEqual([get("twice").status, refunded_minor, entries.length], ["PAID", 2_000, 3]);
 
   await begin(page, "twice", "Record a refund", { amount: "5.00", reference: "goodwill" });
   await press(page, "Record a refund");
@@ -178,6 +178,7 @@ test("a decline is told to the clerk, with a step that can work", async (t) => {
     assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
   }
   await sees(page, "The card has expired (expired_card). Ask for another payment method.");
+  await sees(page, '(authentication_required). Offer "pay now".');
 });
 
 test("a part payment and a credit note are recorded with their dates", async (t) => {
@@ -187,11 +188,10 @@ test("a part payment and a credit note are recorded with their dates", async (t)
   assert((await preview(page)).includes("Open 249.00 149.00"));
   await checkAccessible(page, "transfer");
   assert.equal(await status((await poster(page))({ date: "2999-01-01" })), 400);
+  const backButton = await poster(page);
   await page.getByRole("button", { name: "Record a transfer" }).dblclick();
   await sees(page, "accepted your request");
-  // The back button sends the preview's request again.
-  await page.goBack().catch(() => page.reload());
-  await sees(page, "has changed since you saw it");
+  assert.match(await (await backButton({ preview: "1" })).text(), /has changed since you saw it/);
 
   await begin(page, id, "Record a credit note", { amount: "150.00", reference: "CN-1" });
   await sees(page, "only 149.00 EUR are open");

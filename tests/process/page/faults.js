@@ -34,7 +34,10 @@ test("of two forms on two nodes, a second one that counts is never called done",
     await page.getByRole("button", { name: "Show the new balance" }).click();
     await sees(page, /^After$/);
     const post = await poster(page);
-    const both = await Promise.all([post({ reference: "a" }), post({ reference: "b" }, process.argv[4])]);
+    const both = await Promise.all([
+      post({ reference: "on this node" }),
+      post({ reference: "on the other" }, process.argv[4]),
+    ]);
     const texts = (await Promise.all(both.map((it) => it.text()))).join();
     const counted = get(id).balance.to_refund_minor;
     t.diagnostic(`${id}: ${counted} counted`);

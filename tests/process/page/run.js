@@ -19,7 +19,7 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   billingctl("invoice submit odd.csv");
   billingctl("invoice cancel", ODD_ID, "--reason", "<i>late</i>\u202e");
   const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
-  await sees(page, "An unexpected payment was recorded");
+  await sees(page, "Needs a decision");
   await sees(page, /Read at .* (JST|\+09)/);
   await sees(page, "The provider gave no clear answer");
   await checkAccessible(page);

@@ -185,7 +185,7 @@ fn subject(action: Action, state: &InvoiceState) -> Markup {
     html! {
         dl.facts {
             (fact("Invoice", &id(state)))
-            (fact("Amount", &state.money(state.amount_minor())))
+            (fact("Invoiced", &state.money(state.amount_minor())))
             @if is_about_attempt { (facts(state)) }
             @else { (fact("Customer", &customer_name(state.customer_id()))) }
             @if action == Action::Retry { (fact("Payment method", &state.retry_method())) }
@@ -269,25 +269,20 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
 }
 
 fn amount_label(action: Action, state: &InvoiceState) -> Markup {
-    let currency = state.currency();
+    let (currency, to) = (state.currency(), split_invoices(state).1);
     let lacking = state.money(state.step().unwrap_or_default().amount_minor);
+    let share_label = format!("Amount for {to}");
+    let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
     let (label, hint) = match action {
-        Action::Charged => (
-            "Amount",
-            "Only if it is not that of the attempt.".to_owned(),
-        ),
-        Action::Split => {
-            let to = split_invoices(state).1;
-            let hint = format!("Invoice {to} lacks {lacking}. Type 0 if nothing is for it.");
-            ("Amount for that invoice", hint)
-        }
-        Action::StateDebt => ("Whole debt", "Including what is paid already.".to_owned()),
-        _ => ("Amount", "With its decimal places.".to_owned()),
+        Action::Charged => ("Amount", "Only if it is not that of the attempt."),
+        Action::Split => (share_label.as_str(), share_hint.as_str()),
+        Action::StateDebt => ("Whole debt", "Including what is paid already."),
+        _ => ("Amount", "With its decimal places."),
     };
     html! {
         // A refund has the currency of its payment.
         (label) @if action != Action::Refund && !currency.is_empty() { " in " (currency) }
-        small { (clean(&hint)) }
+        small { (hint) }
     }
 }
 

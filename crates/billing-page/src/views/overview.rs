@@ -3,14 +3,14 @@
 use axum::response::Response;
 use billing_core::limits::ALL_PROVIDERS;
 use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::{id, next_attempt_in_ms, payments};
+use billing_explain::invoice::{id, next_attempt_in_ms};
 use billing_explain::story;
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{banner, costly, empty, status_name, status_url};
+use super::parts::{costly, empty, status_name, status_url};
 use super::table::{cause, invoice_table, why};
 use super::{buttons::button, layout, money};
 use crate::actions::{Action, invoice_version};
@@ -19,8 +19,6 @@ use crate::selection::{Selection, status_key};
 use crate::{api::count, visit::Visit};
 
 const ROWS_SHOWN: u32 = 5;
-/// The invoices in REVIEW that a refresh searches for unexpected payments.
-const REVIEWS_READ: u32 = 200;
 /// The PENDING invoices that are read once a minute to explain why a run stands still.
 const PENDING_READ: u32 = 1_000;
 /// The newest audit records of an invoice in doubt that are searched for the cause.
@@ -33,9 +31,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         .history
         .lock()
         .progress(Sample::new(node, &*visit.site.env.clock));
-    let mut reviews = first_invoices(visit, InvoiceStatus::Review, REVIEWS_READ).await?;
-    reviews.sort_by_key(|state| payments(state).is_empty());
-    reviews.truncate(ROWS_SHOWN as usize);
+    let reviews = first_invoices(visit, InvoiceStatus::Review, ROWS_SHOWN).await?;
     let doubts = first_invoices(visit, InvoiceStatus::InDoubt, ROWS_SHOWN).await?;
     let report = api.report(ROWS_SHOWN).await;
     let mut causes = Vec::new();
@@ -55,12 +51,6 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             "Workers ask the provider again. Do not charge these customers by hand."))
     };
     let content = html! {
-        div #alarms aria-live="polite" {
-            @if reviews.first().is_some_and(|state| !payments(state).is_empty()) {
-                (banner("bad", "An unexpected payment was recorded.",
-                    "Its invoice shows what an operator must decide.", html! {}))
-            }
-        }
         div.heading {
             h1 { "Overview" }
             @if !paused { (button(visit, Action::Pause, "")) }
@@ -240,7 +230,7 @@ fn attention(
         @if !invoices.is_empty() {
             section.card id=(status_key(status)) {
                 div.heading {
-                    div { h2 { (title) " " span.count { (total) } } p.note { (advice) } }
+                    div { h2 aria-live="polite" { (title) " " span.count { (total) } } p.note { (advice) } }
                     a href=(status_url(status)) { "Show list (" (total) ")" }
                 }
                 (invoice_table(visit, invoices, causes))

@@ -71,7 +71,7 @@ fn dates(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
     html! {
         @if let Some(at) = paid {
             span.day {
-                @if state.open_minor() > 0 { "Payment " } @else { "Paid " }
+                @if state.status() == InvoiceStatus::Paid { "Paid " } @else { "Payment " }
                 (day(local_stamp(&at, &visit.zone)))
             }
             " "
