@@ -39,6 +39,14 @@ async function fill(page, fields) {
   for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
 }
 
+// A node answers 503, and changes nothing, while a busy machine has left the cluster without a leader.
+async function withLeader(send) {
+  for (let tries = 1; ; tries++) {
+    const response = await send();
+    if (response.status() !== 503 || tries === 10) return response;
+  }
+}
+
 // Returns a function that posts the form as the page has it now, by default to the page's node.
 async function poster(page) {
   const shown = await page.$eval("form.dialog", (it) => Object.fromEntries(new FormData(it)));
@@ -46,7 +54,7 @@ async function poster(page) {
   return (changed, host = own.host) => {
     const url = Object.assign(new URL(own), { host });
     const [headers, form] = [{ origin: url.origin }, { ...shown, ...changed }];
-    return page.request.post(url.href, { headers, form, maxRedirects: 0 });
+    return withLeader(() => page.request.post(url.href, { headers, form, maxRedirects: 0 }));
   };
 }
 
@@ -75,5 +83,5 @@ async function checkAccessible(page, name) {
 }
 
 module.exports = {
-  open, billingctl, sees, follow, ids, get, fill, poster, search, checkAccessible,
+  open, billingctl, sees, follow, ids, get, fill, withLeader, poster, search, checkAccessible,
 };

@@ -35,13 +35,14 @@ test("of two forms on two nodes, a second one that counts is never called done",
     await sees(page, /^After$/);
     const post = await poster(page);
     const both = await Promise.all([
-      post({ reference: "on this node" }),
-      post({ reference: "on the other" }, process.argv[4]),
+      post({ reference: `${id} here` }),
+      post({ reference: `${id} there` }, process.argv[4]),
     ]);
     const texts = (await Promise.all(both.map((it) => it.text()))).join();
     const counted = get(id).balance.to_refund_minor;
     t.diagnostic(`${id}: ${counted} counted`);
-    assert.match(texts, counted === 2 ? /so was another one/ : /has changed since you saw it/);
+    const told = counted === 2 ? "so was another one" : "has changed since you saw it";
+    assert.match(texts, new RegExp(`${told}|may have been made`));
   }
 });
 

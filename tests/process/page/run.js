@@ -3,14 +3,19 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, follow, get, fill, search, checkAccessible } = require("./browser.js");
+const {
+  open, billingctl, sees, follow, get, fill, withLeader, search, checkAccessible,
+} = require("./browser.js");
 
 const [ownNode, otherNode] = process.argv.slice(2).map(Number);
 const ODD_ID = "../<img/src=x>?a=1&b#%2e".padEnd(128, "W");
 
 async function confirm(page, fields = { reason: "checked" }) {
   await fill(page, fields);
-  await page.click("button.primary");
+  await withLeader(async () => {
+    const [response] = await Promise.all([page.waitForNavigation(), page.click("button.primary")]);
+    return response;
+  });
 }
 
 test("markup stays text, and every view is accessible and fits a phone", async (t) => {
