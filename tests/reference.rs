@@ -382,7 +382,8 @@ impl Help {
             about: about.trim().to_owned(),
             usage,
             lists,
-            after: blocks.collect::<Vec<_>>().join("\n\n"),
+            after: Vec::from_iter(blocks.filter(|it| !it.starts_with("Global options (")))
+                .join("\n\n"),
         })
     }
 
@@ -487,7 +488,7 @@ Flags win over the environment, and the environment wins over the file. `node_id
 required.
 
 `billingd check-config` prints the settings that apply as such a file, each with its source, and
-starts nothing. [Install](../operate/install.md) has an example of a file.
+starts nothing. [`billingctl cluster setup`](../operate/install.md) writes a file for each node.
 
 "
     .to_owned();
@@ -551,6 +552,7 @@ The provider's key and the webhooks' secret are never a flag or a key. They come
 their own, or from `BILLING_PROVIDER_KEY` and `BILLING_WEBHOOK_SECRET`.
 
 `reconcile` and `recover` use the settings for the cluster, the provider's account and the log.
+`charge-one` uses all settings but the ports.
 `check-provider` uses those for the provider and the log. These flags may stand before or after the
 command.";
     program("billing-worker", introduction, settings)

@@ -19,11 +19,9 @@ class Failed(Exception):
     """The test has found a fault."""
 
 
-def run(*command, code=0, timeout=TIMEOUT_S):
+def run(*command, code=0, timeout=TIMEOUT_S, typed=""):
     """Returns the standard output, or the standard error if `code` expects a failure."""
-    ended = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout
-    )
+    ended = subprocess.run(command, input=typed, capture_output=True, text=True, timeout=timeout)
     if ended.returncode != code:
         raise Failed(
             f"{' '.join(map(str, command))}\nended with {ended.returncode}, expected {code}:\n"
@@ -153,11 +151,11 @@ class Machine:
             except subprocess.TimeoutExpired:
                 pass
 
-    def run(self, command, code=0):
-        """Runs a command in the shell of the machine's user, who may use sudo."""
+    def run(self, command, code=0, typed=""):
+        """Runs a command in the shell of the machine's user, who may use sudo. `typed` is its input."""
         script = "\n".join(["set -eo pipefail", *self.exports, command])
         enter = ["nsenter", "--target", self.init, "--all", "runuser", "--login", USER]
-        return run(*enter, "--command", script, code=code)
+        return run(*enter, "--command", script, code=code, typed=typed)
 
     def unit(self, name, unit="billingd"):
         """One property of a service."""

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Follows docs/operate/install.md on empty machines, with the commands of that page.
 
-During a charge run it replaces one node, upgrades another, and watches the page in Chromium. At
-the end it compares the ledger with the provider's books. Needs root.
+It counts the commands up to a charge in live mode, at a sandbox. During the first run it replaces
+one node, upgrades another, and watches the page in Chromium. At the end it compares the ledger
+with the provider's books. Needs root.
 """
 
 import argparse
@@ -22,11 +23,17 @@ from machines import Failed, Machine, add_switch, make_base, run, wait_for
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
-HOSTS = {"node1": 1, "node2": 2, "node3": 3, "node4": 4, "single": 50, "desk": 100}
+HOSTS = {"node1": 1, "node2": 2, "node3": 3, "node4": 4, "single": 50, "plain": 51, "desk": 100}
 FOUNDERS = ["node1", "node2", "node3"]
 # Both packages have the same programs. `make test-upgrade` tests a change of the release.
 OLD, NEW = "0.0.1", "0.0.2"
-SANDBOX = "http://127.0.0.1:7301/_config"
+# The most commands from the package to a live charge. One that runs on each node counts once.
+COMMANDS_MAX = {"one machine": 6, "three machines": 12}
+# Stands in for Stripe, in live mode.
+PROVIDER = "https://127.0.0.1:7302"
+CURL_PROVIDER = f"curl --fail --cacert /opt/provider/ca.crt {PROVIDER}"
+LIVE_KEY = "sk_live_invented"
+INVOICES = 3000
 # Programs, and their Debian packages.
 TOOLS = {
     "debootstrap": "debootstrap",
@@ -34,10 +41,8 @@ TOOLS = {
     "dpkg-shlibdeps": "dpkg-dev",
     "ip": "iproute2",
     "pgrep": "procps",
-    "chromium": "chromium",
-    "certutil": "libnss3-tools",
-    "node": "nodejs",
 }
+BROWSER_TOOLS = {"chromium": "chromium", "certutil": "libnss3-tools", "node": "nodejs"}
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
 
@@ -55,7 +60,7 @@ def read_page():
     """For each heading of the install page, its commands as (prompt, command)."""
     page = (REPOSITORY / "docs/operate/install.md").read_text()
     sections = {}
-    for section in page.split("\n## "):
+    for section in re.split(r"\n###? ", page):
         blocks = "".join(re.findall(r"^```console\n(.*?)^```", section, re.M | re.S))
         parts = re.split(r"^(\w+)\$ ", blocks, flags=re.M)
         if commands := list(zip(parts[1::2], parts[2::2])):
@@ -72,20 +77,52 @@ class Test:
         self.transcript = stack.enter_context((args.out / "transcript.txt").open("w"))
         self.report = stack.enter_context((args.out / "report.txt").open("w"))
         self.machines = {}
+        self.commands = 0
 
     def say(self, line):
         for to in sys.stdout, self.report:
             print(f"{time.monotonic() - self.began:4.0f} s  {line}", file=to, flush=True)
 
     def follow(self, heading):
-        """Runs the commands under a heading of the page. Returns the last one's output."""
+        """Runs the commands under a heading of the page. Returns their outputs."""
+        outputs = []
         for prompt, command in self.sections.pop(heading):
+            self.commands += 1 + command.count("&&")
             for name in FOUNDERS if prompt == "nodes" else [prompt]:
-                printed = self.machines[name].run(command)
+                typed = ""
+                if "billingd-go-live" in command:
+                    self.stand_in_for_stripe(self.machines[name])
+                    typed = f"{LIVE_KEY}\n"
+                printed = self.machines[name].run(command, typed=typed)
                 print(f"{name}$ {command}{printed}\n", file=self.transcript, flush=True)
                 if command.startswith(". "):
                     self.machines[name].exports.append(command)
-        return printed
+            outputs.append(printed)
+        return outputs
+
+    def stand_in_for_stripe(self, machine):
+        """If the machine has a worker, gives it a sandbox that takes live keys."""
+        machine.run(f"""
+            sudo test -e /etc/billing-worker/provider.key || exit 0
+            sudo billingctl cluster init-tls --dir /opt/provider --node 1=127.0.0.1
+            sudo chmod 755 /opt/provider
+            sudo systemd-run billing-sandbox --listen 127.0.0.1:7302 --live \\
+                --tls-cert /opt/provider/node-1.crt --tls-key /opt/provider/node-1.key
+            printf 'BILLING_WORKER_PROVIDER_%s\\n' URL={PROVIDER} CA=/opt/provider/ca.crt |
+                sudo tee --append /etc/billing-worker/worker.env
+            {CURL_PROVIDER}/_config/books --retry 6 --retry-connrefused
+        """)
+
+    def expect_live_charge(self, path, machine, rehearsed, charged):
+        """Ends the count of commands. `rehearsed` and `charged` are the answers of the API."""
+        for answer in map(json.loads, (rehearsed, charged)):
+            expect("the API's answer", (answer["status"], answer["replayed"]), ("paid", False))
+        expect("live charges", self.charges(machine), {"inv-1": [4900]})
+        sandbox = machine.unit("ActiveState", "billingd-sandbox")
+        expect("the sandbox of the rehearsal", sandbox, "inactive")
+        if self.commands > COMMANDS_MAX[path]:
+            raise Failed(f"{path}: {self.commands} commands, at most {COMMANDS_MAX[path]}")
+        self.say(f"{path}: a rehearsal and a live charge in {self.commands} commands")
 
     def ask(self, command):
         return json.loads(self.desk.run(f"billingctl {command} -o json"))
@@ -94,9 +131,10 @@ class Test:
         url = f"https://{self.machines[name].address}:8101/readyz"
         wait_for(url, lambda: self.desk.run(f"curl --fail --cacert setup/ca.crt {url}"))
 
-    def charges(self):
+    def charges(self, machine=None):
         """The amounts that the provider has charged, by invoice."""
-        books = json.loads(self.machines["node1"].run(f"curl --fail {SANDBOX}/books"))
+        machine = machine or self.machines["node1"]
+        books = json.loads(machine.run(f"{CURL_PROVIDER}/_config/books"))
         return {
             invoice: [amount for _, amount, _, status in rows if status == "succeeded"]
             for invoice, rows in books["invoices"].items()
@@ -112,31 +150,36 @@ class Test:
         journal = run("journalctl", "--directory", machine.root / "var/log/journal")
         (self.args.out / f"{machine.name}.log").write_text(journal)
 
-    def prepare(self):
+    def prepare(self, names):
         if not self.args.base.exists():
             self.say(f"installing Debian into {self.args.base}, once")
             make_base(self.args.base)
         switch = add_switch(self.stack)
-        for name, number in HOSTS.items():
-            address = f"10.0.0.{number}"
+        for name in names:
+            address = f"10.0.0.{HOSTS[name]}"
             machine = Machine(self.stack, self.args.base, self.folder, switch, name, address)
             self.stack.callback(self.save_journal, machine)
             self.machines[name] = machine
-        self.desk = self.machines["desk"]
+        self.desk = self.machines.get("desk") or self.machines["single"]
         script = REPOSITORY / "crates/billing-server/packaging/deb/build"
         build = ["env", "DPKG_DEB_COMPRESSOR_TYPE=none", script, self.args.programs]
-        for version, name in (OLD, "billingd.deb"), (NEW, "billingd-new.deb"):
-            shutil.move(run(*build, version, self.folder), self.desk.home / name)
-        shutil.copy(self.desk.home / "billingd.deb", self.machines["single"].home)
+        package = run(*build, OLD, self.folder)
+        for name in {"desk", "single", "plain"}.intersection(names):
+            shutil.copy(package, self.machines[name].home / "billingd.deb")
+        if "desk" in names:
+            shutil.move(run(*build, NEW, self.folder), self.desk.home / "billingd-new.deb")
         systemd = self.desk.run("systemctl --version").splitlines()[0]
-        self.say(f"{len(HOSTS)} empty machines run {systemd}, each in a network namespace")
+        self.say(f"{len(names)} empty machines run {systemd}, each in a network namespace")
 
     def install(self):
+        self.commands = 0
         self.follow("1. Write the bundles")
         self.follow("2. Start the machines")
         for name in FOUNDERS:
             self.wait_until_ready(name)
-        self.follow("3. Check the cluster")
+        rehearsed = self.follow("3. Rehearse")[0]
+        charged = self.follow("4. Go live")[-1]
+        self.expect_live_charge("three machines", self.machines["node1"], rehearsed, charged)
         self.say("founded: " + "; ".join(self.machines[n].unit("StatusText") for n in FOUNDERS))
 
     def check_access(self):
@@ -157,10 +200,14 @@ class Test:
         self.say("refused: a worker as operator, a client without a name, each other's key files")
 
     def start_run(self):
-        printed = self.follow("4. Charge and watch")
-        self.submitted = int(re.search(r"submitted +(\d+)", printed)[1])
-        lose_replies = f"curl --fail {SANDBOX}/faults -d lose_reply_every=40"
-        wait_for("the sandbox", lambda: self.machines["node1"].run(lose_replies) or True)
+        machine = self.machines["node1"]
+        self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency
+            seq -f 'run-%g,cus-1,1000,EUR' {INVOICES}) | billingctl invoice submit -""")
+        self.submitted = INVOICES + 1
+        expect_words(machine.run("sudo billingd-run charge-one"), "charged=1 ")
+        machine.run(f"{CURL_PROVIDER}/_config/faults -d lose_reply_every=40 -d delay_ms=500..1500")
+        expect("charges before the total is compared", len(self.charges()), 2)
+        machine.run(f"sudo billingd-go-live --total '{10 * INVOICES + 49}.00 EUR'")
         progress = self.wait_for_more_charges()
         self.say(f"submitted {self.submitted} invoices; every 40th reply gets lost; {progress}")
 
@@ -237,7 +284,7 @@ class Test:
     def finish_run(self):
         self.look("running")
         self.look("nodes 10.0.0.4")
-        self.machines["node1"].run(f"curl --fail {SANDBOX}/faults -d delay_ms=0")
+        self.machines["node1"].run(f"{CURL_PROVIDER}/_config/faults -d delay_ms=0")
         self.look(f"finished {self.submitted}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
         ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
@@ -261,24 +308,47 @@ class Test:
 
     def daily_tasks(self):
         machine = self.machines["node4"]
-        machine.run("sudo touch /var/backups/billingd/acme-2020010{1..7}T020000Z.backup")
+        machine.run("sudo touch /var/backups/billingd/acme-live-2020010{1..7}T020000Z.backup")
         self.run_task(machine, "backup")
         backups = machine.run("sudo ls /var/backups/billingd").split()
-        expect("backups", (len(backups), backups[0]), (7, "acme-20200102T020000Z.backup"))
+        expect("backups", (len(backups), backups[0]), (7, "acme-live-20200102T020000Z.backup"))
         verified = machine.run(f"sudo billingctl cluster verify /var/backups/billingd/{backups[-1]}")
         expect_words(verified, f"{self.submitted} PAID")
         machine = self.machines["node1"]
         self.run_task(machine, "reconcile")
-        machine.run(f"""curl --fail --user sk_test_sandbox: {SANDBOX.replace("_config", "v1/charges")} \\
+        machine.run(f"""{CURL_PROVIDER}/v1/charges --user {LIVE_KEY}: \\
             -d amount=5 -d currency=eur -d source=tok_visa -d 'metadata[invoice_id]=stray'""")
         self.run_task(machine, "reconcile", failed=1)
         expect("its exit code", machine.unit("ExecMainStatus", "billingd-reconcile"), "1")
         self.say("the daily backup keeps seven; the daily reconcile reports a stray charge")
 
     def one_machine(self):
-        machine = self.machines["single"]
-        expect_words(self.follow("One machine"), "operator")
+        machine, self.commands = self.machines["single"], 0
+        *_, rehearsed, _, charged = self.follow("One machine")
+        self.expect_live_charge("one machine", machine, rehearsed, charged)
+        machine.run("sudo billingd-run reconcile --since today")
+        expect_words(machine.run("sudo billingd-run recover", code=2), "no recent restore")
+        expect_words(machine.run("sudo billingd-run charge-one"), "charged=0 ")
+        machine.run("sudo billingd-go-live --total '4900.00 EUR'", code=2)
+        machine.run("sudo billingd-go-live --total '49.00 EUR'")
+        machine.power_off()
+        machine.boot()
+        doctor = ". setup/billingctl.env && billingctl doctor --go-live --total '49.00 EUR'"
+        wait_for("the live ledger", lambda: machine.run(doctor))
+        units = [machine.unit("ActiveState", it) for it in ("billing-worker", "billingd-sandbox")]
+        expect("worker and sandbox after a reboot", units, ["active", "inactive"])
+        self.run_task(machine, "backup")
+        self.say("one machine: the run needs the right total; a reboot keeps the live ledger")
+
+    def without_bundle(self):
+        machine = self.machines["plain"]
+        machine.run("""
+            sudo apt-get install --yes ./billingd.deb
+            sudo billingd-first-start --bootstrap --no-prior-charges
+            sudo systemctl enable --now billingd-backup.timer
+        """)
         ctl = "billingctl --endpoints 127.0.0.1:7101"
+        expect_words(machine.run(f"sudo {ctl} whoami"), "operator")
         expect_words(machine.run(f"! {ctl} cluster pause-charges --reason test 2>&1"), "operator")
         wait_for("the ledger", lambda: machine.run(f"sudo {ctl} invoice generate 1 --submit"))
         machine.run("""
@@ -294,7 +364,7 @@ class Test:
         expect("links to units", machine.run("find /etc/systemd -name 'billing*'"), "")
         machine.run("sudo apt-get install --yes ./billingd.deb && sudo systemctl start billingd")
         wait_for("the old ledger", lambda: machine.run(paid))
-        self.say("one machine: only sudo is operator; a paid invoice outlasts purge and reinstall")
+        self.say("no bundle: only sudo is operator; a paid invoice outlasts purge and reinstall")
 
     def worker_alone(self):
         self.desk.run(f"""billingctl cluster setup --dir other --ledger-id other --operator ana \\
@@ -308,7 +378,7 @@ class Test:
         self.say("a bundle with only a worker enables no node")
 
     def mishaps(self):
-        machine = self.machines["single"]
+        machine = self.machines["plain"]
         first_start = "sudo billingd-first-start --bootstrap"
         expect_words(machine.run(first_start, code=2), "the node is active")
         machine.run("""
@@ -336,7 +406,13 @@ class Test:
         self.say("a second founding is refused; a backup is restored; no restart on a failed disk")
 
     def run(self):
-        self.prepare()
+        self.prepare(["single"] if self.args.one_machine else list(HOSTS))
+        self.one_machine()
+        if not self.args.one_machine:
+            self.cluster()
+        self.say(f"passed; screenshots, transcript and logs are in {self.args.out}")
+
+    def cluster(self):
         self.install()
         self.check_access()
         self.open_page()
@@ -345,11 +421,10 @@ class Test:
         self.upgrade()
         self.finish_run()
         self.daily_tasks()
-        self.one_machine()
+        self.without_bundle()
         self.mishaps()
         self.worker_alone()
         expect("sections of the page that did not run", list(self.sections), [])
-        self.say(f"passed; screenshots, transcript and logs are in {self.args.out}")
 
 
 def main():
@@ -362,14 +437,18 @@ def main():
                         help="folder for the report, screenshots and logs")
     parser.add_argument("--base", type=folder, default="target/install/base",
                         help="folder of the empty machine; created by the first run, then reused")
+    parser.add_argument("--one-machine", action="store_true",
+                        help="follow only the section on one machine; needs no browser")
     args = parser.parse_args()
     if os.geteuid() != 0:
         parser.error("run it as root")
     if not (args.programs / "billingd").exists():
         parser.error(f"{args.programs} has no billingd")
-    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
+    tools = TOOLS if args.one_machine else TOOLS | BROWSER_TOOLS
+    if missing := [package for tool, package in tools.items() if not shutil.which(tool)]:
         parser.error(f"first run: apt-get install {' '.join(missing)}")
-    if subprocess.run(["node", "-e", "require('playwright-core')"], capture_output=True).returncode:
+    playwright = ["node", "-e", "require('playwright-core')"]
+    if not args.one_machine and subprocess.run(playwright, capture_output=True).returncode:
         parser.error("first install playwright-core with npm, and set NODE_PATH to node_modules")
     os.umask(0o022)
     args.out.mkdir(parents=True, exist_ok=True)

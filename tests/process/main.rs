@@ -20,6 +20,7 @@ mod exclusion;
 mod failover;
 mod full_disks;
 mod full_memory;
+mod go_live;
 mod hold;
 mod kills;
 mod membership;

@@ -207,6 +207,8 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         let security = format!("systemd-analyze security --offline=yes --threshold=20 ./{unit}");
         shell(&security)?.expect(0, &[])?;
     }
+    shell("usr/sbin/billingd-go-live --help && usr/sbin/billingd-run --help")?
+        .expect(0, &["NAME-live", "charge-one"])?;
     shell("zcat usr/share/doc/billingd/THIRD-PARTY-LICENSES.gz")?.expect(0, &["\nopenraft-"])?;
     shell("cat usr/share/doc/billingd/proto/billing/v1/lease.proto")?.expect(0, &["go_package"])?;
     check_prefix(folder.path(), &root.join("usr")).await

@@ -1,4 +1,4 @@
-//! Real processes with TLS, set up as docs/operate/tls.md describes it.
+//! Real processes with TLS, set up as docs/reference/certificates.md describes it.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ use crate::common::{code_block, python_with, python_with_client, run_in};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
 const MANUAL: &str = include_str!("../../docs/operate/tls.md");
+const REFERENCE: &str = include_str!("../../docs/reference/certificates.md");
 const RELOADED: &str = "certificates reloaded";
 
 /// The working folder of all commands, with certificates in `tls` and each node's settings.
@@ -282,6 +283,7 @@ fn a_bundle_has_valid_settings_and_only_the_keys_of_its_machine() -> Result<()> 
             "--join --node 4=10.0.0.4                  => 2 => ca.crt
              {new} --node 3=10.0.0.1                   => 2 => 10.0.0.1 is named twice
              --ledger-id acme --operator prometheus --node 1=10.0.0.1 => 2 => token for scrapes
+             --ledger-id acme --operator api-live --node 1=10.0.0.1 => 2 => HTTP API
              {new} --worker 10.0.0.1 --worker 10.0.0.9 => 0 => node 1, worker
              {new}                                     => 1 => exists
              --join --node 4=10.0.0.4                  => 0 => setup/10.0.0.4"
@@ -512,6 +514,7 @@ fn the_authority_is_never_overwritten_and_settings_are_checked_offline() -> Resu
          issue-cert --dir tls --name ./ca --roles reader --renew  => 2 => letters
          issue-cert --dir tls --name ben --roles node             => 2 => use --node
          issue-cert --dir tls --name ana --roles reader           => 1 => --renew
+         issue-cert --dir tls --name api --roles gate --host w.example => 0 => w.example
          issue-cert --dir tls --node 1=a.example --renew --valid-for 99999y => 0",
     )?;
     assert_eq!(fs::read(site.path("tls/ca.key"))?, authority);
@@ -536,7 +539,7 @@ async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()>
     }
     let site = Site::new()?;
     let mut script = Command::new("bash");
-    script.args(["-ec", code_block(MANUAL, "bash")?]);
+    script.args(["-ec", code_block(REFERENCE, "bash")?]);
     run(script.current_dir(site.path("tls")))?.expect(0, &[])?;
     let cluster = site.start(site.options("data", 1)).await?;
     site.check(
@@ -552,6 +555,7 @@ async fn python_connects_with_a_certificate() -> Result<()> {
     };
     let site = Site::new()?;
     let cluster = site.start(site.options("data", 1)).await?;
+    std::os::unix::fs::symlink("tls", site.path("setup"))?;
     let call = "print(channel.unary_unary('/billing.v1.ClusterService/GetIdentity')(b'', 60))";
     let program = format!(
         "import os, sys; os.chdir(sys.argv[2]){}{call}",

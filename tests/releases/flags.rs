@@ -53,18 +53,52 @@ fn add_details(facts: &mut Facts, subject: &str, entry: &str) {
     }
 }
 
-/// Adds a command and the commands below it.
-fn add_command(facts: &mut Facts, command: &str) -> Result<()> {
+fn help(command: &str) -> Result<String> {
     let mut words = command.split(' ');
     let mut help = Command::new(binary(words.next().unwrap_or_default())?);
-    let help = run(help.args(words).arg("--help"))?.expect(0, &[])?;
+    run(help.args(words).arg("--help"))?.expect(0, &[])
+}
+
+/// The entries of the program's help for the options that a subcommand's help only names. Checks
+/// that the subcommand takes them.
+fn global_entries<'a>(
+    command: &str,
+    own: &str,
+    program: &'a str,
+) -> Result<Vec<(&'a str, String)>> {
+    let Some((_, note)) = own.split_once("\nGlobal options (") else {
+        return Ok(Vec::new());
+    };
+    let named = note.split("\n\n").next().unwrap_or_default();
+    let named = Vec::from_iter(named.split([' ', ',', '\n']));
+    let (mut global, mut line) = (Vec::new(), command.to_owned());
+    for (section, entry) in entries(program) {
+        let mut words = entry.split(' ').skip_while(|word| word.ends_with(','));
+        let flag = words
+            .next()
+            .filter(|it| it.starts_with("--") && named.contains(it));
+        let Some(flag) = flag else { continue };
+        line += &format!(" {flag}");
+        if words.next().is_some_and(|word| word.starts_with('<')) {
+            let default = bracket(&entry, "[default: ").filter(|it| !it.contains(' '));
+            line += &format!("={}", default.unwrap_or("1"));
+        }
+        global.push((section, entry));
+    }
+    help(&line)?;
+    Ok(global)
+}
+
+/// Adds a command and the commands below it. `program` is the help of its program.
+fn add_command(facts: &mut Facts, command: &str, program: &str) -> Result<()> {
+    let help = help(command)?;
     facts.add(command, "command");
     let mut arguments = 0;
-    for (section, entry) in entries(&help) {
+    for (section, entry) in [entries(&help), global_entries(command, &help, program)?].concat() {
         let words = Vec::from_iter(entry.split(' '));
         let (short, flag, next) = match (section, &words[..]) {
             ("Commands:", [name, ..]) if *name != "help" => {
-                add_command(facts, &format!("{command} {name}"))?;
+                add_command(facts, &format!("{command} {name}"), program)?;
                 continue;
             }
             ("Arguments:", _) => {
@@ -100,7 +134,7 @@ fn every_released_command_and_flag_is_still_there() -> Result<()> {
         "billing-worker",
         "billing-sandbox",
     ] {
-        add_command(&mut facts, program)?;
+        add_command(&mut facts, program, &help(program)?)?;
     }
     facts.check_all("flags.txt")
 }

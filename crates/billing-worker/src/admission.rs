@@ -3,9 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use billing_client::{Client, Failure, Rejection, is_denied};
 use billing_core::release::BALANCES;
-use billing_core::rule;
+use billing_core::{LedgerId, rule};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// A new cluster needs a moment to start its release and to allow charges.
@@ -49,6 +50,39 @@ pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failu
     } else {
         (ledger.live && !live).then_some(Barred::TestOnLiveLedger)
     })
+}
+
+/// `None`: the cluster has the ledger `expected`. Otherwise, why the worker must leave it alone.
+pub async fn other_ledger(client: &Client, expected: &LedgerId) -> Result<Option<String>, Failure> {
+    let found = client.ledger(false).await?.ledger_id;
+    Ok((found != expected.as_str())
+        .then(|| format!("the cluster has the ledger `{found}`, and --ledger-id is `{expected}`")))
+}
+
+/// Waits until the cluster has the ledger `expected`, at most for `patience`.
+pub async fn wait_for_ledger(
+    client: &Client,
+    expected: &LedgerId,
+    patience: Option<Duration>,
+) -> anyhow::Result<()> {
+    let clock = &client.env().clock;
+    let (since, mut logged) = (clock.monotonic(), String::new());
+    loop {
+        let why = match other_ledger(client, expected).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(why)) => why,
+            Err(failure) if is_denied(&failure) => return Err(anyhow!(failure)),
+            Err(failure) => format!("cannot read the ledger's id: {failure}"),
+        };
+        if patience.is_some_and(|patience| clock.monotonic().since(since) >= patience) {
+            bail!(why);
+        }
+        if why != logged {
+            tracing::warn!("waiting, and changing nothing: {why}");
+            logged = why;
+        }
+        clock.sleep(ASK_EVERY).await;
+    }
 }
 
 /// Waits for an answer, for the upgrade, and until charges are allowed. With a `patience` it waits

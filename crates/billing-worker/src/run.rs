@@ -11,7 +11,7 @@ use std::time::Duration;
 use billing_client::{
     ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
 };
-use billing_core::Rejection;
+use billing_core::{LedgerId, Rejection};
 use billing_env::{MonoTime, SPANS};
 use billing_gate::{Gate, Outcome, ProviderProblem};
 use futures::StreamExt;
@@ -91,6 +91,8 @@ pub struct Run {
     without_payer: Arc<InvoicesWithoutPayer>,
     options: RunOptions,
     check: Option<Arc<dyn ChargeCheck>>,
+    ledger_id: Option<LedgerId>,
+    calls_only: bool,
     closer: Closer,
     /// Charges of earlier calls of `run` that count towards `limit`.
     attempted: AtomicU64,
@@ -161,6 +163,8 @@ impl Run {
             without_payer,
             options,
             check: None,
+            ledger_id: None,
+            calls_only: false,
         }
     }
 
@@ -168,6 +172,13 @@ impl Run {
     #[must_use]
     pub fn with_check(mut self, check: Arc<dyn ChargeCheck>) -> Run {
         self.check = Some(check);
+        self
+    }
+
+    /// The run ends if the cluster has another ledger than `ledger_id`. With `calls_only` it claims
+    /// no invoice.
+    pub(crate) fn restricted(mut self, ledger_id: Option<LedgerId>, calls_only: bool) -> Run {
+        (self.ledger_id, self.calls_only) = (ledger_id, calls_only);
         self
     }
 
@@ -206,9 +217,9 @@ impl Run {
             let session = tokio::select! {
                 session = self.enter_cluster() => match session {
                     Ok(Ok(session)) => session,
-                    Ok(Err(barred)) => {
+                    Ok(Err(why)) => {
                         self.finish_charges(&mut work).await;
-                        return Ok(Ending::Refused(barred.to_string()));
+                        return Ok(Ending::Refused(why));
                     }
                     Err(failure) if is_denied(&failure) => {
                         self.finish_charges(&mut work).await;
@@ -279,13 +290,26 @@ impl Run {
         admission::wait(&self.client, self.gate.is_live(), patience).await
     }
 
-    async fn enter_cluster(&self) -> Result<Result<Session, Barred>, Failure> {
+    /// The inner error says why the worker may not work in this cluster.
+    async fn enter_cluster(&self) -> Result<Result<Session, String>, Failure> {
         match self.wait_for_cluster().await? {
             None | Some(Barred::TestOnLiveLedger) => {}
-            Some(barred) => return Ok(Err(barred)),
+            Some(barred) => return Ok(Err(barred.to_string())),
         }
         self.tally.enter(RunPhase::OpeningSession);
-        self.open_session().await.map(Ok)
+        loop {
+            let session = self.open_session().await?;
+            let Some(expected) = &self.ledger_id else {
+                return Ok(Ok(session));
+            };
+            // Only now: a session works in one ledger, and the nodes may have started another one
+            // while this worker waited for them.
+            match admission::other_ledger(&self.client, expected).await {
+                Ok(other) => return Ok(other.map_or(Ok(session), Err)),
+                Err(failure) => tracing::warn!(%failure, "cannot read the ledger's id"),
+            }
+            self.client.env().clock.sleep(FAILED_PAUSE).await;
+        }
     }
 
     /// Retries for as long as it takes, or with `until_empty` for as long as `patience` says.
@@ -412,6 +436,9 @@ impl Run {
 
     /// How many more charges may begin under the limit.
     fn charges_left(&self, work: &Work) -> usize {
+        if self.calls_only {
+            return 0;
+        }
         let begun = work.attempted + work.charges.len() as u64;
         let left = |limit: u64| usize::try_from(limit.saturating_sub(begun)).unwrap_or(usize::MAX);
         self.options.limit.map_or(usize::MAX, left)

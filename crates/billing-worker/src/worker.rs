@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
+use billing_core::LedgerId;
 use billing_env::{Env, Listener};
 use billing_gate::{
     EventRecorder, Gate, GateConfig, LookSettings, Payers, RowPayers, WebhookSecrets,
 };
 use tokio::task::JoinSet;
 
+use crate::admission::wait_for_ledger;
 use crate::api::{Api, CallQueue};
 use crate::payers::PayersFile;
 use crate::run::{Ending, Run, RunOptions};
@@ -36,6 +38,10 @@ pub struct Config {
     pub webhooks: Option<WebhookOptions>,
     /// Answer the calls of [`Handle::api`].
     pub api: bool,
+    /// The only ledger in which the worker may work. `None`: any.
+    pub ledger_id: Option<LedgerId>,
+    /// Claim no due invoice. The worker then charges only for calls.
+    pub calls_only: bool,
 }
 
 impl Config {
@@ -50,6 +56,8 @@ impl Config {
             source: None,
             webhooks: None,
             api: false,
+            ledger_id: None,
+            calls_only: false,
         }
     }
 }
@@ -109,6 +117,8 @@ pub struct Worker {
     source: Option<SourceOptions>,
     webhooks: Option<WebhookOptions>,
     calls: Option<CallQueue>,
+    ledger_id: Option<LedgerId>,
+    calls_only: bool,
 }
 
 impl Worker {
@@ -146,6 +156,8 @@ impl Worker {
             payers_file: config.payers_file,
             source: config.source,
             webhooks: config.webhooks,
+            ledger_id: config.ledger_id,
+            calls_only: config.calls_only,
         })
     }
 
@@ -153,10 +165,15 @@ impl Worker {
         self.handle.clone()
     }
 
-    /// Opens the database, has a new mapping confirmed, and binds the port for webhooks. Submits and
-    /// charges nothing, so it is safe to cancel. With a new mapping it reads all due rows.
+    /// Waits for the ledger that the configuration names, opens the database, has a new mapping
+    /// confirmed, and binds the port for webhooks. Submits and charges nothing, so it is safe to
+    /// cancel. With a new mapping it reads all due rows.
     pub async fn open(self) -> Result<OpenWorker> {
         let Handle { client, gate, .. } = &self.handle;
+        if let Some(expected) = &self.ledger_id {
+            let patience = self.options.until_empty.then_some(self.options.patience);
+            wait_for_ledger(client, expected, patience).await?;
+        }
         let mut source = None;
         if let Some((options, health)) = self.source.zip(self.handle.source.clone()) {
             let run = self.options.clone();
@@ -164,6 +181,9 @@ impl Worker {
         }
         if gate.is_live() {
             tracing::warn!("LIVE MODE: this run charges real money");
+        }
+        if self.calls_only {
+            tracing::warn!("--calls-only: due invoices and retries wait");
         }
         if self.calls.is_some() {
             crate::identity::require_for("--api-listen", client).await?;
@@ -179,6 +199,8 @@ impl Worker {
             source,
             webhooks,
             calls: self.calls,
+            ledger_id: self.ledger_id,
+            calls_only: self.calls_only,
         })
     }
 }
@@ -191,6 +213,8 @@ pub struct OpenWorker {
     source: Option<Arc<Source>>,
     webhooks: Option<Webhooks>,
     calls: Option<CallQueue>,
+    ledger_id: Option<LedgerId>,
+    calls_only: bool,
 }
 
 impl OpenWorker {
@@ -233,7 +257,8 @@ impl OpenWorker {
             tally.clone(),
             without_payer,
             self.options.clone(),
-        );
+        )
+        .restricted(self.ledger_id, self.calls_only);
         if let Some(source) = &self.source {
             run = run.with_check(source.row_check(shutdown.clone()));
         }

@@ -23,7 +23,7 @@ const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub struct Subject {
     pub name: String,
     pub roles: Vec<&'static str>,
-    /// Empty unless it is a node.
+    /// Empty unless it is a node, or a worker that serves the HTTP API.
     pub hosts: Vec<String>,
 }
 
@@ -34,6 +34,11 @@ impl Subject {
             roles: roles.iter().map(|role| role.as_str()).collect(),
             hosts: Vec::new(),
         }
+    }
+
+    /// Also names `hosts`. No client takes its holder for a node, because it lacks that role.
+    pub fn serving(self, hosts: Vec<String>) -> Subject {
+        Subject { hosts, ..self }
     }
 
     pub fn node(node: &NodeHosts) -> Subject {

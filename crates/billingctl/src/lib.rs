@@ -28,7 +28,7 @@ use std::{
 
 use billing_env::Env;
 use billing_explain::text;
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
 
 use crate::{args::Cli, failure::Problem};
 
@@ -110,7 +110,7 @@ where
     I: IntoIterator<Item = T>,
     T: Into<OsString> + Clone,
 {
-    let mut command = Cli::command().term_width(columns.clamp(40, usize::from(COLUMNS_DEFAULT)));
+    let mut command = args::command().term_width(columns.clamp(40, usize::from(COLUMNS_DEFAULT)));
     let matches = command.try_get_matches_from_mut(args)?;
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }

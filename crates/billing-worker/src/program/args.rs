@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use billing_client::{Client, ClientBuilder};
+use billing_core::LedgerId;
 use billing_env::loopback_or_insecure;
 use billing_gate::{
     Api, Endpoint, GateConfig, LookSettings, MetadataKey, Payer, Payers, Profile, SHIPPED,
@@ -39,6 +40,10 @@ pub struct Args {
         default_value = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
     )]
     pub endpoints: Vec<String>,
+    /// Work only in the ledger with this id. The worker waits for it at its start, and exits if the
+    /// nodes start another ledger later.
+    #[arg(long, env = "BILLING_WORKER_LEDGER_ID", value_name = "NAME", value_parser = |name: &str| LedgerId::new(name))]
+    pub ledger_id: Option<LedgerId>,
     /// The worker's name, for operators and other workers [default: worker-<pid>].
     #[arg(long, env = "BILLING_WORKER_HOLDER", value_name = "NAME")]
     holder: Option<String>,
@@ -56,6 +61,9 @@ pub struct Args {
     /// Exit when no submitted invoice is due, in doubt, or leased by another worker.
     #[arg(long)]
     until_empty: bool,
+    /// Charge only for calls of the HTTP API. Due invoices and scheduled retries wait.
+    #[arg(long, conflicts_with_all = ["until_empty", "limit"])]
+    calls_only: bool,
     /// With --until-empty: wait for invoices that become due within this time, and as long for a
     /// cluster or a provider that does not answer.
     #[arg(long, env = "BILLING_WORKER_PATIENCE", default_value = "10m", value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -283,6 +291,8 @@ impl Args {
             source,
             webhooks: self.webhooks.options(self.insecure)?,
             api: self.api.is_on(),
+            ledger_id: self.ledger_id.clone(),
+            calls_only: self.calls_only,
         })
     }
 

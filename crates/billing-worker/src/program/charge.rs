@@ -1,10 +1,11 @@
-//! `billing-worker` without a subcommand: runs a worker, shows its progress, and turns its ending
-//! into an exit code.
+//! `billing-worker` without a subcommand, and `charge-one`: runs a worker, shows its progress, and
+//! turns its ending into an exit code.
 
 use std::io::Write;
 
 use anyhow::Result;
 use billing_env::Env;
+use billing_observe::HttpServer;
 use tokio::task::JoinSet;
 
 use super::api::ApiMetrics;
@@ -24,6 +25,23 @@ pub async fn run(args: &Args) -> Result<u8> {
     // The probes must answer while a new source is read, which may take long.
     let http = args.http.start(handle.clone(), calls.clone()).await?;
     let api = args.api.start(handle.clone(), calls, args.insecure).await?;
+    if args.ledger_id.is_some() {
+        // The worker may wait for nodes that the operator starts only after this service.
+        systemd::ready();
+    }
+    work(worker, api.into_iter().chain(http).collect()).await
+}
+
+/// Charges one invoice. Returns the exit code.
+pub async fn run_one(args: &Args) -> Result<u8> {
+    let mut config = args.config()?;
+    (config.api, config.webhooks, config.calls_only) = (false, None, false);
+    (config.run.limit, config.run.until_empty) = (Some(1), true);
+    work(Worker::new(config, Env::real())?, Vec::new()).await
+}
+
+async fn work(worker: Worker, servers: Vec<HttpServer>) -> Result<u8> {
+    let handle = worker.handle();
     // Signals are not handled yet, so Ctrl-C ends the question about a new source.
     let worker = worker.open().await?;
     let (stopper, shutdown) = Stopper::new();
@@ -32,7 +50,7 @@ pub async fn run(args: &Args) -> Result<u8> {
     background.spawn(Progress::new(handle.clone()).show());
     systemd::ready();
     let ending = worker.run(shutdown).await;
-    for server in [api, http].into_iter().flatten() {
+    for server in servers {
         server.finish().await;
     }
     drop(background);

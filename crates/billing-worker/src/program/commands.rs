@@ -36,6 +36,7 @@ cluster denies the worker; 2 failed.";
 /// The fields of `Args` that may also follow a subcommand.
 const SHARED_FLAGS: &[&str] = &[
     "endpoints",
+    "ledger_id",
     "log",
     "provider",
     "provider_url",
@@ -47,6 +48,19 @@ const SHARED_FLAGS: &[&str] = &[
     "account",
     "profiles",
     "invoice_metadata_key",
+];
+
+/// The fields of `Args` that the help lists first.
+const EVERYDAY_FLAGS: &[&str] = &[
+    "config",
+    "endpoints",
+    "until_empty",
+    "provider_url",
+    "live",
+    "provider_key_file",
+    "payers",
+    "source",
+    "api_listen",
 ];
 
 #[derive(Debug, clap::Parser)]
@@ -76,6 +90,9 @@ pub struct Cli {
 /// What to do instead of a charge run.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Charge one due invoice, and exit. Opens no port, so it can run beside a worker with the same
+    /// settings.
+    ChargeOne,
     /// Compare the provider's charges with the ledger.
     Reconcile(ReconcileArgs),
     /// After a restore: record what has happened at the provider since the backup.
@@ -87,19 +104,32 @@ pub enum Command {
     Statement(StatementCommand),
 }
 
-/// The declaration of [`Cli`], with the shared flags.
+/// The declaration of [`Cli`], with the shared flags. The help of a subcommand only names those.
 pub fn command() -> clap::Command {
     let command = Cli::command().mut_args(|flag| {
-        if SHARED_FLAGS.contains(&flag.get_id().as_str()) {
-            flag.global(true)
-        } else {
-            flag
-        }
+        let is_in = |flags: &[&str]| flags.contains(&flag.get_id().as_str());
+        let is_global = flag.is_global_set() || is_in(SHARED_FLAGS);
+        let flag = match (is_in(EVERYDAY_FLAGS), flag.get_help_heading()) {
+            (true, _) => flag.help_heading(None),
+            (false, None) => flag.help_heading("The run"),
+            (false, Some(_)) => flag,
+        };
+        flag.global(is_global)
     });
-    // `statement` connects to nothing, so its help leaves these flags out.
     let shared = command.get_arguments().filter(|flag| flag.is_global_set());
     let hidden: Vec<Arg> = shared.map(|flag| flag.clone().hide(true)).collect();
-    command.mut_subcommand("statement", |statement| statement.args(hidden))
+    let names = Vec::from_iter(hidden.iter().filter_map(Arg::get_long)).join(", --");
+    let note = format!("Global options (see `billing-worker --help`): --{names}");
+    command.mut_subcommands(|subcommand| {
+        let subcommand = subcommand.args(&hidden);
+        let text = match (subcommand.get_name(), subcommand.get_after_help()) {
+            // It connects to nothing.
+            ("statement", _) => return subcommand,
+            (_, Some(own)) => format!("{note}\n\n{own}"),
+            (_, None) => note.clone(),
+        };
+        subcommand.after_help(text)
+    })
 }
 
 #[cfg(test)]

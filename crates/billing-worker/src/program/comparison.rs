@@ -6,6 +6,7 @@ use std::io::{BufWriter, Write};
 
 use anyhow::{Context, Result, bail};
 use billing_client::Client;
+use billing_core::LedgerId;
 use billing_env::Env;
 use billing_gate::Gate;
 use billing_source::Config;
@@ -15,6 +16,7 @@ use super::args::Args;
 use super::output::OutputFormat;
 use super::signals::Signals;
 use super::{DONE, REFUSED_OR_UNFINISHED, progress, runtime};
+use crate::admission::other_ledger;
 use crate::reconcile::Steps;
 
 /// The two sides.
@@ -22,6 +24,7 @@ pub struct Comparison {
     pub client: Client,
     pub gate: Gate,
     pub steps: Steps,
+    pub ledger_id: Option<LedgerId>,
 }
 
 impl Comparison {
@@ -35,6 +38,7 @@ impl Comparison {
             client: worker.cluster()?.env(env).build()?,
             gate,
             steps: Steps::default(),
+            ledger_id: worker.ledger_id.clone(),
         })
     }
 
@@ -45,6 +49,14 @@ impl Comparison {
         output: OutputFormat,
         is_done: impl Fn(&T) -> bool,
     ) -> Result<u8> {
+        let work = async {
+            if let Some(expected) = &self.ledger_id
+                && let Some(why) = other_ledger(&self.client, expected).await?
+            {
+                bail!(why);
+            }
+            work.await
+        };
         let result = runtime()?.block_on(async {
             let mut signals = Signals::handle()?;
             tokio::select! {

@@ -53,6 +53,7 @@ fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
     let _traces = start_telemetry(&args)?;
     match command {
         None => runtime()?.block_on(charge::run(&args)),
+        Some(Command::ChargeOne) => runtime()?.block_on(charge::run_one(&args)),
         Some(Command::CheckProvider(check)) => check.run(&args),
         Some(Command::Reconcile(reconcile)) => reconcile.run(&args),
         Some(Command::Recover(recover)) => recover.run(&args),

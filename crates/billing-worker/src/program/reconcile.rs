@@ -89,6 +89,7 @@ impl ReconcileArgs {
             client,
             gate,
             steps,
+            ..
         } = &comparison;
         let work = reconcile(client, gate, options, steps);
         comparison.run(work, self.output, |report| report.summary.ok)

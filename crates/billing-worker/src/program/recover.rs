@@ -12,7 +12,7 @@ use crate::recover::{Options, recover};
 
 const AFTER_HELP: &str = "\
 Examples:
-  billing-worker recover --config worker.toml
+  sudo billingd-run recover          # with the settings of the package's service
   billing-worker recover --source billing.toml --allow-charges
 
 It finds the time of the backup, and records every payment, refund and lost dispute since then, also for invoices that the backup \
@@ -58,6 +58,7 @@ impl RecoverArgs {
             client,
             gate,
             steps,
+            ..
         } = &comparison;
         let work = recover(client, gate, options, steps);
         comparison.run(work, self.output, |recovery| recovery.ready)

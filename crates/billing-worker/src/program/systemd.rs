@@ -3,8 +3,7 @@
 
 use sd_notify::NotifyState;
 
-/// The settings are valid and the worker handles signals. It may still wait for the cluster or the
-/// provider.
+/// The settings are valid. The worker may still wait for the cluster or the provider.
 pub fn ready() {
     notify(&[NotifyState::Ready, NotifyState::Status("started")]);
 }

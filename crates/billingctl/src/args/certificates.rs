@@ -16,7 +16,7 @@ Examples:
 pub const ISSUE_CERT_EXAMPLES: &str = "\
 Examples:
   billingctl cluster issue-cert --dir tls --name ana --roles operator
-  billingctl cluster issue-cert --dir tls --name worker-1 --roles worker,gate
+  billingctl cluster issue-cert --dir tls --name worker-1 --roles worker,gate --host 10.0.0.1
   billingctl cluster issue-cert --dir tls --node 4=10.0.0.4
   billingctl cluster issue-cert --dir tls --node 1=10.0.0.1 --renew";
 
@@ -34,7 +34,7 @@ pub struct IssueCert {
     /// For a node: its id, and the DNS names or IP addresses at which it is reached.
     #[arg(
         long = "node", value_name = "ID=HOST,...", value_parser = node_hosts,
-        required_unless_present = "name", conflicts_with_all = ["name", "roles"]
+        required_unless_present = "name", conflicts_with_all = ["name", "roles", "hosts"]
     )]
     pub nodes: Vec<NodeHosts>,
     /// For a person or a program: its name in the audit log, and the name of the two files.
@@ -43,6 +43,10 @@ pub struct IssueCert {
     /// The roles of --name, separated by commas: reader, backup, worker, gate, operator.
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = client_role)]
     pub roles: Vec<Role>,
+    /// For a worker that serves the HTTP API with this certificate: the DNS names or IP addresses
+    /// at which it is reached.
+    #[arg(long = "host", value_name = "HOST,...", value_delimiter = ',', value_parser = host)]
+    pub hosts: Vec<String>,
     /// Replace the certificate and the key if they exist. Copies of the old ones stay valid.
     #[arg(long)]
     pub renew: bool,
@@ -68,12 +72,17 @@ pub struct NodeHosts {
 }
 
 impl NodeHosts {
-    /// The first host, as an address has it before the port.
+    /// Of the first host.
     pub fn address_host(&self) -> String {
-        match self.hosts[0].contains(':') {
-            true => format!("[{}]", self.hosts[0]),
-            false => self.hosts[0].clone(),
-        }
+        address_host(&self.hosts[0])
+    }
+}
+
+/// A host as an address has it before the port.
+pub fn address_host(host: &str) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]"),
+        false => host.to_owned(),
     }
 }
 

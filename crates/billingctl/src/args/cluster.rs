@@ -4,6 +4,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use billing_core::LedgerId;
 use billing_proto::restore::RestoreId;
 use clap::{Args, Subcommand};
 
@@ -118,11 +119,17 @@ pub enum Cluster {
     Restore(Restore),
     /// Write a bundle of settings and certificates for each machine of a new cluster.
     ///
-    /// Creates a CA, your own certificate and token, and a folder for each host. On that host,
-    /// `billingd-first-start --bundle` installs the folder. Needs no cluster, and overwrites no
-    /// file.
+    /// Creates a CA, your own certificate and token, the tokens for the workers' HTTP API, and a
+    /// folder for each host. On that host, `billingd-first-start --bundle` installs the folder.
+    /// Needs no cluster, and overwrites no file.
     #[command(after_help = SETUP_EXAMPLES)]
     Setup(Setup),
+    /// For billingd-go-live: succeed only if the endpoint has this ledger, without real money.
+    #[command(hide = true)]
+    CheckRehearsal {
+        #[arg(value_parser = |name: &str| LedgerId::new(name))]
+        ledger_id: LedgerId,
+    },
     /// Create a private CA, and a certificate for each node.
     ///
     /// Writes ca.crt, ca.key, node-ID.crt and node-ID.key, and prints the commands that start the

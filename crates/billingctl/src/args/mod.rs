@@ -6,6 +6,7 @@ mod certificates;
 mod charge;
 mod cluster;
 mod dev;
+mod doctor;
 mod invoice;
 mod lease;
 mod selection;
@@ -19,17 +20,18 @@ mod token;
 use std::{path::PathBuf, time::Duration};
 
 use billing_tls::{ClientFlags, ClientVariables};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Arg, Args, Command, CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 use shared::{endpoint, timeout};
 
 pub use audit::Audit;
 pub use bench::{Bench, Mode};
-pub use certificates::{InitTls, IssueCert, NodeHosts};
+pub use certificates::{InitTls, IssueCert, NodeHosts, address_host};
 pub use charge::{Charge, Resolve};
 pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use dev::Dev;
+pub use doctor::Doctor;
 pub use invoice::{Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split};
 pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection};
@@ -68,7 +70,8 @@ const DOCTOR_EXAMPLES: &str = "\
 Examples:
   billingctl doctor
   billingctl doctor -o json | jq -r '.checks[] | select(.level == \"FAIL\") | .said'
-  billingctl doctor -o name            only the checks that are not ok";
+  billingctl doctor -o name            only the checks that are not ok
+  billingctl doctor --go-live --total '81,220.50 EUR'";
 
 /// Controls a billingd cluster, which makes sure that an invoice is charged once.
 #[derive(Debug, Parser)]
@@ -84,6 +87,25 @@ pub struct Cli {
     pub global: Global,
     #[command(subcommand)]
     pub noun: Noun,
+}
+
+/// The declaration of [`Cli`]. The help of a subcommand only names the global options.
+pub fn command() -> Command {
+    let root = Cli::command();
+    let global = root.get_arguments().filter(|flag| flag.is_global_set());
+    let hidden: Vec<Arg> = global.map(|flag| flag.clone().hide(true)).collect();
+    let names = Vec::from_iter(hidden.iter().filter_map(Arg::get_long)).join(", --");
+    let note = format!("Global options (see `billingctl --help`): --{names}");
+    root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note))
+}
+
+fn with_note(command: Command, note: &str) -> Command {
+    let text = match command.get_after_help() {
+        Some(own) => format!("{note}\n\n{own}"),
+        None => note.to_owned(),
+    };
+    let command = command.after_help(text);
+    command.mut_subcommands(|verb| with_note(verb, note))
 }
 
 #[derive(Clone, Debug, Args)]
@@ -133,24 +155,34 @@ pub enum Format {
     Csv,
 }
 
+// The help has this order: the everyday commands come first.
 #[derive(Debug, Subcommand)]
 pub enum Noun {
     Dev(Dev),
-    /// Leases: the exclusive right to work on an invoice.
-    #[command(subcommand)]
-    Lease(Lease),
     /// Invoices, each of which is charged at most once.
     #[command(subcommand)]
     Invoice(Invoice),
-    /// Your own database as the source of invoices.
-    #[command(subcommand)]
-    Source(Source),
     /// Charge attempts and payments that need an operator.
     #[command(subcommand)]
     Charge(Charge),
+    /// Check the whole cluster, one line per check.
+    ///
+    /// Asks every endpoint and every member twice, and changes nothing. Each line says ok, WARN or
+    /// FAIL, with the next step below it.
+    ///
+    /// Exits with 0 if no check fails (warnings do not count), with 1 if one fails, and with 2 if
+    /// no node answers.
+    #[command(after_help = DOCTOR_EXAMPLES)]
+    Doctor(Doctor),
     /// Nodes, backups, and the switches that stop charges.
     #[command(subcommand)]
     Cluster(Cluster),
+    /// Your own database as the source of invoices.
+    #[command(subcommand)]
+    Source(Source),
+    /// Leases: the exclusive right to work on an invoice.
+    #[command(subcommand)]
+    Lease(Lease),
     /// The audit log: every change, in a hash chain.
     #[command(subcommand)]
     Audit(Audit),
@@ -170,15 +202,6 @@ pub enum Noun {
     /// The figure is a rough one, from one core of this machine. `make bench` measures over several
     /// rounds, and compares with the disk.
     Bench(Bench),
-    /// Check the whole cluster, one line per check.
-    ///
-    /// Asks every endpoint and every member twice, and changes nothing. Each line says ok, WARN or
-    /// FAIL, with the next step below it.
-    ///
-    /// Exits with 0 if no check fails (warnings do not count), with 1 if one fails, and with 2 if
-    /// no node answers.
-    #[command(after_help = DOCTOR_EXAMPLES)]
-    Doctor,
     /// Print a completion script for a shell.
     ///
     /// bash: source <(billingctl completion bash);

@@ -8,6 +8,8 @@ use super::certificates::{CertificateOptions, NodeHosts, client_name, host, node
 pub const SETUP_EXAMPLES: &str = "\
 Examples:
   billingctl cluster setup --dir setup --ledger-id acme --operator ana --worker 10.0.0.1 \\
+      --node 1=10.0.0.1
+  billingctl cluster setup --dir setup --ledger-id acme --operator ana --worker 10.0.0.1 \\
       --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
   billingctl cluster setup --dir setup --join --node 4=10.0.0.4";
 
@@ -17,10 +19,12 @@ pub struct Setup {
     /// first one. Once for each node.
     #[arg(long = "node", value_name = "ID=HOST,...", required = true, value_parser = node_hosts)]
     pub nodes: Vec<NodeHosts>,
-    /// A machine that runs a worker, beside a node or alone. Once for each worker.
+    /// A machine that runs a worker, beside a node or alone. The worker serves the HTTP API at port
+    /// 7300 of this host. Once for each worker.
     #[arg(long = "worker", value_name = "HOST", value_parser = host, conflicts_with = "join")]
     pub workers: Vec<String>,
-    /// The name of the ledger, which is part of every idempotency key.
+    /// The name of the ledger, which is part of every idempotency key. `billingd-go-live` later
+    /// starts the ledger NAME-live.
     #[arg(
         long, value_name = "NAME", value_parser = |name: &str| LedgerId::new(name),
         required_unless_present = "join", conflicts_with = "join"

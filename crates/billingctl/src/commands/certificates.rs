@@ -43,7 +43,7 @@ pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exi
     let (dir, now) = (&issue.options.dir, now(&context)?);
     let authority = open_authority(dir, now)?;
     let subjects = match &issue.name {
-        Some(name) => vec![Subject::client(name, &issue.roles)],
+        Some(name) => vec![Subject::client(name, &issue.roles).serving(issue.hosts.clone())],
         None => node_subjects(&issue.nodes)?,
     };
     let (mut issued, mut next) = (Vec::new(), Vec::new());

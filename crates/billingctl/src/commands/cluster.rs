@@ -10,7 +10,7 @@ use futures::{StreamExt, future::join_all};
 use super::{
     backup, certificates,
     context::{Context, PAGE_ROWS},
-    members, setup,
+    members, rehearsal_check, setup,
 };
 use crate::{
     args::{Cluster as Verb, PauseProvider},
@@ -36,6 +36,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Verify { file } => backup::verify(context, &file),
         Verb::Restore(restore) => backup::restore(context, restore).await,
         Verb::Setup(arguments) => setup::run(context, &arguments),
+        Verb::CheckRehearsal { ledger_id } => rehearsal_check::run(context, &ledger_id).await,
         Verb::InitTls(init) => certificates::init_tls(context, &init),
         Verb::IssueCert(issue) => certificates::issue_cert(context, &issue),
         Verb::AllowCharges { evidence } => {

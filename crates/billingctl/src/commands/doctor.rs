@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use billing_core::Money;
 use billing_env::{Env, within};
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::{
@@ -12,11 +13,12 @@ use futures::{
 
 use super::context::{Context, PAGE_ROWS};
 use crate::{
-    args::Format,
+    args::{Doctor, Format},
     cluster::{self, Cluster},
     doctor::{
-        Certificate, Expiries, FailedInvoices, Level, NAMED_MAX, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, summary, summary_lines, table, unmatched_money,
+        Certificate, Check, Expiries, FailedInvoices, Level, NAMED_MAX, ObjectsToClose, Reviews,
+        TestPayments, damage_check, examine, go_live, summary, summary_lines, table,
+        unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceState, invoice::id, node::invoices_in},
@@ -29,7 +31,7 @@ const READ_MAX: usize = 100_000;
 const READY_WAIT_MAX: Duration = Duration::from_secs(1);
 const READY_ASK_EVERY: Duration = Duration::from_millis(200);
 
-pub async fn run(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
+pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Problem> {
     let survey = take_survey(&context.cluster, &context.env).await;
     if survey.best().is_none() {
         return Err(context.cluster.no_node_answers().await);
@@ -54,6 +56,13 @@ pub async fn run(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
     checks.extend(damage_check(&damage(cluster, &survey).await));
+    if args.go_live {
+        let more = go_live_checks(cluster, &survey, &args.totals).await;
+        checks.extend(more.unwrap_or_else(|problem| {
+            let said = format!("cannot read the ledger: {}", problem.what());
+            vec![Check::fail("go-live", said, "repeat")]
+        }));
+    }
     let failed = checks.iter().any(|check| check.level == Level::Fail);
     let (lines, summary) = (summary_lines(&checks), summary(&checks));
     let format = context.options.output;
@@ -83,6 +92,31 @@ async fn take_survey(cluster: &Cluster, env: &Env) -> Survey {
         survey = Survey::take(cluster, env).await;
     }
     survey
+}
+
+/// Reads with a quorum: an old answer must not start a run.
+async fn go_live_checks(
+    cluster: &Cluster,
+    survey: &Survey,
+    books: &[Money],
+) -> Result<Vec<Check>, Problem> {
+    let client = cluster.client().await?;
+    let (ledger, report) = (client.ledger(false).await?, client.report(0, false).await?);
+    let mut trial = None;
+    let paid = invoices(cluster, survey, InvoiceStatus::Paid).await;
+    let mut paid = paid.take(if ledger.live { READ_MAX } else { 0 });
+    while trial.is_none()
+        && let Some(invoice) = paid.next().await
+    {
+        trial = go_live::trial_of(&invoice.map_err(|why| Problem::failed(why, ""))?);
+    }
+    Ok(vec![
+        go_live::security(client.tls().is_some()),
+        go_live::machines(&survey.members()),
+        go_live::test_money(&ledger, &report),
+        trial.unwrap_or_else(go_live::no_trial),
+        go_live::total(&report, books),
+    ])
 }
 
 /// None without TLS. The check `reach` reports the nodes that did not answer.

@@ -27,6 +27,7 @@ mod manual;
 mod members;
 mod paid;
 mod payment_dates;
+mod rehearsal_check;
 mod retry;
 mod setup;
 mod signals;
@@ -73,7 +74,7 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
         Noun::Token(verb) => token::run(verb, global.output, &context.env, context.streams),
         Noun::Whoami => token::whoami(context).await,
         Noun::Bench(bench) => bench::run(context, bench).await,
-        Noun::Doctor => doctor::run(context).await,
+        Noun::Doctor(args) => doctor::run(context, &args).await,
         Noun::Completion { shell } => completion::print(shell, context.streams.stdout),
         Noun::Manual { folder } => manual::write(&folder),
     }

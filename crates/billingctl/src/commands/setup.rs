@@ -17,7 +17,7 @@ use super::{
     context::Context,
 };
 use crate::{
-    args::{NodeHosts, Setup},
+    args::{NodeHosts, Setup, address_host},
     authority::{Authority, Issued, Subject},
     failure::{Exit, Problem},
     output::bundle::Bundle,
@@ -25,6 +25,10 @@ use crate::{
 
 const CLIENT_PORT: u16 = 7101;
 const RAFT_PORT: u16 = 7201;
+const API_PORT: u16 = 7300;
+/// A worker accepts one mode's tokens. So no test client moves money after `billingd-go-live`, and
+/// no real client takes a test payment for money before it.
+const API_MODES: [&str; 2] = ["test", "live"];
 /// Most of the files hold a secret. `billingd-first-start` sets the modes in `/etc`.
 const MODE: u32 = 0o600;
 const OPERATOR_SETTINGS: &str = "billingctl.env";
@@ -74,8 +78,15 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
         };
         plan.add_node(node, subject, &cluster, &tokens)?;
     }
-    for (number, host) in (1..).zip(&setup.workers) {
-        plan.add_worker(host, number, &endpoints)?;
+    if let Some((ledger, _)) = founding
+        && !setup.workers.is_empty()
+    {
+        for (number, host) in (1..).zip(&setup.workers) {
+            plan.add_worker(host, number, &endpoints, ledger)?;
+        }
+        for mode in API_MODES {
+            plan.add_api_token(dir, mode, &setup.workers, &*context.env.random)?;
+        }
     }
     plan.write(dir)?;
     context.printer().rows("bundles", bundles, false, "")?;
@@ -136,6 +147,12 @@ impl Plan {
         if name == PROMETHEUS {
             let what = format!("--operator: {name} is the name of the token for scrapes");
             return Err(Problem::failed(what, "choose another name"));
+        } else if name
+            .strip_prefix("api-")
+            .is_some_and(|mode| API_MODES.contains(&mode))
+        {
+            let what = format!("--operator: {name} is the name of a token for the HTTP API");
+            return Err(Problem::failed(what, "choose another name"));
         }
         self.issue(Path::new(""), Subject::client(name, &[Role::Operator]))?;
         let mut tokens = TokenFile::default();
@@ -146,9 +163,7 @@ impl Plan {
             self.add(format!("{name}.token"), token + "\n");
         }
         self.add("tokens", tokens.to_string());
-        let dir = std::path::absolute(dir)
-            .map_err(|error| Problem::failed(format!("--dir: {error}"), ""))?;
-        let settings = client_settings("BILLINGCTL", endpoints, &dir, name);
+        let settings = client_settings("BILLINGCTL", endpoints, &absolute(dir)?, name);
         let exports = settings.map(|line| format!("export {line}"));
         self.add(OPERATOR_SETTINGS, exports.concat());
         Ok(tokens.to_string())
@@ -183,15 +198,63 @@ impl Plan {
         self.issue(&folder, Subject::client(&name, &[Role::Backup]))
     }
 
-    fn add_worker(&mut self, host: &str, number: u64, endpoints: &str) -> Result<(), Problem> {
+    fn add_worker(
+        &mut self,
+        host: &str,
+        number: u64,
+        endpoints: &str,
+        ledger: &LedgerId,
+    ) -> Result<(), Problem> {
         let folder = Path::new(host).join("billing-worker");
         let (name, etc) = (format!("worker-{number}"), Path::new("/etc/billing-worker"));
         let settings = client_settings("BILLING_WORKER", endpoints, etc, &name);
-        self.add(folder.join("worker.env"), settings.concat());
+        let (settings, api_host) = (settings.concat(), address_host(host));
+        let settings = format!(
+            "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
+             {settings}\
+             BILLING_WORKER_LEDGER_ID={ledger}\n\
+             BILLING_WORKER_API_LISTEN={api_host}:{API_PORT}\n\
+             BILLING_WORKER_API_CERT=/etc/billing-worker/{name}.crt\n\
+             BILLING_WORKER_API_KEY=/etc/billing-worker/{name}.key\n\
+             BILLING_WORKER_API_TOKEN_HASHES=/etc/billing-worker/api-test-tokens\n"
+        );
+        self.add(folder.join("worker.env"), settings);
         self.add(folder.join("ca.crt"), self.ca_pem.clone());
         // The worker's default provider is billing-sandbox. A real key never passes the desk.
         self.add(folder.join("provider.key"), "sk_test_sandbox\n");
-        self.issue(&folder, Subject::client(&name, &[Role::Worker, Role::Gate]))
+        let subject = Subject::client(&name, &[Role::Worker, Role::Gate]);
+        self.issue(&folder, subject.serving(vec![host.to_owned()]))
+    }
+
+    /// Adds a token for the application, its hash for each worker, and a file for `curl --config`
+    /// that keeps the token off the command line.
+    fn add_api_token(
+        &mut self,
+        dir: &Path,
+        mode: &str,
+        workers: &[String],
+        random: &dyn RandomSource,
+    ) -> Result<(), Problem> {
+        let identity = Identity::new("application", [Role::Application])
+            .map_err(|error| Problem::failed(error.to_string(), ""))?;
+        let mut tokens = TokenFile::default();
+        let (token, _) = tokens.create(identity, random);
+        for host in workers {
+            let path = format!("{host}/billing-worker/api-{mode}-tokens");
+            self.add(path, tokens.to_string());
+        }
+        let ca = absolute(dir)?.join("ca.crt").display().to_string();
+        let ca = ca.replace('\\', r"\\").replace('"', "\\\"");
+        let curl = format!(
+            "cacert = \"{ca}\"\n\
+             header = \"Authorization: Bearer {token}\"\n\
+             # The API's calls are safe to repeat.\n\
+             retry = 6\n\
+             retry-connrefused\n"
+        );
+        self.add(format!("api-{mode}.curl"), curl);
+        self.add(format!("api-{mode}.token"), token + "\n");
+        Ok(())
     }
 
     /// Writes nothing if one of the files exists.
@@ -207,6 +270,10 @@ impl Plan {
             })
         })
     }
+}
+
+fn absolute(dir: &Path) -> Result<PathBuf, Problem> {
+    std::path::absolute(dir).map_err(|error| Problem::failed(format!("--dir: {error}"), ""))
 }
 
 fn client_address(node: &NodeHosts) -> String {
@@ -259,6 +326,7 @@ fn next_steps(setup: &Setup) -> Vec<String> {
             "Add --no-prior-charges if no invoice of this ledger was ever charged. A machine without a node needs only --bundle.".to_owned(),
             "Keep the other files here: the holder of ca.key can issue any role. Then ask the cluster:".to_owned(),
             format!("  . {settings} && billingctl doctor"),
+            "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
         ]);
     }
     lines

@@ -5,6 +5,7 @@ mod certificates;
 mod check;
 mod damage;
 mod failed;
+pub mod go_live;
 mod ledger;
 mod nodes;
 mod reviews;

@@ -1,0 +1,88 @@
+//! `billingctl cluster check-rehearsal`: decides whether `billingd-go-live` may set a ledger aside.
+//! Changes nothing, and fails whenever it cannot tell. See docs/internals/go-live.md.
+
+use std::pin::pin;
+
+use billing_core::{LedgerId, release::BALANCES};
+use billing_explain::invoice::terms;
+use billing_proto::v1::{self, EntryKind};
+use futures::TryStreamExt;
+
+use super::context::{Context, PAGE_ROWS};
+use crate::{
+    cluster,
+    failure::{Exit, Problem},
+    members::majority,
+    output::{InvoiceState, invoice::id},
+    survey::Survey,
+    text::quoted,
+};
+
+pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, Problem> {
+    let client = context.cluster.client().await?;
+    let stale_ok = quorum_has_left(&Survey::take(&context.cluster, &context.env).await)?;
+    let ledger = client.ledger(stale_ok).await?;
+    let refuse = |why: &str, next| Err(Problem::refused(format!("ledger {expected} {why}"), next));
+    if ledger.ledger_id != expected.as_str() {
+        return refuse("is not on this node", "billingctl cluster status");
+    } else if ledger.live {
+        return refuse("has charged real money", "");
+    } else if ledger.release < BALANCES {
+        return refuse("does not record the mode of payments", "upgrade all nodes");
+    } else if !ledger.charges_allowed {
+        let next = "if it was only ever a rehearsal: billingctl cluster allow-charges";
+        return refuse("may lack real payments, as after a restore", next);
+    }
+    let request = v1::ListInvoicesRequest {
+        page_size: PAGE_ROWS,
+        stale_ok,
+        ..Default::default()
+    };
+    let mut invoices = pin!(cluster::invoices(&client, request));
+    while let Some(invoice) = invoices.try_next().await? {
+        check_invoice(&invoice)?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Whether so many voters have emptied their folders that no leader can answer. The last of them
+/// has made this check with a quorum, so this node's own state is then enough.
+fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
+    let (mut voters, mut remaining) = (0, 0);
+    for asked in survey.members_asked() {
+        let Some(answer) = asked.answer() else {
+            let (node, why) = (asked.member.node_id, asked.error().unwrap_or_default());
+            let what = format!("node {node} does not answer: {why}");
+            return Err(Problem::failed(what, "start it, or finish its go-live"));
+        };
+        voters += u64::from(asked.member.voter);
+        remaining += u64::from(asked.member.voter && !answer.status.members.is_empty());
+    }
+    Ok(remaining < majority(voters))
+}
+
+/// `ledger.live` misses transfers, other programs' payments, manual attempts, and all attempts of
+/// the releases before 3.
+fn check_invoice(invoice: &InvoiceState) -> Result<(), Problem> {
+    let id = quoted(&id(invoice));
+    if terms(invoice).is_some_and(|terms| terms.live) {
+        let what = format!("invoice {id} has an attempt with real money");
+        return Err(Problem::refused(what, ""));
+    }
+    // A payment that the bank took back counts as struck, and was real all the same.
+    let is_disputed = invoice.sum(|it| it.disputed_minor) > 0;
+    let real = invoice.entries().iter().find(|entry| {
+        let is_receipt = matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
+        is_receipt && !entry.test && (is_disputed || !entry.struck)
+    });
+    let Some(entry) = real else {
+        return Ok(());
+    };
+    let reference = quoted(&entry.entry_id);
+    Err(Problem::refused(
+        format!("invoice {id} has the payment {reference}, which may be real money"),
+        format!(
+            "if you made it up: billingctl charge strike {id} --reference {reference} --evidence TEXT"
+        ),
+    ))
+}

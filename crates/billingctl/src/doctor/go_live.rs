@@ -1,0 +1,117 @@
+//! The checks that `doctor --go-live` adds: what must hold before the first run with real money.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use billing_core::Money;
+use billing_proto::v1::{self, ReportGroup};
+
+use super::Check;
+use crate::{
+    output::{InvoiceState, invoice::id},
+    text::money,
+};
+
+/// The groups whose sum stays the same while a run charges.
+const PAID_OR_DUE: [ReportGroup; 4] = [
+    ReportGroup::Collected,
+    ReportGroup::Open,
+    ReportGroup::Declined,
+    ReportGroup::InDoubt,
+];
+
+pub fn security(has_tls: bool) -> Check {
+    match has_tls {
+        true => Check::ok("security", "TLS and roles are on"),
+        false => Check::fail(
+            "security",
+            "the nodes speak plain text",
+            "install bundles: billingctl cluster setup --help",
+        ),
+    }
+}
+
+pub fn machines(members: &[&v1::Member]) -> Check {
+    let addresses = members.iter().map(|member| &member.client_address);
+    let mut hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0));
+    let mut seen = BTreeSet::new();
+    match hosts.find(|host| !seen.insert(*host)) {
+        None => Check::ok("machines", "no two nodes share a host"),
+        Some(host) => Check::warn(
+            "machines",
+            format!("several nodes run on {host}, so they fail together"),
+            "give each node a machine of its own",
+        ),
+    }
+}
+
+pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse) -> Check {
+    let is_in_test = !sums(report, &[ReportGroup::CollectedInTest]).is_empty();
+    let (name, id) = ("rehearsal", &ledger.ledger_id);
+    if ledger.has_test_attempts && !ledger.live {
+        let next = "on each machine: sudo billingd-go-live";
+        Check::fail(name, format!("ledger {id} is a rehearsal"), next)
+    } else if is_in_test {
+        let next = "stop every worker with a test key, and see the check mode";
+        Check::fail(name, format!("ledger {id} counts test payments"), next)
+    } else {
+        Check::ok(name, format!("ledger {id} counts no test payment"))
+    }
+}
+
+/// Passes if billingd has collected real money for this invoice.
+pub fn trial_of(invoice: &InvoiceState) -> Option<Check> {
+    let payment = invoice.receipts().find(|entry| entry.own && !entry.test)?;
+    let (amount, reference) = (invoice.money(payment.amount_minor), &payment.entry_id);
+    let said = format!("{} was charged {amount} as {reference}", id(invoice));
+    Some(Check::ok("trial", said))
+}
+
+pub fn no_trial() -> Check {
+    Check::fail(
+        "trial",
+        "no invoice was charged with real money yet",
+        "charge one through the HTTP API, or with: sudo billingd-run charge-one",
+    )
+}
+
+/// `books`: the operator's totals.
+pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
+    let ledger = sums(report, &PAID_OR_DUE);
+    let mut books = Vec::from_iter(books.iter().map(|it| (it.currency.to_string(), it.minor)));
+    books.sort();
+    let said = format!("paid plus due is {} in the ledger", listed(&ledger));
+    if books.is_empty() {
+        let next = "add up these invoices in your own books, and pass --total for each currency";
+        Check::fail("total", said, next)
+    } else if books == ledger {
+        Check::ok("total", format!("{said} and in your books"))
+    } else {
+        Check::fail(
+            "total",
+            format!("{said}, and {} in your books", listed(&books)),
+            "look for a missing invoice or a wrong unit: billingctl invoice list -o csv",
+        )
+    }
+}
+
+/// The sum of these groups for each currency that has one, in order of currency.
+fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, u128)> {
+    let mut sums = BTreeMap::<String, u128>::new();
+    for it in &report.currencies {
+        for total in &it.totals {
+            if groups.contains(&total.group()) && total.amount_minor > 0 {
+                let sum = sums.entry(it.currency.clone()).or_default();
+                *sum += u128::from(total.amount_minor.unsigned_abs());
+            }
+        }
+    }
+    sums.into_iter().collect()
+}
+
+fn listed(sums: &[(String, u128)]) -> String {
+    let amounts = Vec::from_iter(sums.iter().map(|(code, minor)| money(*minor, code)));
+    match amounts.is_empty() {
+        true => "0".to_owned(),
+        false => amounts.join(" + "),
+    }
+}
