@@ -102,8 +102,9 @@ class Test:
 
     def stand_in_for_stripe(self, machine):
         """If the machine has a worker, gives it a sandbox that takes live keys."""
+        if machine.unit("UnitFileState", "billing-worker") != "enabled":
+            return
         machine.run(f"""
-            sudo test -e /etc/billing-worker/provider.key || exit 0
             sudo billingctl cluster init-tls --dir /opt/provider --node 1=127.0.0.1
             sudo chmod 755 /opt/provider
             sudo systemd-run billing-sandbox --listen 127.0.0.1:7302 --live \\
