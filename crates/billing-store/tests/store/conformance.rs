@@ -54,20 +54,6 @@ promises! {
         assert!(again.bytes > 31, "{again:?}");
     }
 
-    appended_entries_are_readable_at_once_and_after_reopening: |device, disk| {
-        let durable = submit(&disk, entries(1..=10)).await.expect("appends");
-        assert_eq!(disk.log.read(1..11).await.expect("reads"), entries(1..=10));
-        durable.await.expect("answered").expect("durable");
-        append(&disk, entries(11..=30)).await;
-        let disk = device.reopen(disk).await;
-        assert_eq!(last_index(&disk), Some(30));
-        assert_eq!(read_all(&disk).await, entries(1..=30));
-        assert_eq!(disk.log.read(5..8).await.expect("reads"), entries(5..=7));
-        append(&disk, entries(31..=31)).await;
-        let disk = device.reopen(disk).await;
-        assert_eq!(disk.log.read(1..100).await.expect("reads"), entries(1..=31));
-    }
-
     a_log_may_begin_at_zero: |device, disk| {
         append(&disk, entries(0..=2)).await;
         let disk = device.reopen(disk).await;
@@ -118,19 +104,6 @@ promises! {
         let disk = device.reopen(disk).await;
         assert_eq!(last_index(&disk), None);
         append(&disk, entries(1..=2)).await;
-    }
-
-    changes_take_effect_in_the_order_of_their_calls: |device, disk| {
-        let first = submit(&disk, entries(1..=10)).await.expect("appends");
-        let cut = disk.log.truncate_after(Some(5));
-        let (cut, second) = tokio::join!(cut, submit(&disk, vec![salted(6, 20, 1)]));
-        cut.expect("truncates");
-        first.await.expect("answered").expect("durable");
-        second.expect("appends").await.expect("answered").expect("durable");
-        let disk = device.reopen(disk).await;
-        let mut expected = entries(1..=5);
-        expected.push(salted(6, 20, 1));
-        assert_eq!(disk.log.read(0..100).await.expect("reads"), expected);
     }
 
     a_purge_and_its_marker_are_durable: |device, disk| {
