@@ -122,27 +122,13 @@ async fn a_bank_debit_is_pending_before_it_succeeds_or_fails() {
 #[tokio::test]
 async fn invalid_parameters_are_named_and_quotes_in_a_search_are_escaped() {
     let client = TestClient::new().await;
-    for (body, param) in [
-        ("currency=usd&source=tok_visa", "amount"),
-        ("amount=1500&source=tok_visa", "currency"),
-        ("amount=1500&currency=usd", "source"),
-        (
-            "amount=1500&currency=usd&source=tok_visa&capture=false",
-            "capture",
-        ),
-        (
-            "amount=1500&currency=usd&source=tok_visa&payment_method=pm_1",
-            "payment_method",
-        ),
-        (
-            "amount=1500&currency=usd&source=tok_visa&customer=cus_nobody",
-            "customer",
-        ),
-    ] {
-        let refused = client.post_keyed(CHARGES, Some("k"), body).await;
-        assert_eq!(refused.status, 400, "{body}");
-        assert_eq!(refused.text("/error/param"), param, "{body}");
-    }
+    let forms = "currency=usd&source=tok_visa                         amount
+        amount=1500&source=tok_visa                                  currency
+        amount=1500&currency=usd                                     source
+        amount=1500&currency=usd&source=tok_visa&capture=false       capture
+        amount=1500&currency=usd&source=tok_visa&payment_method=pm_1 payment_method
+        amount=1500&currency=usd&source=tok_visa&customer=cus_nobody customer";
+    client.check_invalid(CHARGES, Some("k"), forms).await;
     // A direct charge cannot ask the customer to authenticate.
     let absent = charge(&client, None, "tok_authenticationRequired").await;
     assert_eq!(absent.text("/error/code"), "authentication_required");

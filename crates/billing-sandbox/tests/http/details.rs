@@ -37,23 +37,14 @@ async fn a_payment_intent_keeps_its_details_and_passes_them_to_its_charge() {
 #[tokio::test]
 async fn details_beyond_stripes_limits_are_refused_by_name() {
     let client = TestClient::new().await;
-    let long = |length| "x".repeat(length);
-    for (param, form) in [
-        ("receipt_email", "receipt_email=ana".to_owned()),
-        ("metadata", format!("metadata[{}]=1", long(41))),
-        ("metadata", format!("metadata[note]={}", long(501))),
-        (
-            "statement_descriptor_suffix",
-            format!("statement_descriptor_suffix={}", long(23)),
-        ),
-        (
-            "automatic_payment_methods",
-            "automatic_payment_methods[enabled]=true&payment_method_types[]=card".to_owned(),
-        ),
-    ] {
-        let form = format!("{SUM}&{form}");
-        let refused = client.post(PAYMENT_INTENTS, &form).await;
-        assert_eq!(refused.status, 400);
-        assert_eq!(refused.text("/error/param"), param);
-    }
+    let [key, value, suffix] = [41, 501, 23].map(|length| "x".repeat(length));
+    let automatic = "automatic_payment_methods";
+    let forms = format!(
+        "{SUM}&receipt_email=ana                    receipt_email
+         {SUM}&metadata[{key}]=1                    metadata
+         {SUM}&metadata[note]={value}               metadata
+         {SUM}&statement_descriptor_suffix={suffix} statement_descriptor_suffix
+         {SUM}&{automatic}[enabled]=true&payment_method_types[]=card {automatic}"
+    );
+    client.check_invalid(PAYMENT_INTENTS, None, &forms).await;
 }

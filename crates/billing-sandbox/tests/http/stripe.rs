@@ -219,16 +219,8 @@ async fn search_finds_metadata_after_the_lag() {
     assert_eq!(early.body["data"], json!([]), "the lag has not passed yet");
     let retrieved = client.get(&format!("/v1/payment_intents/{intent}")).await;
     assert_eq!(retrieved.status, 200, "retrieving must have no lag");
-    let found = tokio::time::timeout(Duration::from_secs(10), async {
-        loop {
-            let response = client.get(query).await;
-            if response.text("/data/0/id") == intent {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    });
-    assert!(found.await.is_ok());
+    tokio::time::sleep(Duration::from_millis(350)).await; // Longer than the lag.
+    assert_eq!(client.get(query).await.text("/data/0/id"), intent);
     let succeeded = format!("{query}%20AND%20status%3A%27succeeded%27");
     assert_eq!(client.get(&succeeded).await.body["data"], json!([]));
     let malformed = "/v1/payment_intents/search?query=amount%3E5";
@@ -264,57 +256,16 @@ async fn a_search_joins_up_to_ten_clauses_by_or_and_never_mixes_it_with_and() {
 #[tokio::test]
 async fn an_invalid_request_is_refused_with_the_parameter_and_the_reason() {
     let mut client = TestClient::new().await;
-    for (body, code, param) in [
-        ("currency=usd", "parameter_missing", "amount"),
-        (
-            "amount=15.5&currency=usd",
-            "parameter_invalid_integer",
-            "amount",
-        ),
-        (
-            "amount=0&currency=usd",
-            "parameter_invalid_integer",
-            "amount",
-        ),
-        (
-            "amount=100000000&currency=usd",
-            "amount_too_large",
-            "amount",
-        ),
-        (
-            "amount=15&currency=dollars",
-            "parameter_invalid",
-            "currency",
-        ),
-        (
-            "amount=15&currency=usd&amuont=16",
-            "parameter_unknown",
-            "amuont",
-        ),
-        (
-            "amount=15&currency=usd&customer=cus_nobody",
-            "resource_missing",
-            "customer",
-        ),
-        (
-            "amount=15&currency=usd&payment_method=pm_card_nobody",
-            "resource_missing",
-            "payment_method",
-        ),
-        (
-            "amount=15&currency=usd&confirm=true",
-            "parameter_missing",
-            "payment_method",
-        ),
-    ] {
-        let response = client.post(PAYMENT_INTENTS, body).await;
-        assert_eq!(response.status, 400, "{body}");
-        assert_eq!(
-            (response.text("/error/code"), response.text("/error/param")),
-            (code, param),
-            "{body}"
-        );
-    }
+    let forms = "currency=usd                         amount          parameter_missing
+        amount=15.5&currency=usd                     amount          parameter_invalid_integer
+        amount=0&currency=usd                        amount          parameter_invalid_integer
+        amount=100000000&currency=usd                amount          amount_too_large
+        amount=15&currency=dollars                   currency        parameter_invalid
+        amount=15&currency=usd&amuont=16             amuont          parameter_unknown
+        amount=15&currency=usd&customer=cus_nobody   customer        resource_missing
+        amount=15&currency=usd&confirm=true          payment_method  parameter_missing
+        amount=15&currency=usd&payment_method=pm_card_nobody  payment_method  resource_missing";
+    client.check_invalid(PAYMENT_INTENTS, None, forms).await;
     assert_eq!(
         client.get("/v1/payment_intents/pi_nobody").await.status,
         404

@@ -144,6 +144,18 @@ impl TestClient {
         self.send("GET", path, None, "").await.expect("a response")
     }
 
+    /// Each line is a form that `path` refuses with status 400, the parameter that the error names,
+    /// and optionally its code.
+    pub async fn check_invalid(&self, path: &str, key: Option<&str>, lines: &str) {
+        for line in lines.lines() {
+            let cells = Vec::from_iter(line.split_whitespace());
+            let refused = self.post_keyed(path, key, cells[0]).await;
+            let error = [refused.text("/error/param"), refused.text("/error/code")];
+            let is_right = refused.status == 400 && error.starts_with(&cells[1..]);
+            assert!(is_right, "{line}: {refused:?}");
+        }
+    }
+
     pub async fn get_charge(&self, id: &str) -> HttpResponse {
         self.get(&format!("/v1/charges/{id}")).await
     }
