@@ -132,23 +132,18 @@ async fn a_send_that_comes_an_hour_late_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_holder_that_died_before_sending_is_continued_under_its_key_on_its_object() {
-    let world = World::with_invoice().await;
-    let gate = world.gate(VISA);
-    world.dies_at("before_send", &gate, "inv-1").await;
-    world.check_paid_once(&world.gate(VISA), "inv-1").await;
-    assert_eq!(world.attempts("inv-1"), 1);
-    assert_eq!(world.total("payment_intents"), 1);
-}
-
-#[tokio::test]
-async fn a_holder_that_died_after_sending_is_found_out_by_a_look_up() {
-    let world = World::with_invoice().await;
-    let gate = world.gate(VISA);
-    world.dies_at("after_send", &gate, "inv-1").await;
-    assert_eq!(world.charged("inv-1"), 1);
-    world.sandbox.witness().forget_keys();
-    world.check_paid_once(&world.gate(VISA), "inv-1").await;
+async fn the_attempt_of_a_dead_holder_is_continued_on_its_object_or_looked_up() {
+    for (place, sent) in [("before_send", false), ("after_send", true)] {
+        let world = World::with_invoice().await;
+        world.dies_at(place, &world.gate(VISA), "inv-1").await;
+        assert_eq!(world.charged("inv-1"), usize::from(sent), "{place}");
+        if sent {
+            world.sandbox.witness().forget_keys();
+        }
+        world.check_paid_once(&world.gate(VISA), "inv-1").await;
+        let counts = (world.attempts("inv-1"), world.total("payment_intents"));
+        assert_eq!(counts, (1, 1), "{place}");
+    }
 }
 
 #[tokio::test]

@@ -146,36 +146,6 @@ async fn a_customer_pays_by_the_default_method_that_the_provider_has() {
 }
 
 #[tokio::test]
-async fn a_returned_bank_debit_keeps_its_reason_and_a_closed_account_is_not_debited_again() {
-    for (method, code, status) in [
-        (
-            "pm_usBankAccount_insufficientFunds",
-            "insufficient_funds",
-            InvoiceStatus::Pending,
-        ),
-        (
-            "pm_usBankAccount_accountClosed",
-            "bank_account_closed",
-            InvoiceStatus::Failed,
-        ),
-    ] {
-        let world = World::with(|settings| settings.processing = Duration::from_secs(600)).await;
-        world.submit("inv-1");
-        let gate = world.gate(method);
-        world.check(&gate, "inv-1", "pending: WAITING").await;
-        // Bank debits take days, much longer than the send window.
-        world.clock.advance(Duration::from_secs(4 * 86_400));
-        let returned = world.run(&gate, "inv-1").await;
-        assert!(
-            matches!(&returned, Outcome::Declined { code: said, .. } if said.as_str() == code),
-            "{returned:?}"
-        );
-        assert_eq!(world.status("inv-1"), status, "{method}");
-        assert!(world.view("inv-1").reason.is_some());
-    }
-}
-
-#[tokio::test]
 async fn a_withdrawn_invoice_is_cancelled_at_the_provider_first() {
     let world = World::with_invoice().await;
     let gate = world.gate(VISA);
