@@ -23,17 +23,6 @@ fn load(toml: &str, line: &str) -> Result<Config> {
     Ok(Config::load(cli.node)?)
 }
 
-/// Asserts that the command line is refused with an error that contains all `needles`.
-fn refused(toml: &str, line: &str, needles: &[&str]) {
-    let Err(error) = load(toml, line) else {
-        panic!("`{line}` with file `{toml}` was accepted");
-    };
-    let words = error.to_string();
-    for needle in needles {
-        assert!(words.contains(needle), "`{needle}` is not in: {words}");
-    }
-}
-
 #[test]
 fn a_flag_wins_over_the_file_and_the_file_over_the_default() -> Result<()> {
     let config = load(
@@ -89,117 +78,68 @@ fn the_output_of_check_config_is_a_file_that_gives_the_same_settings() -> Result
     Ok(())
 }
 
+/// Each line has a case, and after `=>` the texts that the error must contain. `load` tries a case.
+fn check_refusals(load: impl Fn(&str) -> Result<Config>, lines: &str) {
+    for line in lines.lines() {
+        let (case, texts) = line.split_once("=>").expect("two columns");
+        let Err(error) = load(case.trim()) else {
+            panic!("accepted: {line}");
+        };
+        let error = error.to_string();
+        let is_complete = texts.split('&').all(|text| error.contains(text.trim()));
+        assert!(is_complete, "{line}\n{error}");
+    }
+}
+
+/// In a file, `bootstrap` would create a new cluster at every start. An empty list of peers must not
+/// make a cluster of one node.
 #[test]
 fn an_error_in_the_file_is_refused_with_its_line() {
-    let third_lines: &[(&str, &[&str])] = &[
-        ("hartbeat = \"200ms\"", &["hartbeat", "heartbeat"]),
-        ("peers = [\"2=here\"]", &["ID=CLIENTS/NODES"]),
-        ("ledger_id = \"a.b\"", &["ledger_id"]),
-        ("calls_max = 0", &["calls_max", "1..=1000000"]),
-    ];
-    for &(line, needles) in third_lines {
-        let toml = format!("node_id = 1\ndata_dir = \"d\"\n{line}\n");
-        refused(&toml, "--config {file}", &[&["line 3"], needles].concat());
-    }
-    refused(
-        "node_id = \"1\"\n",
-        "--config {file}",
-        &["line 1", "node_id", "a number"],
+    let third_line = |line: &str| format!("data_dir = 'd'\nsnapshot_every = 500\n{line}\n");
+    check_refusals(
+        |line| load(&third_line(line), "--config {file} --node-id 1 --bootstrap"),
+        "hartbeat = '200ms' => line 3 & hartbeat & heartbeat
+         peers = ['2=here'] => line 3 & ID=CLIENTS/NODES
+         peers = []         => line 3 & this node, 1, is not among them
+         ledger_id = 'a.b'  => line 3 & ledger_id
+         calls_max = 0      => line 3 & calls_max & 1..=1000000",
     );
-    // In a file, `bootstrap` would create a new cluster at every start.
-    refused(
-        "bootstrap = true\n",
-        "--config {file}",
-        &["line 1", "bootstrap"],
+    check_refusals(
+        |line| load(line, "--config {file}"),
+        "node_id = '1'    => line 1 & node_id & a number
+         bootstrap = true => line 1 & bootstrap",
     );
 }
 
 #[test]
 fn a_wrong_setting_is_refused_with_its_name_and_a_remedy() {
-    let base = "--node-id 1 --data-dir d";
-    let cases: &[(String, &[&str])] = &[
-        (
-            "--data-dir d".into(),
-            &["node_id is missing", "--node-id", "BILLINGD_NODE_ID"],
-        ),
-        ("--node-id 1".into(), &["data_dir is missing", "--data-dir"]),
-        (
-            "--node-id 0 --data-dir d".into(),
-            &["node_id", "start at 1"],
-        ),
-        (
-            format!("{base} --config nowhere.toml"),
-            &["nowhere.toml", "cannot read"],
-        ),
-        (
-            format!("{base} --listen 0.0.0.0:7101"),
-            &["--listen", "loopback", "--insecure"],
-        ),
-        (
-            format!("{base} --raft-listen 0.0.0.0:7201"),
-            &["--raft-listen", "--insecure"],
-        ),
-        (format!("{base} --listen here"), &["--listen", "HOST:PORT"]),
-        (
-            format!("{base} --raft-listen 127.0.0.1:7101"),
-            &["raft_listen", "their own"],
-        ),
-        (
-            format!("--node-id 3 --data-dir d --peers {PEERS}"),
-            &["this node, 3, is not among them"],
-        ),
-        (
-            format!("{base} --peers {PEERS},1=127.0.0.1:1/127.0.0.1:2"),
-            &["node id 1 is listed twice"],
-        ),
-        (
-            format!("{base} --peers {PEERS},3=127.0.0.1:7101/127.0.0.1:2"),
-            &["address 127.0.0.1:7101 is listed twice"],
-        ),
-        (
-            format!("{base} --peers {PEERS} --listen 127.0.0.1:7105"),
-            &["7105", "7101", "another node has this id"],
-        ),
-        (format!("{base} --heartbeat soon"), &["heartbeat", "250ms"]),
-        (
-            format!("{base} --election-timeout-min 300ms"),
-            &[
-                "election_timeout_min",
-                "--election-timeout-min",
-                "twice the heartbeat",
-            ],
-        ),
-        (
-            format!("{base} --election-timeout-max 1s"),
-            &["election_timeout_max", "longer than election_timeout_min"],
-        ),
-        (
-            format!("{base} --heartbeat 500ms --election-timeout-max 1400ms"),
-            &["election_timeout_max", "three times the heartbeat"],
-        ),
-        (format!("{base} --calls-max 0"), &["--calls-max", "1..="]),
-        (format!("{base} --log !!"), &["--log", "info"]),
-        (format!("{base} --no-prior-charges"), &["--bootstrap"]),
-        (
-            format!("{base} --bootstrap --ledger-id a.b"),
-            &["ledger", "letters, digits"],
-        ),
-        (
-            format!("{base} --peers {PEERS} --bootstrap"),
-            &["ledger_id", "the same at each", "--ledger-id"],
-        ),
-    ];
-    for (line, needles) in cases {
-        refused("", line, needles);
-    }
-}
-
-#[test]
-fn an_empty_list_of_peers_does_not_make_a_cluster_of_one_node() {
-    refused(
-        "node_id = 1\ndata_dir = \"d\"\npeers = []\n",
-        "--config {file} --bootstrap",
-        &["line 3", "this node, 1, is not among them"],
+    let with_peers = |flags: &str| load("", &flags.replace("PEERS", PEERS));
+    check_refusals(
+        with_peers,
+        "--data-dir d                           => node_id is missing & --node-id & BILLINGD_NODE_ID
+         --node-id 1                            => data_dir is missing & --data-dir
+         --node-id 0 --data-dir d               => node_id & start at 1
+         --node-id 3 --data-dir d --peers PEERS => this node, 3, is not among them",
+    );
+    check_refusals(
+        |flags| with_peers(&format!("--node-id 1 --data-dir d {flags}")),
+        "--config nowhere.toml                      => nowhere.toml & cannot read
+         --listen 0.0.0.0:7101                      => --listen & loopback & --insecure
+         --raft-listen 0.0.0.0:7201                 => --raft-listen & --insecure
+         --listen here                              => --listen & HOST:PORT
+         --raft-listen 127.0.0.1:7101               => raft_listen & their own
+         --peers PEERS,1=127.0.0.1:1/127.0.0.1:2    => node id 1 is listed twice
+         --peers PEERS,3=127.0.0.1:7101/127.0.0.1:2 => address 127.0.0.1:7101 is listed twice
+         --peers PEERS --listen 127.0.0.1:7105      => 7105 & 7101 & another node has this id
+         --peers PEERS --bootstrap                  => ledger_id & the same at each & --ledger-id
+         --heartbeat soon                           => heartbeat & 250ms
+         --calls-max 0                              => --calls-max & 1..=
+         --log !!                                   => --log & info
+         --no-prior-charges                         => --bootstrap
+         --bootstrap --ledger-id a.b                => ledger & letters, digits
+         --election-timeout-min 300ms => election_timeout_min & --election-timeout-min & twice the heartbeat
+         --election-timeout-max 1s    => election_timeout_max & longer than election_timeout_min
+         --heartbeat 500ms --election-timeout-max 1400ms => election_timeout_max & three times the heartbeat",
     );
 }
 

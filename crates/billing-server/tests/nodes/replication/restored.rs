@@ -48,17 +48,11 @@ impl Site {
         let peers: Vec<String> = (self.cluster.members.iter())
             .map(|(id, peer)| format!("{id}={}/{}", peer.client, peer.raft))
             .collect();
-        let words = [
-            "billingd".to_owned(),
-            "restore".to_owned(),
-            self.backup().display().to_string(),
-            format!("--node-id={node}"),
-            format!("--data-dir={}", self.cluster.folder(node).display()),
-            format!("--peers={}", peers.join(",")),
-        ];
-        let words = words
-            .into_iter()
-            .chain(more.iter().map(|&word| word.to_owned()));
+        let (file, data) = (self.backup(), self.cluster.folder(node));
+        let (file, data, peers) = (file.display(), data.display(), peers.join(","));
+        let line =
+            format!("billingd restore {file} --node-id={node} --data-dir={data} --peers={peers}");
+        let words = line.split(' ').chain(more.iter().copied());
         let Some(CliCommand::Restore {
             file,
             restore_id,

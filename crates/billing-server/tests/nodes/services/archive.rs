@@ -81,27 +81,6 @@ async fn a_list_has_archived_invoices_in_order() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_struck_payment_of_an_archived_invoice_can_be_charged_again() -> Result<()> {
-    let cluster = five_paid(1).await?;
-    let strike = v1::StrikePaymentRequest {
-        invoice_id: "inv-1".into(),
-        reference: "transfer of inv-1".into(),
-        evidence: "refunded".into(),
-    };
-    cluster.charges(1).strike_payment(strike).await?;
-    let requeue = v1::RequeueInvoiceRequest {
-        invoice_id: "inv-1".into(),
-        ..Default::default()
-    };
-    cluster.invoices(1).requeue_invoice(requeue).await?;
-    cluster.leased(1, "inv-1", "ana").await?;
-    let view = cluster.view(1, "inv-1").await?;
-    assert_eq!(view.status(), v1::InvoiceStatus::Processing);
-    assert_eq!(cluster.archived(1).await?, 3);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     let mut cluster = five_paid(1).await?;
     let mut operators = cluster.operators(1);

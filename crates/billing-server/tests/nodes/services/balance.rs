@@ -34,15 +34,9 @@ impl Cluster {
 
     /// The first claim of a new session.
     async fn first_claim(&self, source: &str) -> Result<v1::ClaimWorkRequest> {
-        let open = v1::OpenSessionRequest {
-            session_id: Vec::new(),
-            holder: "ana".into(),
-            ttl_ms: 300_000,
-        };
-        let opened = self.leases(1).open_session(open).await?.into_inner();
         let mut request = v1::ClaimWorkRequest::default();
         request.claim = Some(v1::ClaimInvoicesRequest {
-            session_id: opened.session.context("a session")?.session_id,
+            session_id: self.new_session("ana").await?,
             seq: 1,
             done_below: 0,
             max: 10,

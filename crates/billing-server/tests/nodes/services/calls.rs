@@ -24,12 +24,16 @@ use tonic::{Code, Response, Status};
 
 use crate::harness::{Cluster, peer};
 
-/// Asserts that a call was refused with this variant of `Code` and this variant of `Rejection`.
+/// Asserts that a call was refused with this variant of `Code` and this variant of `Rejection`. The
+/// variant may have fields and a guard.
 macro_rules! assert_refused {
     ($answer:expr, $code:ident, $rejection:ident) => {
-        let rejection = super::calls::refused($answer, tonic::Code::$code);
-        crate::harness::assert_matches!(rejection, billing_core::Rejection::$rejection { .. });
+        assert_refused!($answer, $code, $rejection { .. })
     };
+    ($answer:expr, $code:ident, $($pattern:tt)+) => {{
+        let rejection = super::calls::refused($answer, tonic::Code::$code);
+        crate::harness::assert_matches!(rejection, billing_core::Rejection::$($pattern)+);
+    }};
 }
 pub(crate) use assert_refused;
 
@@ -102,6 +106,17 @@ impl Cluster {
     pub fn acquiring(&self, at: u64, request: v1::AcquireLeaseRequest) -> Acquiring {
         let mut leases = self.leases(at);
         tokio::spawn(async move { leases.acquire_lease(request).await })
+    }
+
+    /// Opens a session at node 1 that outlives the test, and returns the id that the node has drawn.
+    pub async fn new_session(&self, holder: &str) -> Result<Vec<u8>> {
+        let open = v1::OpenSessionRequest {
+            session_id: Vec::new(),
+            holder: holder.into(),
+            ttl_ms: 300_000,
+        };
+        let opened = self.leases(1).open_session(open).await?.into_inner();
+        Ok(opened.session.context("a session")?.session_id)
     }
 
     pub async fn view(&self, at: u64, invoice: &str) -> Result<v1::GetInvoiceResponse, Status> {
@@ -342,14 +357,7 @@ pub fn declined(retryable: bool, finality: v1::Finality) -> Outcome {
 }
 
 pub fn invoice(id: &str, amount_minor: i64) -> v1::Invoice {
-    v1::Invoice {
-        invoice_id: id.into(),
-        customer_id: "cus-1".into(),
-        amount_minor,
-        currency: "EUR".into(),
-        due_at: None,
-        priority: 0,
-    }
+    billing_testkit::harness::invoice(id, "cus-1", amount_minor)
 }
 
 /// Submits the invoices, of which none may be refused.

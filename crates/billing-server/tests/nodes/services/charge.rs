@@ -1,15 +1,12 @@
 //! ChargeService over gRPC: a charge from its begin to its settlement, and the refusals on the way.
 
 use anyhow::{Context, Result};
-use billing_core::Rejection;
 use billing_proto::v1::charge_service_client::ChargeServiceClient;
 use billing_proto::v1::{self, settle_charge_request as settle};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::calls::{
-    assert_refused, attach, begin, charged, check_bounds, invoice, out_of_bounds, refused, settle,
-    submit,
+    assert_refused, attach, begin, charged, check_bounds, invoice, out_of_bounds, settle, submit,
 };
 use crate::harness::Cluster;
 
@@ -53,18 +50,8 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
     assert_eq!((again.number, again.taken_over), (1, true));
 
     let other_terms = charges.begin_charge(begin_at("adyen", &held)).await;
-    match refused(other_terms, Code::FailedPrecondition) {
-        Rejection::WrongTerms {
-            field,
-            recorded,
-            presented,
-            ..
-        } => assert_eq!(
-            [&*field, &*recorded, &*presented],
-            ["provider", "stripe", "adyen"]
-        ),
-        other => panic!("{other:?}"),
-    }
+    assert_refused!(other_terms, FailedPrecondition, WrongTerms { field, recorded, presented, .. }
+        if [&**field, &**recorded, &**presented] == ["provider", "stripe", "adyen"]);
     let stale = v1::BeginChargeRequest {
         token: cluster.leased(1, "inv-8", "ben").await?.token,
         ..begin_at("stripe", &held)
@@ -85,10 +72,7 @@ async fn a_charge_is_begun_attached_settled_and_never_begun_again() -> Result<()
         assert_eq!(settled.get_ref().status(), v1::InvoiceStatus::Paid);
     }
     let late = cluster.try_lease(1, "inv-7", "ben").await;
-    match refused(late, Code::AlreadyExists) {
-        Rejection::AlreadyPaid { reference, .. } => assert_eq!(reference.as_str(), "pi_1"),
-        other => panic!("{other:?}"),
-    }
+    assert_refused!(late, AlreadyExists, AlreadyPaid { reference, .. } if reference.as_str() == "pi_1");
     let view = cluster.view(1, "inv-7").await?;
     assert_eq!((view.charge_reference.as_str(), view.attempts), ("pi_1", 1));
     cluster.stop_all().await

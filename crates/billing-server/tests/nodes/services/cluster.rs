@@ -1,7 +1,6 @@
 //! ClusterService, health, reflection and the bounds of the client listener, over gRPC.
 
 use anyhow::{Context, Result};
-use billing_core::Rejection;
 use billing_proto::v1;
 use billing_testkit::harness::TIMEOUT;
 use tonic::Code;
@@ -14,23 +13,24 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
 use super::calls::{
-    self, acquire, begin, failed, get_invoice, invoice, out_of_bounds, refused, renew, submit,
-    until_ok,
+    self, acquire, assert_refused, begin, failed, get_invoice, invoice, out_of_bounds, refused,
+    renew, submit, until_ok,
 };
 use crate::harness::{Cluster, assert_matches, peer};
 
 #[tokio::test]
-async fn the_status_counts_invoices_leases_and_sessions() -> Result<()> {
+async fn the_status_describes_node_ledger_disk_and_clock() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("a", 100), invoice("b", 100)]).await?;
-    cluster.leased(1, "a", "ana").await?;
+    let held = cluster.leased(1, "a", "ana").await?;
+    let waiting = cluster.queued(1, "a", "ben").await?;
     let status = cluster.status(1).await?;
     assert_eq!((status.node_id, status.leader_id), (1, 1));
     assert_eq!(status.leader_address, peer(1).client);
     assert_eq!(status.role(), v1::NodeRole::Leader);
     assert_eq!(status.ledger_id, "tests");
     assert!(status.charges_allowed);
-    assert_eq!((status.leases, status.sessions), (1, 1));
+    assert_eq!((status.leases, status.sessions), (1, 2));
     assert!(status.applied_index > 0 && status.format > 0 && !status.version.is_empty());
     assert_eq!(status.members.len(), 1);
     for (wanted, count) in [
@@ -42,6 +42,25 @@ async fn the_status_counts_invoices_leases_and_sessions() -> Result<()> {
         let found = counts.find(|count| count.status() == wanted);
         assert_eq!(found.map(|found| found.count), Some(count), "{wanted:?}");
     }
+
+    assert_eq!(status.waiters, 1);
+    assert!(status.fsync_p50_us > 0, "{status:?}");
+    assert!(status.fsync_p50_us <= status.fsync_p99_us, "{status:?}");
+    assert!(status.data_bytes > 1_000, "{status:?}");
+    assert!(
+        status.first_log_index <= status.last_log_index,
+        "{status:?}"
+    );
+    let wall = status
+        .wall_time
+        .map(|time| time.seconds)
+        .unwrap_or_default();
+    let here = std::time::UNIX_EPOCH.elapsed()?.as_secs();
+    assert!(here.abs_diff(u64::try_from(wall)?) < 30, "{wall} at {here}");
+    assert!(!status.wall_clock_alarm);
+    cluster.released(1, &held).await?;
+    calls::granted(waiting).await?;
+    assert_eq!(cluster.status(1).await?.waiters, 0);
     cluster.stop_all().await
 }
 
@@ -81,12 +100,8 @@ async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
     operators.pause_provider(pause(true)).await?;
     assert_eq!(cluster.status(1).await?.paused_providers, ["manual"]);
     let paused = charges.begin_charge(begin(&held, None)).await;
-    match refused(paused, Code::FailedPrecondition) {
-        Rejection::ProviderPaused { reason, .. } => {
-            assert_eq!(reason.as_str(), "their status page is red")
-        }
-        other => panic!("{other:?}"),
-    }
+    assert_refused!(paused, FailedPrecondition, ProviderPaused { reason, .. }
+        if reason.as_str() == "their status page is red");
     operators.pause_provider(pause(false)).await?;
     charges.begin_charge(begin(&held, None)).await?;
     let allow = |evidence: &str| v1::AllowChargesRequest {
@@ -194,27 +209,6 @@ async fn a_stopping_node_is_not_serving_and_ends_the_calls_that_wait() -> Result
     ends.await?;
     assert!(cluster.leased(1, "inv-8", "ana").await.is_err());
     Ok(())
-}
-
-#[tokio::test]
-async fn the_status_has_disk_clock_and_waiters() -> Result<()> {
-    let cluster = Cluster::start(1).await?;
-    let held = cluster.leased(1, "inv-1", "ana").await?;
-    let waiting = cluster.queued(1, "inv-1", "ben").await?;
-    let seen = cluster.status(1).await?;
-    assert_eq!(seen.waiters, 1);
-    assert!(seen.fsync_p50_us > 0, "{seen:?}");
-    assert!(seen.fsync_p50_us <= seen.fsync_p99_us, "{seen:?}");
-    assert!(seen.data_bytes > 1_000, "{seen:?}");
-    assert!(seen.first_log_index <= seen.last_log_index, "{seen:?}");
-    let wall = seen.wall_time.map(|time| time.seconds).unwrap_or_default();
-    let here = std::time::UNIX_EPOCH.elapsed()?.as_secs();
-    assert!(here.abs_diff(u64::try_from(wall)?) < 30, "{wall} at {here}");
-    assert!(!seen.wall_clock_alarm);
-    cluster.released(1, &held).await?;
-    calls::granted(waiting).await?;
-    assert_eq!(cluster.status(1).await?.waiters, 0);
-    cluster.stop_all().await
 }
 
 #[tokio::test]

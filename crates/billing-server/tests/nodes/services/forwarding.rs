@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_core::{InvoiceId, Ledger, Rejection};
+use billing_core::{InvoiceId, Ledger};
 use billing_env::Env;
 use billing_proto::v1;
 use billing_server::node::Consistency;
@@ -16,8 +16,7 @@ use tonic::Code;
 use tonic::metadata::MetadataMap;
 
 use super::calls::{
-    self, acquire, acquire_waiting, assert_refused, failed, get_lease, lease, refused,
-    with_request_id,
+    self, acquire, acquire_waiting, assert_refused, failed, get_lease, lease, with_request_id,
 };
 use crate::harness::{Cluster, peer};
 
@@ -51,6 +50,7 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     let granted = cluster.try_lease(followers[0], "inv-7", "ana").await?;
     assert_eq!(leader_named(granted.metadata()), expected);
     let granted = lease(granted)?;
+    assert_eq!(granted.session_id.len(), 16, "the server drew an id");
 
     let refusal = cluster.try_lease(followers[1], "inv-7", "ben").await;
     let status = refusal.as_ref().err().context("granted twice")?;
@@ -69,6 +69,7 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
         assert_eq!(held.token, granted.token, "node {at}");
     }
     assert!(cluster.released(leader, &granted).await?);
+    assert!(!cluster.released(leader, &granted).await?);
     for at in 1..=3 {
         assert_eq!(cluster.lease_of(at, "inv-7").await?, None, "node {at}");
     }
@@ -129,10 +130,7 @@ async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<
         ..acquire("inv-7", "ben")
     };
     let answer = cluster.leases(followers[0]).acquire_lease(wait).await;
-    match refused(answer, Code::Aborted) {
-        Rejection::HeldByOther { holder, .. } => assert_eq!(holder.as_str(), "ana"),
-        other => panic!("{other:?}"),
-    }
+    assert_refused!(answer, Aborted, HeldByOther { holder, .. } if holder.as_str() == "ana");
     cluster.stop_all().await
 }
 

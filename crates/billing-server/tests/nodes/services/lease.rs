@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use billing_core::{
-    AcquireLease, Actor, Command, HolderId, InvoiceId, Rejection, Reply, RequestId, Requester,
-    SessionId, TtlMs, WaitMs,
+    AcquireLease, Actor, Command, HolderId, InvoiceId, Reply, RequestId, Requester, SessionId,
+    TtlMs, WaitMs,
 };
 use billing_proto::v1;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
@@ -14,9 +14,8 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::calls::{
-    acquire, acquire_waiting, assert_refused, batch, begin, charged, check_bounds, get_lease,
-    invoice, lease, out_of_bounds, pages, refused, release, renew, session, settle, submit,
-    with_request_id,
+    acquire, acquire_waiting, assert_refused, batch, begin, charged, check_bounds, invoice, lease,
+    out_of_bounds, pages, release, renew, session, settle, submit, with_request_id,
 };
 use crate::harness::{Cluster, assert_matches};
 
@@ -30,51 +29,13 @@ fn in_session(id: u8, seq: u64, invoice: &str) -> v1::AcquireLeaseRequest {
 }
 
 #[tokio::test]
-async fn a_plain_client_needs_two_calls_and_other_clients_learn_the_holder() -> Result<()> {
-    let cluster = Cluster::start(1).await?;
-    let mut leases = cluster.leases(1);
-    let granted = cluster.leased(1, "inv-7", "ana").await?;
-    assert_eq!(granted.holder, "ana");
-    assert_eq!(granted.session_id.len(), 16, "the server drew an id");
-    assert!(granted.expires_in_ms > 0 && granted.expires_in_ms <= 30_000);
-
-    let other = leases.acquire_lease(acquire("inv-7", "ben")).await;
-    match refused(other, Code::Aborted) {
-        Rejection::HeldByOther {
-            invoice,
-            holder,
-            expires_in_ms,
-        } => {
-            assert_eq!((invoice.as_str(), holder.as_str()), ("inv-7", "ana"));
-            assert!(expires_in_ms > 0);
-        }
-        other => panic!("{other:?}"),
-    }
-    let seen = leases.get_lease(get_lease("inv-7")).await?.into_inner();
-    assert_eq!(seen.lease.context("held")?.token, granted.token);
-    assert!(seen.applied_index > 0);
-
-    assert!(cluster.released(1, &granted).await?);
-    assert!(!cluster.released(1, &granted).await?);
-    let next = cluster.leased(1, "inv-7", "ben").await?;
-    assert!(next.token > granted.token, "tokens only grow");
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut leases = cluster.leases(1);
     let opened = leases.open_session(session(1, "ana")).await?;
     let opened = opened.into_inner().session.context("session")?;
     assert_eq!((opened.holder.as_str(), opened.ttl_ms), ("ana", 30_000));
-    let drawn = v1::OpenSessionRequest {
-        session_id: Vec::new(),
-        ..session(0, "ben")
-    };
-    let drawn = leases.open_session(drawn).await?.into_inner();
-    let drawn = drawn.session.context("session")?;
-    assert_eq!(drawn.session_id.len(), 16, "the server drew an id");
+    assert_eq!(cluster.new_session("ben").await?.len(), 16);
 
     let granted = lease(leases.acquire_lease(in_session(1, 1, "inv-1")).await?)?;
     // A second request of the same session is refused too, so that two threads of one process
@@ -292,24 +253,12 @@ fn rounded_up(lease: &v1::Lease) -> v1::Lease {
 }
 
 #[tokio::test]
-async fn a_follower_passes_on_no_token_that_was_never_granted() -> Result<()> {
+async fn leader_and_follower_refuse_a_token_that_was_never_granted() -> Result<()> {
     let cluster = Cluster::start(3).await?;
-    let (leader, followers) = cluster.leader_and_followers().await?;
-    let held = cluster.leased(leader, "inv-7", "ana").await?;
-    let wrong = rounded_up(&held);
-    let mut leases = cluster.leases(followers[0]);
-    out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
-    assert!(cluster.released(followers[1], &held).await?);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
-async fn a_token_that_was_never_granted_is_refused() -> Result<()> {
-    let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
     let held = cluster.leased(1, "inv-7", "ana").await?;
     let wrong = rounded_up(&held);
-    let mut leases = cluster.leases(1);
+    let mut leases = cluster.leases(cluster.follower().await?);
     out_of_bounds(leases.release_lease(release(&wrong)).await, "token");
     out_of_bounds(leases.renew_lease(renew(&wrong, 5_000)).await, "token");
     let begun = cluster.charges(1).begin_charge(begin(&wrong, None)).await;

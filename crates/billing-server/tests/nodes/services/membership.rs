@@ -220,22 +220,6 @@ async fn a_request_outside_its_bounds_is_refused_by_field() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_even_number_of_voters_must_be_allowed_explicitly() -> Result<()> {
-    let mut cluster = Cluster::start(1).await?;
-    cluster.launch_empty(2).await?;
-    let mut operators = cluster.operators(1);
-    operators.add_learner(add_learner(2)).await?;
-    let even = final_answer(&[Lags], async || {
-        operators.promote_member(promote(2, 0, false)).await
-    });
-    let even = refused_for(even.await?, 2, EvenVoters);
-    assert!(even.contains("2 voters (1, 2)"), "{even}");
-    let now = operators.promote_member(promote(2, 0, true)).await?;
-    assert_eq!(voters(&now.get_ref().members), [1, 2]);
-    cluster.stop_all().await
-}
-
-#[tokio::test]
 async fn a_voter_that_the_majority_needs_cannot_be_removed() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use billing_core::Terms;
 use billing_proto::restore::RestoreId;
 use billing_proto::v1::settle_charge_request::Outcome;
@@ -199,14 +199,8 @@ async fn charge(
 
 /// Moves the audit records so far into the archive.
 pub async fn fill_audit_log(cluster: &Cluster) -> Result<()> {
-    let open = v1::OpenSessionRequest {
-        session_id: Vec::new(),
-        holder: "filler".into(),
-        ttl_ms: 300_000,
-    };
     let mut leases = cluster.leases(1);
-    let session = leases.open_session(open).await?.into_inner().session;
-    let session_id = session.context("a session")?.session_id;
+    let session_id = cluster.new_session("filler").await?;
     for round in 0..2 {
         let items = (1..=800).map(|nth| v1::AcquireLeaseRequest {
             invoice_id: format!("filler-{round}-{nth}"),

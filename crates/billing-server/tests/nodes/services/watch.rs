@@ -7,7 +7,9 @@ use billing_testkit::harness::TIMEOUT;
 use tonic::{Code, Status, Streaming};
 use v1::watch_leases_response::Part;
 
-use super::calls::{self, acquire, batch, failed, get_lease, refused, release, until_ok};
+use super::calls::{
+    self, acquire, assert_refused, batch, failed, get_lease, refused, release, until_ok,
+};
 use crate::harness::{Cluster, settle};
 
 type Parts = Streaming<v1::WatchLeasesResponse>;
@@ -51,6 +53,18 @@ async fn events(parts: &mut Parts, count: usize) -> Result<Vec<v1::LeaseEvent>> 
         }
     }
     Ok(events)
+}
+
+/// Reads the rest of a watch that must end with an error. Returns its events and that error.
+async fn until_failed(mut parts: Parts) -> Result<(Vec<v1::LeaseEvent>, Status)> {
+    let mut events = Vec::new();
+    loop {
+        match part(&mut parts).await {
+            Ok(Part::Event(event)) => events.push(event),
+            Ok(Part::Progress(_)) => {}
+            Err(ended) => return Ok((events, ended.downcast()?)),
+        }
+    }
 }
 
 /// The events as text, for comparisons.
@@ -203,31 +217,12 @@ async fn a_watch_whose_client_does_not_read_ends_with_index_purged() -> Result<(
         // The watch catches up, as long as its window has room.
         settle().await;
     }
-    let mut last = 0;
-    let ended = loop {
-        match slow.message().await {
-            Ok(Some(message)) => match message.part.context("a part")? {
-                Part::Event(event) => {
-                    ensure!(event.index > last, "in order");
-                    last = event.index;
-                }
-                Part::Progress(_) => {}
-            },
-            Ok(None) => bail!("it ended without a word"),
-            Err(status) => break status,
-        }
-    };
+    let (heard, ended) = until_failed(slow).await?;
+    assert!(heard.is_sorted_by(|one, next| one.index < next.index));
+    let last = heard.last().context("no event")?.index;
     ensure!(last > 1_000, "it ended before its window was full: {last}");
-    match refused(Err::<(), _>(ended), Code::OutOfRange) {
-        Rejection::IndexPurged { requested, oldest } => {
-            ensure!(
-                requested == last + 1 || requested > last,
-                "{requested} after {last}"
-            );
-            ensure!(oldest > requested, "{oldest}");
-        }
-        other => bail!("{other:?}"),
-    }
+    assert_refused!(Err::<(), _>(ended), OutOfRange, IndexPurged { requested, oldest }
+        if last < *requested && requested < oldest);
     cluster.stop_all().await
 }
 
@@ -251,13 +246,7 @@ async fn a_watch_continues_at_another_node_after_its_node_stops() -> Result<()> 
     let token = pair(&cluster, "inv-1").await?;
     let seen = events(&mut parts, 1).await?;
     let stopped = cluster.stop(1);
-    let ended = loop {
-        match parts.message().await {
-            Ok(Some(_)) => {}
-            Ok(None) => bail!("it ended without a word"),
-            Err(status) => break status,
-        }
-    };
+    let (_, ended) = until_failed(parts).await?;
     assert_eq!(ended.code(), Code::Unavailable, "{ended:?}");
     stopped.await?;
     // The stopped node was the leader, and a watch begins with a linearizable read.
