@@ -4,10 +4,10 @@
 use anyhow::Result;
 use billing_client::Client;
 use billing_client::v1::{self, EntryKind, RecordEntryRequest};
-use billing_testkit::harness::{Cluster, TIMEOUT, free_ports, invoice};
+use billing_testkit::harness::{TIMEOUT, invoice};
 use futures::TryStreamExt;
 
-use crate::common::{billingctl, one_node, run_in, start_cluster};
+use crate::common::{back_up, restore, start_cluster};
 
 /// All invoices as the client's node has them, without the index of the read.
 async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
@@ -23,7 +23,7 @@ async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
 
 #[tokio::test]
 async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
-    let (folder, mut cluster) = start_cluster(1, &[]).await?;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();
 
     // More rows than one request takes, by their number and by their bytes.
@@ -74,18 +74,9 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
         );
     }
 
-    billingctl(&cluster, "cluster backup --out backup", 0, &[]).await?;
+    back_up(&cluster).await?;
     cluster.stop().await?;
-    let mut options = one_node(folder.path().join("restored"));
-    std::fs::create_dir(&options.folder)?;
-    options.ports = free_ports(2)?;
-    let peers = format!(
-        "1=127.0.0.1:{}/127.0.0.1:{}",
-        options.ports[0], options.ports[1]
-    );
-    let restore = "billingd restore backup --node-id 1 --data-dir restored/node-1";
-    run_in(&folder, &format!("{restore} --peers {peers}"))?.expect(0, &[])?;
-    let mut restored = Cluster::start(options).await?;
+    let mut restored = restore(&cluster, "restored").await?;
     assert!(balances(&restored.client).await? == before);
     restored.stop().await
 }

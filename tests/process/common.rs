@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_client::{AcquireOptions, Client, LeaseGuard, Session, SessionId, SessionOptions, v1};
-use billing_testkit::harness::{Cluster, ClusterOptions, Finished, Process, Provider, binary, run};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Finished, Output, Process, Provider, TEST_KEY, binary, run,
+};
 use futures::TryStreamExt;
 use tempfile::TempDir;
 
@@ -102,6 +104,23 @@ pub fn run_in(folder: impl AsRef<Path>, line: &str) -> Result<Finished> {
     run(command(line)?.current_dir(folder))
 }
 
+/// Starts a command in `folder`, where its output goes to `NAME.log`.
+pub fn start_in(folder: impl AsRef<Path>, name: &str, mut command: Command) -> Result<Process> {
+    let log = folder.as_ref().join(format!("{name}.log"));
+    command.current_dir(folder);
+    Process::start(name, command, &Output::File(log))
+}
+
+/// `billing-worker LINE` with the test key, for the cluster and the provider at `url`.
+pub fn worker_command(cluster: &Cluster, url: &str, line: &str) -> Result<Command> {
+    let mut command = command(&format!("billing-worker {line}"))?;
+    command
+        .env("BILLING_WORKER_ENDPOINTS", cluster.endpoints().join(","))
+        .env("BILLING_WORKER_PROVIDER_URL", url)
+        .env("BILLING_PROVIDER_KEY", TEST_KEY);
+    Ok(command)
+}
+
 /// Runs `billingctl LINE` in the cluster's folder, checks its exit code and words, and returns its
 /// standard output.
 pub async fn billingctl(
@@ -115,6 +134,31 @@ pub async fn billingctl(
     let folder = cluster.folder().to_owned();
     let finished = tokio::task::spawn_blocking(move || run_in(folder, &line)).await??;
     finished.expect(code, words)
+}
+
+/// Writes the file `backup` into the cluster's folder.
+pub async fn back_up(cluster: &Cluster) -> Result<()> {
+    billingctl(cluster, "cluster backup --out backup", 0, &[]).await?;
+    Ok(())
+}
+
+/// Restores that file for every node into the subfolder `name`, and starts the nodes at the
+/// addresses of the lost ones.
+pub async fn restore(lost: &Cluster, name: &str) -> Result<Cluster> {
+    let mut options = ClusterOptions::new(lost.folder().join(name));
+    (options.nodes, options.ports) = (lost.endpoints().len(), lost.ports());
+    std::fs::create_dir_all(&options.folder)?;
+    let mut line = format!("cluster restore backup --peers {}", lost.peers());
+    // Each path ends in `/`, as a shell completes it.
+    line.extend((1..=options.nodes).map(|id| format!(" --node {id}={name}/node-{id}/")));
+    billingctl(lost, &line, 0, &[]).await?;
+    Cluster::start(options).await
+}
+
+/// A self-signed certificate for `host`, and its key, in PEM format.
+pub fn certificate(host: &str) -> Result<[String; 2]> {
+    let made = rcgen::generate_simple_self_signed([host.to_owned()])?;
+    Ok([made.cert.pem(), made.signing_key.serialize_pem()])
 }
 
 /// The Python that `PYTHON` names, or `None` if it lacks these modules and the test is skipped.

@@ -7,26 +7,21 @@ use billing_client::{
     Client,
     v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
 };
-use billing_testkit::harness::{Cluster, Output, Process, binary, free_ports, invoice};
+use billing_testkit::harness::{Cluster, Process, binary, free_ports, invoice};
 use futures::TryStreamExt;
 
-use crate::common::{python_with, python_with_client, start_cluster};
+use crate::common::{python_with, python_with_client, start_cluster, start_in};
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);
     command.arg(cluster.endpoint(1));
-    start(name, command, cluster)
+    start_in(cluster.folder(), name, command)
 }
 
-fn start(name: &str, command: Command, cluster: &Cluster) -> Result<Process> {
-    let output = cluster.folder().join(format!("{name}.txt"));
-    Process::start(name, command, &Output::File(output))
-}
-
-/// Runs an example to its end, and returns what it has printed.
-async fn run_example(name: &str, cluster: &Cluster) -> Result<String> {
+/// Runs an example to its end, which must print `words`. Returns all that it has printed.
+async fn run_example(name: &str, cluster: &Cluster, words: &str) -> Result<String> {
     let mut example = start_example(name, cluster)?;
-    example.expect_exit(0, &[]).await?;
+    example.expect_exit(0, &[words]).await?;
     Ok(example.printed())
 }
 
@@ -47,8 +42,7 @@ async fn every_example_does_what_it_says() -> Result<()> {
     let mut watch = start_example("watch", &cluster)?;
     watch.wait_for_words("watching from index").await?;
 
-    let printed = run_example("lease", &cluster).await?;
-    ensure!(printed.ends_with("done\n"), "{printed}");
+    run_example("lease", &cluster, "done\n").await?;
     watch
         .wait_for_words(
             "report-2026-12: acquired by lease-example\nreport-2026-12: released by lease-example",
@@ -57,13 +51,8 @@ async fn every_example_does_what_it_says() -> Result<()> {
     let lease = client.get_lease("report-2026-12", false).await?;
     ensure!(lease.is_none(), "{lease:?}");
 
-    let printed = run_example("submit", &cluster).await?;
-    ensure!(
-        printed.contains("19 new, 0 known\nsubmit-01: "),
-        "{printed}"
-    );
-    let printed = run_example("submit", &cluster).await?;
-    ensure!(printed.contains("0 new, 19 known"), "{printed}");
+    run_example("submit", &cluster, "19 new, 0 known\nsubmit-01: ").await?;
+    run_example("submit", &cluster, "0 new, 19 known").await?;
     let submitted = invoices(&client).await?;
     let pending = |invoice: &GetInvoiceResponse| invoice.status() == InvoiceStatus::Pending;
     ensure!(
@@ -71,18 +60,15 @@ async fn every_example_does_what_it_says() -> Result<()> {
         "{submitted:?}"
     );
 
-    let printed = run_example("charge", &cluster).await?;
-    ensure!(
-        printed == "local.1.charge-example: INVOICE_STATUS_PAID\n",
-        "{printed}"
-    );
+    let paid = "local.1.charge-example: INVOICE_STATUS_PAID\n";
+    assert_eq!(run_example("charge", &cluster, "").await?, paid);
     let charged = client.get_invoice("charge-example", false).await?;
     ensure!(
         charged.charge_references == ["payment-for-local.1.charge-example"],
         "{charged:?}"
     );
 
-    let printed = run_example("claim_loop", &cluster).await?;
+    let printed = run_example("claim_loop", &cluster, "").await?;
     ensure!(printed.matches(": charged").count() == 19, "{printed}");
     let charged = client.get_invoice("submit-20", false).await?;
     ensure!(
@@ -128,7 +114,7 @@ async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Res
         .concat()
         .replace("127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103", &nodes);
     command.arg("-c").arg(program);
-    let mut program = start("python", command, &cluster)?;
+    let mut program = start_in(cluster.folder(), "python", command)?;
     program
         .expect_exit(0, &["working under ", "token "])
         .await?;

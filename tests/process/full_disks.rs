@@ -1,22 +1,17 @@
 //! Small disks that fill up. Nodes postpone snapshots and refuse new work, and none of them ends.
 //! The disks are tmpfs mounts in a private namespace, which needs root.
 
-use std::{
-    fs,
-    io::Write,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{fs, io::Write, ops::Range, path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
-use billing_client::{AcquireOptions, Client, Failure, SessionOptions};
+use anyhow::{Context, Result, ensure};
+use billing_client::{AcquireOptions, Client, SessionOptions, v1};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, NodeHost, TIMEOUT, check_leases, invoice, invoices, mount,
     private_mounts, wait_for, wait_until,
 };
-use tonic::Code::ResourceExhausted;
 
 use crate::common::billingctl;
+use crate::full_memory::refusal;
 
 const MB: u64 = 1_000_000;
 /// The exit code of `billingd` for a disk that fails or is full.
@@ -82,6 +77,11 @@ impl SmallDisks {
     }
 }
 
+/// Invoices with long ids, which fill a disk sooner.
+fn large(numbers: Range<usize>) -> impl Iterator<Item = v1::Invoice> + Send {
+    numbers.map(|number| invoice(format!("inv-{number:0>100}"), &"c".repeat(128), 100))
+}
+
 #[tokio::test]
 async fn a_snapshot_without_room_is_postponed_and_the_node_goes_on() -> Result<()> {
     let Some(mut test) = SmallDisks::start(1, 24 * MB).await? else {
@@ -119,29 +119,20 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
     let released = session.acquire("free", AcquireOptions::default()).await?;
     test.fill(25 * MB).await?;
 
-    // Long ids fill the disks sooner. The ledger becomes too large for a snapshot.
+    // The ledger becomes too large for a snapshot.
     let hurried = Client::builder()
         .endpoints(test.cluster.endpoints())
         .deadline(Duration::from_secs(3))
         .build()?;
-    let customer = "c".repeat(128);
-    let (begun, mut submitted) = (Instant::now(), 0);
-    let refusal = loop {
-        let ids = submitted..submitted + BATCH;
-        let batch = ids.map(|number| invoice(format!("inv-{number:0>100}"), &customer, 100));
-        match hurried.submit_invoices(batch, |_| {}).await {
-            Ok(_) => submitted += BATCH,
-            Err(Failure::NotApplied(refusal)) if refusal.code() == ResourceExhausted => {
-                break refusal;
-            }
-            // A part of the batch was submitted, or the time was up. It is sent again.
-            Err(Failure::NotApplied(_) | Failure::Unknown(_)) => {}
-            Err(failure) => bail!("after {submitted} invoices: {failure}"),
-        }
-        let waited = begun.elapsed();
-        ensure!(waited < FULL_WITHIN, "{submitted} invoices, and not full");
-    };
-    println!("full after {submitted} invoices: {}", refusal.message());
+    let mut submitted = 0;
+    wait_for("the disks are full", FULL_WITHIN, async || {
+        // After a time-out or a partial submission, the batch is sent again.
+        let batch = large(submitted..submitted + BATCH);
+        let answer = hurried.submit_invoices(batch, |_| {}).await;
+        submitted += BATCH * usize::from(answer.is_ok());
+        refusal(answer)
+    })
+    .await?;
 
     // Between the space that new work needs and the log's reserve.
     test.fill(9 * MB).await?;
@@ -151,13 +142,9 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
             .await
     };
     let refusal = wait_for("a new lease is refused", TIMEOUT, async || {
-        match acquire().await {
-            Err(Failure::NotApplied(refusal)) if refusal.code() == ResourceExhausted => {
-                Ok(Some(refusal))
-            }
-            Err(Failure::NotApplied(_) | Failure::Unknown(_)) => Ok(None),
-            answer => bail!("a full disk takes a new lease: {answer:?}"),
-        }
+        let answer = acquire().await;
+        ensure!(answer.is_err(), "a full disk takes a new lease");
+        refusal(answer)
     })
     .await?;
     ensure!(refusal.message().contains("free space"), "{refusal:?}");
@@ -175,12 +162,8 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
     check_leases(&test.cluster.client, vec![kept]).await?;
     wait_until("all nodes have room", TIMEOUT, async || {
         let views = test.cluster.views().await;
-        Ok(views
-            .iter()
-            .flatten()
-            .filter(|view| !view.disk_full)
-            .count()
-            == 3)
+        let with_room = views.iter().flatten().filter(|view| !view.disk_full);
+        Ok(with_room.count() == 3)
     })
     .await?;
     test.cluster.stop().await
@@ -193,11 +176,8 @@ async fn a_long_log_makes_room_by_a_snapshot() -> Result<()> {
     };
     // Repeated submissions make a long log and a small ledger, in far fewer entries than
     // --snapshot-every.
-    let customer = "c".repeat(128);
     for _ in 0..30 {
-        let ids = (0..1_000).map(|number| format!("inv-{number:0>100}"));
-        let same = ids.map(|id| invoice(id, &customer, 100));
-        test.cluster.submit(same).await?;
+        test.cluster.submit(large(0..1_000)).await?;
     }
     let before = test.cluster.view(1).await?;
     ensure!(before.snapshot_index == 0, "{before:?}");
@@ -226,10 +206,7 @@ async fn a_leader_with_a_full_disk_hands_over_and_catches_up_later() -> Result<(
     })
     .await?;
     // More than the full disk could take.
-    let customer = "c".repeat(128);
-    let ids = (0..15_000).map(|number| format!("inv-{number:0>100}"));
-    let many = ids.map(|id| invoice(id, &customer, 100));
-    test.cluster.submit(many).await?;
+    test.cluster.submit(large(0..15_000)).await?;
     ensure!(test.cluster.view(full).await?.disk_full);
 
     fs::remove_file(test.disks[full - 1].join("other-files"))?;

@@ -9,7 +9,7 @@ use billing_testkit::harness::{TIMEOUT, invoice, wait_for};
 use crate::common::TestBed;
 
 /// `None`: the node has accepted the call, or has not answered in time.
-fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
+pub fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
     match answer {
         Err(Failure::NotApplied(refusal)) if refusal.code() == tonic::Code::ResourceExhausted => {
             Ok(Some(refusal))

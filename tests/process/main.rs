@@ -25,6 +25,7 @@ mod hold;
 mod kills;
 mod membership;
 mod metrics;
+mod node_setup;
 mod package;
 mod page;
 mod pauses;

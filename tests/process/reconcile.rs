@@ -6,23 +6,18 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Outcome, Terms, v1};
 use billing_testkit::harness::{
-    Finished, Output, Process, Signal, TEST_KEY, TIMEOUT, invoice, invoices, run, wait_until,
+    Finished, Output, Process, Signal, TIMEOUT, invoice, invoices, run, wait_until,
 };
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, code_block, command};
+use crate::common::{TestBed, code_block, worker_command};
 
 impl TestBed {
     fn command(&self, line: &str) -> Result<Command> {
-        let endpoints = self.cluster.endpoints().join(",");
         let provider = format!("http://{}", self.provider.address());
-        let mut command = command(&format!("billing-worker {line}"))?;
-        command
-            .current_dir(self.folder.path())
-            .env("BILLING_WORKER_ENDPOINTS", endpoints)
-            .env("BILLING_WORKER_PROVIDER_URL", provider)
-            .env("BILLING_PROVIDER_KEY", TEST_KEY);
+        let mut command = worker_command(&self.cluster, &provider, line)?;
+        command.current_dir(&self.folder);
         Ok(command)
     }
 

@@ -3,11 +3,11 @@
 
 use anyhow::{Context, Result};
 use billing_client::{Terms, v1};
-use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_until};
+use billing_testkit::harness::{TIMEOUT, invoice, wait_until};
 use futures::TryStreamExt;
 use serde_json::Value;
 
-use crate::common::{TestBed, billingctl, one_node};
+use crate::common::{TestBed, back_up, restore};
 use crate::reconcile::POOR;
 use crate::source::shop::Shop;
 
@@ -20,22 +20,11 @@ impl TestBed {
         TestBed::with_options(&[], |options| options.founding_flags = flags).await
     }
 
-    async fn back_up(&self) -> Result<()> {
-        billingctl(&self.cluster, "cluster backup --out backup", 0, &[]).await?;
-        Ok(())
-    }
-
     /// A day later, when the provider has forgotten the idempotency keys.
     async fn restore(&mut self) -> Result<()> {
         self.cluster.kill(1)?;
         self.post("/_config/forget_keys", "").await?;
-        let mut options = one_node(self.folder.path().join("restored"));
-        options.ports = self.cluster.ports();
-        std::fs::create_dir(&options.folder)?;
-        let peers = self.cluster.peers();
-        let line = format!("cluster restore backup --node 1=restored/node-1 --peers {peers}");
-        billingctl(&self.cluster, &line, 0, &[]).await?;
-        self.cluster = Cluster::start(options).await?;
+        self.cluster = restore(&self.cluster, "restored").await?;
         let client = &self.cluster.client;
         wait_until("the restore is complete", TIMEOUT, async || {
             let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
@@ -73,7 +62,7 @@ async fn a_day_is_lost(repair: impl AsyncFn(&TestBed) -> Result<()>) -> Result<(
     test.submit(&["before"]).await?;
     test.worker(CHARGE)?.expect(0, &["charged=1"])?;
     test.submit(&["goodwill", "returned", "short"]).await?;
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     test.transfer("short", 200).await?;
     test.submit(&["new", "other"]).await?;
     test.worker(CHARGE)?.expect(0, &["charged=5"])?;
@@ -151,7 +140,7 @@ async fn a_jobs_payment_is_found_by_its_own_key_and_the_providers_customer() -> 
     test.charge_again().await?;
     let debt = |id| [invoice(id, "cus_ana", 500)];
     test.cluster.submit(debt("known")).await?;
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     test.post("/_config/customers", "id=cus_ana").await?;
     for ids in ["known&metadata[invoice_id]=in_9", "lost"] {
         let payer = "customer=cus_ana&source=tok_visa&metadata[customer_id]=42";
@@ -177,7 +166,7 @@ async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<
         ..Terms::default()
     };
     drop(lease.begin_charge(terms).await?);
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     drop(lease);
     let ledger = client.status().await?.ledger_id;
     let mut debits = Vec::new();
@@ -223,7 +212,7 @@ async fn the_gate_waits_for_a_lost_debit_of_an_invoice_that_is_submitted_later()
         test.write_payers(&[&format!("ana,{customer},{method}")])?;
         test.worker("--until-empty --patience 30s --session-ttl 5s --payers payers.csv")
     };
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     test.submit(&["lost"]).await?;
     charge(&test, "pm_usBankAccount_processing")?.expect(0, &["pending=1"])?;
 
@@ -242,7 +231,7 @@ async fn charges_stay_forbidden_while_the_provider_may_hide_one() -> Result<()> 
     test.submit(&["old"]).await?;
     test.worker(CHARGE)?.expect(0, &["charged=1"])?;
     test.worker("recover")?.expect(2, &["no recent restore"])?;
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     test.restore().await?;
 
     // Without objects, nothing can stop a request that is still on its way.
@@ -261,7 +250,7 @@ async fn a_row_is_paid_only_by_the_payment_that_was_made_for_it() -> Result<()> 
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?.with_invoices(2).await?;
     let source = source_flag(&shop);
-    test.back_up().await?;
+    back_up(&test.cluster).await?;
     test.worker(&format!("{CHARGE} {source} --yes"))?
         .expect(0, &["charged=2"])?;
     // The database has lost row 2 as well, and the customer's next debt has got its id.

@@ -2,13 +2,16 @@
 //! and the cluster is restored from a backup that is older than the last charges. The provider's
 //! books show the charges.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, Rejection};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_for,
+    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, invoices, wait_for,
 };
+use tempfile::TempDir;
+
+use crate::common::{back_up, billingctl, restore, run_in};
 
 const INVOICES: usize = 60;
 /// The ledger's longest TTL, which is also the workers' TTL. A restored cluster grants no lease for
@@ -20,17 +23,14 @@ const RESTORE_ID: &str = "00000000000000f1";
 /// Longer than the leader lease and an election timeout together.
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
-fn billingctl(arguments: &[&str]) -> Result<Finished> {
-    run(Command::new(binary("billingctl")?).args(arguments))
-}
-
-/// Starts a cluster of three nodes in the folder `first`, with `count` invoices.
-async fn start_cluster(folder: &Path, count: usize) -> Result<Cluster> {
-    let mut options = ClusterOptions::new(folder.join("first"));
-    options.founding_flags = vec!["--ttl-max".to_owned(), "2s".to_owned()];
+/// Starts a cluster of three nodes with `count` invoices.
+async fn start_cluster(count: usize) -> Result<(TempDir, Cluster)> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.founding_flags = vec!["--ttl-max=2s".to_owned()];
     let mut cluster = Cluster::start(options).await?;
     submit_to_all_nodes(&mut cluster, count).await?;
-    Ok(cluster)
+    Ok((folder, cluster))
 }
 
 /// Submits `count` invoices and waits until every node has them, because a follower may serve the
@@ -43,29 +43,16 @@ async fn submit_to_all_nodes(cluster: &mut Cluster, count: usize) -> Result<()> 
     Ok(())
 }
 
-/// Writes a backup to `file`, and returns its path.
-async fn back_up(cluster: &Cluster, file: &Path) -> Result<String> {
-    let file = file.display().to_string();
-    let backup = ["cluster", "backup", "--out", &file];
-    cluster.billingctl(&backup).await?.expect(0, &[])?;
-    Ok(file)
-}
-
-/// Runs `billingd restore` for one node.
-fn restore_node(
-    node: usize,
-    backup: &str,
-    peers: &str,
-    data: &Path,
-    flags: &[&str],
-) -> Result<Finished> {
-    let mut command = Command::new(binary("billingd")?);
-    command
-        .args(["restore", backup, "--node-id", &node.to_string()])
-        .args(["--peers", peers, "--data-dir"])
-        .arg(data)
-        .args(flags);
-    run(&mut command)
+/// Runs `billingd restore ARGUMENTS` for a node of the lost cluster, into its usual data folder.
+fn restore_node(lost: &Cluster, id: usize, arguments: &str) -> Result<Finished> {
+    let node = format!(
+        "--node-id {id} --data-dir node-{id} --peers {}",
+        lost.peers()
+    );
+    run_in(
+        lost.folder(),
+        &format!("billingd restore {arguments} {node}"),
+    )
 }
 
 /// Kills all nodes and deletes their data.
@@ -77,28 +64,11 @@ fn destroy(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The options of a cluster at the addresses of a lost one, with a new folder.
-fn in_place_of(lost: &Cluster, folder: &Path) -> Result<ClusterOptions> {
-    fs::create_dir_all(folder)?;
-    let mut options = ClusterOptions::new(folder);
+/// Starts the restored nodes in the folder and at the addresses of the lost ones.
+fn spawn_in_place_of(lost: &Cluster) -> Result<Cluster> {
+    let mut options = ClusterOptions::new(lost.folder());
     options.ports = lost.ports();
-    Ok(options)
-}
-
-/// Restores `backup` to new data folders, starts the nodes, and waits for a leader.
-async fn restore_all(lost: &Cluster, backup: &str, folder: &Path) -> Result<Cluster> {
-    let options = in_place_of(lost, folder)?;
-    let mut command = Command::new(binary("billingctl")?);
-    command.args(["cluster", "restore", backup, "--peers", &lost.peers()]);
-    for node in 1..=3 {
-        // The path ends in `/`, as a shell completes it.
-        let data = folder.join(format!("node-{node}/"));
-        command.args(["--node", &format!("{node}={}", data.display())]);
-    }
-    // A new file system has this folder, and the restore must accept it.
-    fs::create_dir_all(folder.join("node-1/lost+found"))?;
-    run(&mut command)?.expect(0, &[])?;
-    Cluster::start(options).await
+    Cluster::spawn(options)
 }
 
 async fn acquire_and_release(client: &Client) -> Result<u64, Failure> {
@@ -161,24 +131,10 @@ async fn expect_charges_refused(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Allows charges as an operator does, with the provider's books as the evidence.
-async fn allow_charges(cluster: &Cluster, provider: &Provider) -> Result<()> {
-    let charged = provider.charged().await?;
-    ensure!(
-        !cluster.client.status().await?.charges_allowed,
-        "charges were allowed without an operator"
-    );
-    let evidence = format!("the provider's books show {charged} charges");
-    let allow = ["cluster", "allow-charges", "--evidence", &evidence];
-    cluster.billingctl(&allow).await?.expect(0, &[])?;
-    Ok(())
-}
-
 #[tokio::test]
 async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let (folder, mut cluster) = start_cluster(INVOICES).await?;
     let provider = Provider::start(folder.path(), &["--delay-ms", "20..80"]).await?;
-    let mut cluster = start_cluster(folder.path(), INVOICES).await?;
     let endpoints = cluster.endpoints();
     // However slow the test is, most invoices are unpaid in the backup, and the two workers of the
     // first cluster leave 20 for the restored ones. They are slow, so that the backup and the loss
@@ -187,13 +143,12 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
     let mut worker = provider.worker("before-backup", &endpoints, &limited)?;
     provider.wait_for_charges(4).await?;
 
-    let backup = back_up(&cluster, &folder.path().join("ledger.backup")).await?;
+    back_up(&cluster).await?;
     worker.kill()?;
     // The backup does not overwrite a file.
-    let again = ["cluster", "backup", "--out", &backup];
-    cluster.billingctl(&again).await?.expect(2, &[])?;
-    billingctl(&["cluster", "verify", &backup, "-o", "json"])?
-        .expect(0, &["\"ledger_id\": \"local\""])?;
+    billingctl(&cluster, "cluster backup --out backup", 2, &[]).await?;
+    let ours = [r#""ledger_id": "local""#];
+    billingctl(&cluster, "cluster verify backup -o json", 0, &ours).await?;
 
     let charged = provider.charged().await?;
     let mut worker = provider.worker("after-backup", &endpoints, &limited)?;
@@ -207,14 +162,17 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
     // Restores twice from the same backup. Each restored ledger knows nothing of the leases and
     // charges since the backup.
     for name in ["second", "third"] {
-        let mut cluster = restore_all(&lost, &backup, &folder.path().join(name)).await?;
+        // A new file system has this folder, and the restore must accept it.
+        fs::create_dir_all(folder.path().join(name).join("node-1/lost+found"))?;
+        let mut cluster = restore(&lost, name).await?;
         let token = next_token(&cluster.client).await?;
         ensure!(
             token > highest_token,
             "token {token} was granted after {highest_token}"
         );
         expect_charges_refused(&cluster.client).await?;
-        allow_charges(&cluster, &provider).await?;
+        assert!(!cluster.client.status().await?.charges_allowed);
+        billingctl(&cluster, "cluster allow-charges --evidence books", 0, &[]).await?;
         let charged = provider.charged().await?;
         let mut worker = provider.worker(name, &endpoints, &WORKER_FLAGS)?;
         if name == "second" {
@@ -237,16 +195,20 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
 
 #[tokio::test]
 async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = start_cluster(folder.path(), 20).await?;
-    let good = back_up(&cluster, &folder.path().join("good")).await?;
-    let snapshot = ["cluster", "snapshot", "-o", "json"];
-    let snapshots = cluster.billingctl(&snapshot).await?.expect(0, &[])?;
+    let (folder, mut cluster) = start_cluster(20).await?;
+    back_up(&cluster).await?;
+    let snapshots = billingctl(&cluster, "cluster snapshot -o json", 0, &[]).await?;
     ensure!(snapshots.matches("\"index\"").count() == 3, "{snapshots}");
-    let (peers, data) = (cluster.peers(), cluster.data(1));
     cluster.stop().await?;
 
-    let bytes = fs::read(&good)?;
+    // A valid backup does not overwrite an existing node.
+    let identity = cluster.data(1).join("identity");
+    let before = fs::read(&identity)?;
+    restore_node(&cluster, 1, "backup")?.expect(3, &["never overwrites"])?;
+    ensure!(fs::read(&identity)? == before);
+    fs::remove_dir_all(cluster.data(1))?;
+
+    let bytes = fs::read(folder.path().join("backup"))?;
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
     let mut newer = bytes.clone();
@@ -256,8 +218,7 @@ async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
         .position(|pair| pair == [8, 1])
         .context("the format")?;
     newer[format + 1] = 9;
-    let new = folder.path().join("new");
-    let node = format!("1={}", new.display());
+    let node = format!("--peers {} --node 1=node-1", cluster.peers());
     for (name, contents, message) in [
         ("flipped", &flipped[..], "damaged"),
         ("cut", &bytes[..bytes.len() - 3], "cut short"),
@@ -265,52 +226,45 @@ async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
         ("foreign", b"#!/bin/sh\nexit 0\n", "not a backup"),
         ("empty", b"", "not a backup"),
     ] {
-        let file = folder.path().join(name).display().to_string();
+        let file = folder.path().join(name);
         fs::write(&file, contents)?;
-        for refused in [
-            billingctl(&["cluster", "verify", &file])?,
-            billingctl(&[
-                "cluster", "restore", &file, "--peers", &peers, "--node", &node,
-            ])?,
-            restore_node(1, &file, &peers, &new, &[])?,
+        for stdout in [
+            billingctl(&cluster, &format!("cluster verify {name}"), 2, &[message]).await?,
+            billingctl(
+                &cluster,
+                &format!("cluster restore {name} {node}"),
+                2,
+                &[message],
+            )
+            .await?,
+            restore_node(&cluster, 1, name)?.expect(2, &[message])?,
         ] {
-            let stdout = refused.expect(2, &[message])?;
-            ensure!(stdout.is_empty(), "{name}: unexpected output");
+            assert_eq!(stdout, "", "{name}");
         }
-        ensure!(!new.exists(), "{name}: a folder was made");
+        ensure!(!cluster.data(1).exists(), "{name}: a folder was made");
         ensure!(fs::read(&file)? == contents, "{name} was changed");
     }
-    // A valid backup does not overwrite an existing node.
-    let before = fs::read(data.join("identity"))?;
-    restore_node(1, &good, &peers, &data, &[])?.expect(3, &["never overwrites"])?;
-    ensure!(fs::read(data.join("identity"))? == before);
     Ok(())
 }
 
 #[tokio::test]
 async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = start_cluster(folder.path(), 1).await?;
-    let right = back_up(&cluster, &folder.path().join("right")).await?;
-    submit_to_all_nodes(&mut cluster, 2).await?;
-    let other = back_up(&cluster, &folder.path().join("other")).await?;
-    destroy(&mut cluster)?;
+    let (_folder, mut lost) = start_cluster(1).await?;
+    back_up(&lost).await?;
+    submit_to_all_nodes(&mut lost, 2).await?;
+    billingctl(&lost, "cluster backup --out other", 0, &[]).await?;
+    destroy(&mut lost)?;
     // Nodes 1 and 2 come from one backup, node 3 from the other, all with the same restore id. Node
     // 3 reports the mismatch, and the other two wait for their third node.
-    let options = in_place_of(&cluster, &folder.path().join("mixed"))?;
-    let (nodes, peers) = (options.folder.clone(), cluster.peers());
-    let restore = |node: usize, backup: &str| {
-        let node = format!("{node}={}", nodes.join(format!("node-{node}")).display());
-        let mut command = Command::new(binary("billingctl")?);
-        command
-            .args(["cluster", "restore", backup, "--peers", &peers])
-            .args(["--restore-id", RESTORE_ID, "--node", &node]);
-        run(&mut command)?.expect(0, &[RESTORE_ID])
+    let same = format!("--peers {} --restore-id {RESTORE_ID}", lost.peers());
+    let restore = async |id: usize, backup: &str| {
+        let line = format!("cluster restore {backup} {same} --node {id}=node-{id}");
+        billingctl(&lost, &line, 0, &[RESTORE_ID]).await
     };
-    for (node, backup) in [(1, &right), (2, &right), (3, &other)] {
-        restore(node, backup)?;
+    for (node, backup) in [(1, "backup"), (2, "backup"), (3, "other")] {
+        restore(node, backup).await?;
     }
-    let mut cluster = Cluster::spawn(options)?;
+    let mut cluster = spawn_in_place_of(&lost)?;
     cluster
         .node(3)?
         .wait_for_words("belongs to cluster")
@@ -323,7 +277,7 @@ async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result
     // The wrong node 3 never joined, so the right one may use its id.
     cluster.kill(3)?;
     fs::remove_dir_all(cluster.data(3))?;
-    restore(3, &right)?;
+    restore(3, "backup").await?;
     cluster.start_node(3)?;
     cluster.wait_for_leader().await?;
     next_token(&cluster.client).await?;
@@ -332,38 +286,25 @@ async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result
 
 #[tokio::test]
 async fn restoring_the_first_node_prints_the_restore_id_for_the_others() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = start_cluster(folder.path(), 3).await?;
-    let backup = back_up(&cluster, &folder.path().join("ledger.backup")).await?;
-    destroy(&mut cluster)?;
-    let options = in_place_of(&cluster, &folder.path().join("second"))?;
-    let restore = |node: usize, flags: &[&str]| {
-        let data = options.folder.join(format!("node-{node}"));
-        restore_node(node, &backup, &cluster.peers(), &data, flags)
-    };
+    let (_folder, mut lost) = start_cluster(3).await?;
+    back_up(&lost).await?;
+    destroy(&mut lost)?;
+    let message = "`first` is not a restore id: 16 of 0-9 and a-f";
+    restore_node(&lost, 1, "backup --restore-id first")?.expect(2, &[message])?;
+    ensure!(!lost.data(1).exists(), "a folder was made");
 
-    let wrong = restore(1, &["--restore-id", "the first one"])?;
-    let message = "`the first one` is not a restore id: 16 of 0-9 and a-f";
-    wrong.expect(2, &[message])?;
-    ensure!(!options.folder.join("node-1").exists(), "a folder was made");
-
-    let first = restore(1, &[])?;
-    let id = first
-        .stdout
-        .lines()
-        .find_map(|line| line.strip_prefix("restore id: "))
-        .context("an id")?
-        .to_owned();
+    let first = restore_node(&lost, 1, "backup")?;
+    let mut lines = first.stdout.lines();
+    let id = lines.find_map(|line| line.strip_prefix("restore id: "));
+    let id = id.context("an id")?.to_owned();
     first.expect(0, &[&format!("with --restore-id {id}")])?;
     for node in 2..=3 {
-        let other = restore(node, &["--restore-id", &id])?;
-        ensure!(
-            other.stderr.is_empty(),
-            "unexpected message on standard error"
-        );
+        let other = restore_node(&lost, node, &format!("backup --restore-id {id}"))?;
+        assert_eq!(other.stderr, "");
         other.expect(0, &[&format!("restore id: {id}")])?;
     }
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = spawn_in_place_of(&lost)?;
+    cluster.wait_for_leader().await?;
     next_token(&cluster.client).await?;
     cluster.stop().await
 }

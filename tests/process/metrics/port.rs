@@ -1,68 +1,17 @@
 //! Where a node serves HTTP, what its probes say, and the limits of the port.
 
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use billing_client::Client;
-use billing_testkit::harness::{
-    HTTP_LISTEN, Output, Process, Signal, TIMEOUT, binary, free_ports, is_free, run, wait_until,
-};
+use billing_testkit::harness::{Signal, TIMEOUT, is_free, run, wait_until};
 use billing_testkit::http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::http::{ask, get, wait_for_answer};
-
-const SERVING: &str = "serving=true";
-
-/// The folder and the addresses of a single node.
-pub struct NodeSetup {
-    folder: tempfile::TempDir,
-    client: String,
-    raft: String,
-    pub http: String,
-}
-
-impl NodeSetup {
-    pub fn new() -> Result<NodeSetup> {
-        let ports = free_ports(2)?;
-        let [client, raft, http] =
-            [ports[0], ports[1], ports[0] + 1_000].map(|port| format!("127.0.0.1:{port}"));
-        let folder = tempfile::tempdir()?;
-        Ok(NodeSetup {
-            folder,
-            client,
-            raft,
-            http,
-        })
-    }
-
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
-    }
-
-    pub fn start(&self, flags: &str) -> Result<Process> {
-        let mut command = Command::new(binary("billingd")?);
-        command
-            .current_dir(self.folder())
-            .env_remove(HTTP_LISTEN)
-            .args(["--node-id", "1", "--data-dir", "data"])
-            .args(["--listen", &self.client, "--raft-listen", &self.raft])
-            .args(flags.split_whitespace());
-        Process::start(
-            "billingd",
-            command,
-            &Output::File(self.folder().join("log")),
-        )
-    }
-
-    pub async fn serve(&self, flags: &str) -> Result<Process> {
-        let mut node = self.start(flags)?;
-        node.wait_for_words(SERVING).await?;
-        Ok(node)
-    }
-}
+use crate::common::{command, start_in};
+use crate::node_setup::{NodeSetup, SERVING};
 
 #[tokio::test]
 async fn a_node_starts_without_its_default_port_but_not_without_a_named_one() -> Result<()> {
@@ -98,12 +47,8 @@ async fn the_default_port_is_left_to_a_member() -> Result<()> {
     let founding = format!("--bootstrap --ledger-id test --peers {peers}");
     let mut first = one.start(&founding)?;
     first.wait_for_words("belongs to the member").await?;
-    let mut command = Command::new(binary("billingd")?);
-    command
-        .args(founding.split(' '))
-        .args(["--node-id", "2", "--data-dir"])
-        .arg(two.folder().join("data"));
-    let second = Process::start("billingd", command, &Output::Discard)?;
+    let second = command(&format!("billingd {founding} --node-id 2 --data-dir data"))?;
+    let second = start_in(two.folder(), "billingd", second)?;
     first.wait_for_words(SERVING).await?;
     drop((first, second));
     // Without --peers, only the stored membership names node 2.
@@ -186,9 +131,8 @@ async fn connections_their_silence_and_their_headers_are_bounded() -> Result<()>
 async fn an_overloaded_node_answers_a_scrape() -> Result<()> {
     let setup = NodeSetup::new()?;
     let _node = setup.serve("--bootstrap --calls-max 1").await?;
-    let mut watch = Command::new(binary("billingctl")?);
-    watch.args(["--endpoints", &setup.client, "lease", "watch"]);
-    let mut watch = Process::start("billingctl", watch, &Output::Discard)?;
+    let watch = format!("billingctl --endpoints {} lease watch", setup.client);
+    let mut watch = start_in(setup.folder(), "billingctl", command(&watch)?)?;
     let client = Client::builder()
         .endpoints([setup.client.clone()])
         .build()?;

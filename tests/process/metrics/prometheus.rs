@@ -17,8 +17,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::http::{ask, get, value, wait_for_answer};
-use super::port::NodeSetup;
 use crate::common::{TestBed, run_in};
+use crate::node_setup::NodeSetup;
 use crate::tls::connect_tls;
 
 const MONITORING: &str = concat!(

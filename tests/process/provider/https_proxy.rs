@@ -1,16 +1,14 @@
 //! The worker reaches the provider through the proxy in `HTTPS_PROXY`.
 
-use std::process::Command;
-
 use anyhow::{Result, ensure};
-use billing_testkit::harness::{Output, Process, Provider, binary, invoice};
+use billing_testkit::harness::{Provider, invoice};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
 use super::front::TlsProxy;
-use crate::common::start_cluster;
+use crate::common::{start_cluster, start_in, worker_command};
 
 /// Only the test's proxy knows this name.
 const PROVIDER_HOST: &str = "provider.invalid";
@@ -61,17 +59,15 @@ async fn a_worker_charges_through_the_proxy_and_never_shows_its_password() -> Re
         (&right, "hidden%401", 0, "charged=1", 1),
     ] {
         let proxy = start_proxy(front).await?;
-        let mut command = Command::new(binary("billing-worker")?);
+        let url = format!("https://{PROVIDER_HOST}");
+        let mut command =
+            worker_command(&cluster, &url, "--until-empty --patience 0s --log trace")?;
         command
-            .args(["--endpoints", &cluster.endpoints().join(",")])
-            .args(["--provider-url", &format!("https://{PROVIDER_HOST}")])
             .args(["--provider-ca", &front.authority])
-            .args(["--until-empty", "--patience", "0s", "--log", "trace"])
             .env("BILLING_PROVIDER_KEY", "sk_test_hidden")
             .env("HTTPS_PROXY", format!("http://ana:{password}@{proxy}"))
             .env("NO_PROXY", "other.invalid");
-        let output = Output::File(folder.path().join("worker.log"));
-        let mut worker = Process::start("worker", command, &output)?;
+        let mut worker = start_in(&folder, "worker", command)?;
         worker.expect_exit(code, &[text, &proxy]).await?;
         let printed = worker.printed();
         ensure!(

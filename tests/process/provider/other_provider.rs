@@ -5,29 +5,23 @@
 //! without it. `OTHER_PROVIDER_INVOICES=2000` makes the run longer. `OTHER_PROVIDER_FOLDER` names a
 //! folder where the logs and the provider's books are kept.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
 use billing_testkit::harness::{
-    Cluster, Output, Process, Signal, TIMEOUT, binary, free_ports, invoice, run, wait_until,
+    Cluster, Output, Process, Signal, TEST_KEY, TIMEOUT, free_ports, invoice, run, wait_until,
 };
 use billing_testkit::http::Request;
 use tokio::net::TcpStream;
 
 use super::front::TlsProxy;
-use crate::common::{command, one_node, python_with};
+use crate::common::{one_node, python_with, start_in, worker_command};
 
 const INVOICES: usize = 30;
 /// Invoices of a customer whose card is declined.
 const DECLINED_INVOICES: usize = 3;
 const RUN_TIMEOUT: Duration = Duration::from_secs(900);
-const KEY: &str = "sk_test_never_shown";
 
 /// Charges by invoice: id, amount, status.
 type Books = BTreeMap<String, Vec<(String, i64, String)>>;
@@ -55,20 +49,16 @@ impl OtherProvider {
         let output = Output::File(folder.join("provider.log"));
         let mut process = Process::start("provider", command, &output)?;
         let address = format!("127.0.0.1:{port}");
-        let mut ended = None;
         wait_until("the provider listens", TIMEOUT, async || {
-            ended = process.exited()?;
-            Ok(ended.is_some() || TcpStream::connect(&address).await.is_ok())
+            process.check_running()?;
+            Ok(TcpStream::connect(&address).await.is_ok())
         })
         .await?;
-        match ended {
-            Some(status) => anyhow::bail!("{status}: {}", process.last_lines(20)),
-            None => Ok(Some(OtherProvider { process, address })),
-        }
+        Ok(Some(OtherProvider { process, address }))
     }
 
     async fn call(&self, line: &str, form: &str) -> Result<serde_json::Value> {
-        let request = Request::new(line).bearer(KEY).form(form);
+        let request = Request::new(line).bearer(TEST_KEY).form(form);
         request.send(&self.address).await?.ok()?.json()
     }
 
@@ -94,7 +84,7 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     };
     let temporary = tempfile::tempdir()?;
     let folder = match std::env::var_os("OTHER_PROVIDER_FOLDER") {
-        Some(kept) => PathBuf::from(kept).join(format!("run{}", flags.concat())),
+        Some(kept) => std::path::absolute(kept)?.join(format!("run{}", flags.concat())),
         None => temporary.path().to_owned(),
     };
     std::fs::create_dir_all(&folder)?;
@@ -137,19 +127,12 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     );
     std::fs::write(&payers, table)?;
     let worker = |name: &str, ttl: &str| -> Result<Process> {
-        let mut command = Command::new(binary("billing-worker")?);
         // So slow that even a short run is not finished when its workers are killed and suspended.
-        let rate = (invoices / 3).max(15).to_string();
-        command
-            .args(["--endpoints", &cluster.endpoints().join(",")])
-            .args(["--provider-url", &proxy.url, "--rate", &rate])
-            .args(["--holder", name, "--session-ttl", ttl, "--until-empty"])
-            .args(["--provider-ca", &proxy.authority])
-            .arg("--payers")
-            .arg(&payers)
-            .env("BILLING_PROVIDER_KEY", KEY);
-        let log = folder.join(format!("{name}.log"));
-        Process::start(name, command, &Output::File(log))
+        let rate = (invoices / 3).max(15);
+        let line = format!("--rate {rate} --holder {name} --session-ttl {ttl} --until-empty");
+        let mut command = worker_command(&cluster, &proxy.url, &line)?;
+        command.args(["--provider-ca", &proxy.authority, "--payers", "payers.csv"]);
+        start_in(&folder, name, command)
     };
     // The test leases one invoice, so that no worker ends its run before `suspended` has lost its
     // session.
@@ -199,18 +182,15 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
         charged(&books) == invoices + 1,
         "other invoices were charged, too"
     );
-    let mut reconcile = command("billing-worker reconcile --since yesterday")?;
-    reconcile
-        .args(["--endpoints", &cluster.endpoints().join(",")])
-        .args(["--provider-url", &format!("http://{}", provider.address)])
-        .env("BILLING_PROVIDER_KEY", KEY);
+    let url = format!("http://{}", provider.address);
+    let mut reconcile = worker_command(&cluster, &url, "reconcile --since yesterday")?;
     run(&mut reconcile)?.expect(0, &["0 twice, 0 missing, 0 with another amount\n"])?;
     let lost = proxy.replies_lost();
     ensure!(lost > invoices / 3, "only {lost} replies were lost");
     for process in [&killed, &suspended, &steady, &provider.process] {
         let name = process.name();
         ensure!(
-            !process.printed().contains(KEY),
+            !process.printed().contains(TEST_KEY),
             "the key is in the log of {name}"
         );
     }

@@ -97,7 +97,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
     let closed = format!("http://{nobody}");
     let no_tls = plain.replace("http", "https");
     let needs_tls = secure.replace("https", "http");
-    let with_key = "https://sk_test_hidden@localhost";
+    let with_key = format!("https://sk_test_hidden@{nobody}");
     let empty = test.write("empty.key", "\n")?;
     let two_keys = test.write("two.key", "sk_test_hidden\nsk_test_hidden2\n")?;
     let no_pem = test.write("ca.txt", "not a certificate")?;
@@ -126,7 +126,7 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
          no key file        | {plain}      | test     | --provider-key-file {absent}   | 2 | absent & No such file
          no authority file  | {secure}     | test     | --provider-ca {absent}         | 2 | absent & No such file
          no certificate     | {secure}     | test     | --provider-ca {no_pem}         | 2 | ca.txt & no certificate
-         no scheme          | 127.0.0.1:9  | test     |                                | 2 | --provider-url & write https://HOST
+         no scheme          | {nobody}     | test     |                                | 2 | --provider-url & write https://HOST
          key in the URL     | {with_key}   | test     |                                | 2 | --provider-url & must not hold
          unknown provider   | {plain}      | test     | --provider adyen               | 2 | manual, stripe
          manual provider    | {plain}      | test     | --provider manual              | 2 | made by people

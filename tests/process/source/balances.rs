@@ -4,10 +4,10 @@
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, InvoiceStatus};
 use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
-use billing_testkit::harness::{Cluster, ClusterOptions, Signal, TIMEOUT, invoice, wait_until};
+use billing_testkit::harness::{Cluster, Signal, TIMEOUT, invoice, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases};
-use crate::common::one_node;
+use crate::common::{back_up, one_node, restore};
 
 on_all_databases!(each_payment_and_dispute_is_booked_with_its_own_amount_and_date);
 
@@ -254,13 +254,10 @@ async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone()
         let queries = QUERIES.replace("cents > 0", &format!("cents > 0 AND {rows}"));
         shop.write_queries(&format!("{keys}\n{queries}"))?;
         let flags = format!("--source billing.toml --yes --until-empty --source-state {seller}");
-        billing.worker(&flags)?.expect_exit(code, &[words]).await
+        billing.run(&flags, code, &[words]).await
     };
     run("oak", "", "id < 3", 0, "charged=1 ").await?;
-    std::fs::copy(
-        shop.folder.path().join("oak"),
-        shop.folder.path().join("elm"),
-    )?;
+    std::fs::copy(shop.path("oak"), shop.path("elm"))?;
     run("elm", "", "id > 2", 1, "Set `name`").await?;
     run("elm", "name = 'elm'", "id > 2", 0, "charged=1 ").await?;
     run("copy", "name = 'elm'", "id > 4", 1, "Set `name`").await?;
@@ -303,7 +300,7 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
         bill.currency = "USD".to_owned();
         billing.cluster.submit([bill]).await?;
         let flags = format!("--until-empty --payment-method {method}");
-        billing.worker(&flags)?.expect_exit(0, &[]).await?;
+        billing.run(&flags, 0, &[]).await?;
     }
     assert_eq!(billing.payable().await?, "debit wired");
     billing
@@ -312,7 +309,7 @@ async fn a_run_closes_the_objects_of_closed_invoices_and_waits_for_no_debit() ->
     billing
         .record("debit", EntryKind::Transfer, "t2", 0)
         .await?;
-    billing.worker("--until-empty")?.expect_exit(0, &[]).await?;
+    billing.run("--until-empty", 0, &[]).await?;
     assert_eq!(billing.payable().await?, "debit");
     Ok(())
 }
@@ -347,12 +344,10 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
 {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED, DECLINED]).await?;
-    let options = |name: &str| ClusterOptions {
-        founding_flags: vec!["--ttl-max=5s".to_owned()],
-        ..one_node(shop.folder.path().join(name))
-    };
+    let mut options = one_node(shop.path("first"));
+    options.founding_flags = vec!["--ttl-max=5s".to_owned()];
     let mut billing = Billing::start(&shop).await?;
-    billing.cluster = Cluster::start(options("first")).await?;
+    billing.cluster = Cluster::start(options).await?;
     let mut worker = billing.worker("--source billing.toml --yes --session-ttl 5s")?;
     let declined = "SELECT concat(count(*)) FROM billingd_results WHERE next_attempt IS NOT NULL";
     worker.wait_for_words("declined").await?;
@@ -360,10 +355,7 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
         Ok(shop.sql(declined).await? == "2")
     })
     .await?;
-    let backup = shop.folder.path().join("backup").display().to_string();
-    billing
-        .operator(&format!("cluster backup --out {backup}"))
-        .await?;
+    back_up(&billing.cluster).await?;
 
     billing.cluster.kill(1)?;
     shop.sql(
@@ -373,18 +365,7 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
     let results =
         "SELECT concat_ws(' ', invoice_id, fence, status) FROM billingd_results ORDER BY 1";
     let before = shop.sql(results).await?;
-    let mut restored = options("second");
-    restored.ports = billing.cluster.ports();
-    restored.founding_flags.clear();
-    std::fs::create_dir_all(&restored.folder)?;
-    let (peers, data) = (billing.cluster.peers(), restored.folder.join("node-1"));
-    billing
-        .operator(&format!(
-            "cluster restore {backup} --peers {peers} --node 1={}",
-            data.display()
-        ))
-        .await?;
-    billing.cluster = Cluster::start(restored).await?;
+    billing.cluster = restore(&billing.cluster, "second").await?;
     billing.record("2", EntryKind::Transfer, "wire", 0).await?;
     // A scan and a write of the running worker have met the restored ledger.
     worker.wait_for_words("the due rows wait").await?;

@@ -31,21 +31,13 @@ async fn the_first_hour(shop: Shop) -> Result<()> {
     let billing = Billing::start(&shop).await?;
     let ten = "--source billing.toml --limit 10";
     billing
-        .worker(ten)?
-        .expect_exit(2, &[totals, "largest 990.00 EUR (700)", "--yes"])
+        .run(ten, 2, &[totals, "largest 990.00 EUR (700)", "--yes"])
         .await?;
-    assert!(
-        billing
-            .cluster
-            .client
-            .get_invoice("6", false)
-            .await
-            .is_err()
-    );
+    let client = &billing.cluster.client;
+    assert!(client.get_invoice("6", false).await.is_err());
 
     billing
-        .worker(&format!("{ten} --yes"))?
-        .expect_exit(0, &["charged=10 "])
+        .run(&format!("{ten} --yes"), 0, &["charged=10 "])
         .await?;
     assert_eq!(shop.count(PAID).await?, 10);
     assert_eq!(
@@ -55,20 +47,13 @@ async fn the_first_hour(shop: Shop) -> Result<()> {
     );
     let proof = "10 charged, 0 twice, 0 missing, 0 with another amount";
     billing
-        .worker("reconcile --since yesterday")?
-        .expect_exit(0, &[proof])
+        .run("reconcile --since yesterday", 0, &[proof])
         .await?;
 
     // The confirmation holds until the mapping changes.
-    billing
-        .worker(ten)?
-        .expect_exit(0, &["charged=10 "])
-        .await?;
+    billing.run(ten, 0, &["charged=10 "]).await?;
     shop.edit_mapping("due = ", "# due = ")?;
-    billing
-        .worker(ten)?
-        .expect_exit(2, &["not confirmed"])
-        .await?;
+    billing.run(ten, 2, &["not confirmed"]).await?;
     assert_eq!(billing.provider.charged().await?, 20);
     Ok(())
 }
@@ -76,10 +61,7 @@ async fn the_first_hour(shop: Shop) -> Result<()> {
 async fn a_row_that_changes_after_its_submission_is_not_charged_wrongly(shop: Shop) -> Result<()> {
     let shop = shop.with_invoices(9).await?;
     let billing = Billing::start(&shop).await?;
-    billing
-        .operator("cluster pause-charges --reason test")
-        .await?;
-    billing.charge_all(1, &["rows=9"]).await?;
+    billing.submit_only(&["rows=9"]).await?;
     billing
         .cluster
         .submit([invoice("from-a-file", "ana", 500)])
@@ -95,9 +77,6 @@ async fn a_row_that_changes_after_its_submission_is_not_charged_wrongly(shop: Sh
     )
     .await?;
     billing.operator("invoice cancel 8 --reason test").await?;
-    billing
-        .operator("cluster resume-charges --reason test")
-        .await?;
     billing
         .charge_all(
             1,
@@ -122,7 +101,7 @@ async fn a_row_that_changes_after_its_submission_is_not_charged_wrongly(shop: Sh
     // Row 8 stays cancelled, and row 9 is neither charged again nor overwritten.
     shop.sql("UPDATE invoices SET status = 'open', due_date = NULL WHERE id IN (2, 6, 9)")
         .await?;
-    std::fs::remove_file(shop.folder.path().join("billing.toml.state"))?;
+    shop.lose_state_file()?;
     billing
         .charge_all(1, &["row \"9\": it is open again"])
         .await?;

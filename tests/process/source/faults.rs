@@ -10,6 +10,7 @@ use billing_testkit::harness::{
 };
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
+use crate::common::certificate;
 
 on_both_databases!(
     columns_survive_a_restore,
@@ -77,9 +78,12 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     shop.sql("UPDATE invoices SET due = NULL WHERE id = 5")
         .await?;
     billing.charge_all(0, &[]).await?;
-    let mut reconcile = billing.worker(RECONCILE)?;
-    reconcile
-        .expect_exit(0, &["0 differing in the database", "not whether `owed`"])
+    billing
+        .run(
+            RECONCILE,
+            0,
+            &["0 differing in the database", "not whether `owed`"],
+        )
         .await?;
 
     // Rows 2 and 5 lose their results. Id 3 goes to the next month's invoice, and the application
@@ -98,10 +102,7 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
         "4  paid as an invoice of 10.00 EUR from customer dan, but the database has no such row",
         "4 differing in the database",
     ];
-    billing
-        .worker(RECONCILE)?
-        .expect_exit(1, &differences)
-        .await?;
+    billing.run(RECONCILE, 1, &differences).await?;
     let reports = [
         "row \"3\": it is due at",
         "row \"34\": cancelled, because it may repeat a paid invoice that the database has lost: 4",
@@ -115,12 +116,8 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     assert_eq!(shop.sql(STATUSES).await?, "paid paid open open open paid");
 
     // A new state file reads all payments again, and still proves nothing about row 5.
-    let state = shop.folder.path().join("other.state");
-    let flags = format!(
-        "--source billing.toml --yes --until-empty --source-state {}",
-        state.display()
-    );
-    billing.worker(&flags)?.expect_exit(1, &reports).await?;
+    let flags = "--source billing.toml --yes --until-empty --source-state other.state";
+    billing.run(flags, 1, &reports).await?;
     assert_eq!(shop.sql(STATUSES).await?, "paid paid open open open paid");
 
     // The operator knows that row 5 is the old invoice, and that row 34 is a new one.
@@ -184,14 +181,8 @@ async fn ignored_columns_hold_a_row_until_the_user_decides(shop: Shop) -> Result
         "{check}"
     );
     let billing = Billing::start(&shop).await?;
-    billing
-        .operator("cluster pause-charges --reason test")
-        .await?;
-    billing.charge_all(1, &held).await?;
+    billing.submit_only(&held).await?;
     shop.sql("UPDATE invoices SET amount_paid = 400 WHERE id = 5")
-        .await?;
-    billing
-        .operator("cluster resume-charges --reason test")
         .await?;
     billing
         .charge_all(1, &["row \"5\": amount_paid is"])
@@ -214,19 +205,12 @@ async fn a_live_worker_books_no_test_payment() -> Result<()> {
     shop.sql("UPDATE invoices SET status = 'open', reference = NULL, fence = NULL")
         .await?;
 
-    let key = rcgen::KeyPair::generate()?;
-    let certificate = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?.self_signed(&key)?;
-    let file = |name: &str, text: &str| {
-        let path = shop.folder.path().join(name);
-        std::fs::write(&path, text).map(|()| path.display().to_string())
-    };
-    let (cert, key) = (
-        file("live.crt", &certificate.pem())?,
-        file("live.pem", &key.serialize_pem())?,
-    );
-    let flags = ["--live", "--tls-cert", &cert, "--tls-key", &key];
-    let live = Provider::start(&shop.folder.path().join("live"), &flags).await?;
-    file("live.key", "sk_live_invented")?;
+    let [cert, key] = certificate("127.0.0.1")?;
+    shop.write("live.crt", &format!("{cert}{key}"))?;
+    let pem = shop.path("live.crt").display().to_string();
+    let flags = ["--live", "--tls-cert", &pem, "--tls-key", &pem];
+    let live = Provider::start(&shop.path("live"), &flags).await?;
+    shop.write("live.key", "sk_live_invented")?;
     let mut worker = billing.worker(&format!(
         "--source billing.toml --yes --until-empty --live --provider-key-file live.key --provider-ca live.crt --provider-url https://{}",
         live.address()
@@ -510,7 +494,7 @@ async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
 async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, QUERIES, "(1, 'ana')").await?;
-    let restored = shop.folder.path().join("restored.db").display().to_string();
+    let restored = shop.path("restored.db").display().to_string();
     shop.sql(&format!("VACUUM INTO '{restored}'")).await?;
     let insert = "INSERT INTO invoices (id, customer) VALUES (3, 'ben')";
     billing_source::Database::open(&restored)?
@@ -523,7 +507,7 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
     shop.edit_mapping("url_env = \"DATABASE_URL\"", &moved)?;
     billing.charge_all(1, &["Add fingerprints"]).await?;
 
-    let log = std::fs::read_to_string(shop.folder.path().join("worker.log"))?;
+    let log = shop.read("worker.log")?;
     let (_, advice) = log.split_once("? Add ").context("advice")?;
     let line = advice.split_inclusive(']').next().context("a list")?;
     shop.edit_mapping("version = 2", &format!("version = 2\n{line}"))?;

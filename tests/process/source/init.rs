@@ -43,7 +43,7 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
 }
 
 fn file(shop: &Shop) -> Result<String> {
-    Ok(fs::read_to_string(shop.folder.path().join("billing.toml"))?)
+    Ok(shop.read("billing.toml")?)
 }
 
 /// Runs init and the SQL that it prints. The programs then have only the printed privileges.
@@ -261,7 +261,7 @@ async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
     init(&shop, &flags, &questions)?;
     assert!(file(&shop).is_err());
     let payers = "customer_id,provider_customer,payment_method\nana,,pm_card_visa\n";
-    fs::write(shop.folder.path().join("payers.csv"), payers)?;
+    fs::write(shop.path("payers.csv"), payers)?;
     // A result column asks for version 1, too.
     flags[1] = "--columns=amount=total,reason=,next_attempt=";
     flags.extend(["--currency=USD", "--amounts=minor", "--payers=payers.csv"]);
@@ -269,7 +269,7 @@ async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
     shop.source(&["check"])?
         .expect(0, &["2 due, 14.50 USD; 1 customer without"])?;
     let payers = format!("{payers}ben,,pm_card_visa\n");
-    fs::write(shop.folder.path().join("payers.csv"), payers)?;
+    fs::write(shop.path("payers.csv"), payers)?;
     Billing::start(&shop).await?.charge_all(0, &[]).await?;
     assert_eq!(shop.count("paid").await?, 3);
     shop.edit_mapping("id = \"id\"", "id = \"customer\"")?;

@@ -5,6 +5,7 @@ use billing_client::FencingToken;
 use billing_source::{Database, InvoiceResult, MadeBy, Payment, Row, Source, Stage, Written};
 
 use super::shop::{Shop, on_all_databases, on_both_databases};
+use crate::common::certificate;
 
 on_both_databases!(a_late_write_changes_no_column);
 on_all_databases!(
@@ -200,7 +201,7 @@ async fn mariadb_with_a_certificate_without_a_name_is_not_asked_for_its_ca() -> 
     let Some(shop) = Shop::mariadb_with(Some([&certificate, &key.serialize_pem()])).await? else {
         return Ok(());
     };
-    std::fs::write(shop.folder.path().join("ca.pem"), certificate)?;
+    shop.write("ca.pem", &certificate)?;
     let port = shop.mariadb.as_ref().map_or(0, |mariadb| mariadb.port);
     let url = format!("mysql://app@127.0.0.1:{port}/shop?ssl-mode=VERIFY_CA&ssl-ca=ca.pem");
     shop.source(&["init", &url])?
@@ -254,11 +255,8 @@ async fn amounts_and_dates_are_exact_or_reported() -> Result<()> {
 
 #[tokio::test]
 async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
-    let key = rcgen::KeyPair::generate()?;
-    let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?
-        .self_signed(&key)?
-        .pem();
-    let Some(mut shop) = Shop::postgres(Some([&certificate, &key.serialize_pem()])).await? else {
+    let [certificate, key] = certificate("localhost")?;
+    let Some(mut shop) = Shop::postgres(Some([&certificate, &key])).await? else {
         return Ok(());
     };
     let name = r#""Sales"."My ""Invoices""#;
@@ -282,40 +280,14 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
     shop.sql(&format!(r#"UPDATE {name} SET "State" = 'OPEN'"#))
         .await?;
 
-    std::fs::write(shop.folder.path().join("ca.pem"), certificate)?;
-    let port = shop.postgres.as_ref().map_or(0, |postgres| postgres.port);
-    for (login, options, code, words) in [
-        (
-            "hunter2@localhost",
-            "sslmode=require",
-            2,
-            "sslrootcert=FILE",
-        ),
-        (
-            "hunter2@127.0.0.1",
-            "sslrootcert=ca.pem",
-            2,
-            "not valid for name",
-        ),
-        (
-            "hunter22@localhost",
-            "",
-            2,
-            "cannot reach the database: password authentication failed",
-        ),
-        ("x@hunter2@localhost", "", 2, "%40"),
-        (
-            "hunter2@localhost",
-            "sslmode=verify-full&sslrootcert=ca.pem",
-            0,
-            "1 due, 1,234.50 USD",
-        ),
-    ] {
-        shop.url = format!("postgres://billing_worker:{login}:{port}/postgres?{options}");
-        let check = shop.source(&["check"])?;
-        assert!(!check.stderr.contains("hunter2"), "{check:?}");
-        check.expect(code, &[words])?;
-    }
+    shop.write("ca.pem", &certificate)?;
+    shop.check_logins(
+        "hunter2@localhost   | sslmode=require    | 2 | sslrootcert=FILE
+         hunter2@127.0.0.1   | sslrootcert=ca.pem | 2 | not valid for name
+         hunter22@localhost  |                    | 2 | cannot reach the database: password authentication failed
+         x@hunter2@localhost |                    | 2 | %40
+         hunter2@localhost   | sslmode=verify-full&sslrootcert=ca.pem | 0 | 1 due, 1,234.50 USD",
+    )?;
     let init = [
         "init",
         &shop.url,
@@ -326,7 +298,7 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
         "--ignore=paidOn",
     ];
     shop.source(&init)?.expect(0, &["export it as SHOP_URL"])?;
-    assert!(!std::fs::read_to_string(shop.folder.path().join("other.toml"))?.contains("hunter2"));
+    assert!(!shop.read("other.toml")?.contains("hunter2"));
 
     shop.sql(&format!(
         "REVOKE UPDATE (billing_fence) ON {name} FROM billing_worker"

@@ -6,6 +6,7 @@ use billing_source::{Row, Source, Survey};
 use billing_testkit::harness::{TIMEOUT, invoice, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
+use crate::common::certificate;
 
 on_all_databases!(
     a_view_of_sums_is_charged_and_hostile_text_stays_text,
@@ -120,17 +121,6 @@ fn sorted(words: impl IntoIterator<Item = impl ToString>) -> String {
     words.join(" ")
 }
 
-/// Submits the owed rows, and charges none.
-async fn submit_only(billing: &Billing<'_>) -> Result<()> {
-    billing
-        .operator("cluster pause-charges --reason test")
-        .await?;
-    billing.charge_all(1, &["submitted"]).await?;
-    billing
-        .operator("cluster resume-charges --reason test")
-        .await
-}
-
 async fn a_view_of_sums_is_charged_and_hostile_text_stays_text(shop: Shop) -> Result<()> {
     const TEXTS: [&str; 11] = [
         "x');DELETE/**/FROM/**/journal;--",
@@ -201,7 +191,7 @@ async fn only_the_one_row_of_an_id_is_charged_and_only_once(shop: Shop) -> Resul
     shop.admin("CREATE TABLE tags (invoice_id integer)").await?;
     shop.write_queries(&OWED.replace("WHERE", "LEFT JOIN tags t ON t.invoice_id = i.id WHERE"))?;
     let billing = Billing::start(&shop).await?;
-    submit_only(&billing).await?;
+    billing.submit_only(&["submitted"]).await?;
 
     // Row 2 is in the ledger already, and row 4 is not.
     shop.admin(
@@ -466,12 +456,8 @@ async fn mariadb_tables_without_transactions_are_refused() -> Result<()> {
 
 #[tokio::test]
 async fn mariadb_with_tls_and_a_password_that_no_output_shows() -> Result<()> {
-    let key = rcgen::KeyPair::generate()?;
-    let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?
-        .self_signed(&key)?
-        .pem();
-    let Some(mut shop) = Shop::mariadb_with(Some([&certificate, &key.serialize_pem()])).await?
-    else {
+    let [certificate, key] = certificate("localhost")?;
+    let Some(mut shop) = Shop::mariadb_with(Some([&certificate, &key])).await? else {
         return Ok(());
     };
     open_shop(&shop, 1).await?;
@@ -480,35 +466,26 @@ async fn mariadb_with_tls_and_a_password_that_no_output_shows() -> Result<()> {
         GRANT SELECT, INSERT, UPDATE, CREATE ON shop.* TO billing_worker",
     )
     .await?;
-    std::fs::write(shop.folder.path().join("ca.pem"), certificate)?;
-    let port = shop.mariadb.as_ref().map_or(0, |mariadb| mariadb.port);
-    for (login, options, code, words) in [
-        ("hunter2@localhost", "", 2, "Access denied"),
-        ("hunter2@localhost", "ssl-mode=required", 2, "certificate"),
-        (
-            "hunter2@127.0.0.1",
-            "ssl-ca=ca.pem",
-            2,
-            "not valid for name",
-        ),
-        ("hunter22@localhost", "ssl-ca=ca.pem", 2, "Access denied"),
-        ("hunter2/x@localhost", "", 2, "URL"),
-        ("hunter2@localhost", "ssl-ca=ca.pem", 0, "1 due, 19.99 EUR"),
-    ] {
-        shop.url = format!("mysql://billing_worker:{login}:{port}/shop?{options}");
-        let check = shop.source(&["check"])?;
-        let printed = format!("{}{}", check.stdout, check.stderr);
-        assert!(!printed.contains("hunter2"), "{printed}");
-        check.expect(code, &[words])?;
-    }
+    shop.write("ca.pem", &certificate)?;
+    shop.check_logins(
+        "hunter2@localhost   |                   | 2 | Access denied
+         hunter2@localhost   | ssl-mode=required | 2 | certificate
+         hunter2@127.0.0.1   | ssl-ca=ca.pem     | 2 | not valid for name
+         hunter22@localhost  | ssl-ca=ca.pem     | 2 | Access denied
+         hunter2/x@localhost |                   | 2 | URL
+         hunter2@localhost   | ssl-ca=ca.pem     | 0 | 1 due, 19.99 EUR",
+    )?;
     let billing = Billing::start(&shop).await?;
     billing
-        .worker("--source billing.toml --yes --until-empty --log trace")?
-        .expect_exit(0, &["charged=1 "])
+        .run(
+            "--source billing.toml --yes --until-empty --log trace",
+            0,
+            &["charged=1 "],
+        )
         .await?;
     assert_eq!(journal(&shop).await?, "1:paid:1999");
     for file in ["worker.log", "billing.toml.state"] {
-        let text = std::fs::read_to_string(shop.folder.path().join(file))?;
+        let text = shop.read(file)?;
         assert!(!text.contains("hunter2"), "{file} has the password");
     }
     Ok(())

@@ -1,15 +1,15 @@
 //! A user's database with a working folder, and the programs that run there.
 
-use std::process::Command;
+use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 use billing_source::{Config, Database, Location, Source};
 use billing_testkit::harness::{
-    Cluster, Direction, Finished, HoldingProxy, MariaDb, Output, Postgres, Process, Provider,
-    TEST_KEY, TIMEOUT, binary, run, wait_until,
+    Cluster, Direction, Finished, HoldingProxy, MariaDb, Postgres, Process, Provider, TIMEOUT, run,
+    wait_until,
 };
 
-use crate::common::{end_sessions, one_node};
+use crate::common::{billingctl, command, end_sessions, one_node, start_in, worker_command};
 
 /// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
 macro_rules! on_both_databases {
@@ -63,7 +63,7 @@ impl Shop {
     pub fn sqlite() -> Result<Shop> {
         let folder = tempfile::tempdir()?;
         let url = folder.path().join("shop.db").display().to_string();
-        std::fs::write(&url, "")?;
+        fs::write(&url, "")?;
         Ok(Shop {
             database: Database::open(&url)?,
             url,
@@ -128,10 +128,20 @@ impl Shop {
 
     /// Writes billing.toml.
     pub fn write_config(&self, text: &str) -> Result<()> {
-        Ok(std::fs::write(
-            self.folder.path().join("billing.toml"),
-            text,
-        )?)
+        self.write("billing.toml", text)
+    }
+
+    /// The path of a file in the working folder.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub fn write(&self, name: &str, text: &str) -> Result<()> {
+        Ok(fs::write(self.path(name), text)?)
+    }
+
+    pub fn read(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(self.path(name))?)
     }
 
     /// Runs statements that end with a semicolon and a line break. Returns all cells, with spaces
@@ -192,17 +202,11 @@ impl Shop {
         Ok(())
     }
 
-    fn command(&self, program: &str) -> Result<Command> {
-        let mut command = Command::new(binary(program)?);
-        command
-            .current_dir(&self.folder)
-            .env("DATABASE_URL", &self.url);
-        Ok(command)
-    }
-
     /// Runs `billingctl source`.
     pub fn source(&self, arguments: &[&str]) -> Result<Finished> {
-        run(self.command("billingctl")?.arg("source").args(arguments))
+        let mut command = command("billingctl source")?;
+        command.args(arguments).env("DATABASE_URL", &self.url);
+        run(command.current_dir(&self.folder))
     }
 
     /// The rows that `source check` would charge, as `id:minor units:currency`.
@@ -219,18 +223,31 @@ impl Shop {
         Ok(rows.join(" "))
     }
 
+    /// Runs `source check` for each line: the password and host, the URL's options, the exit code and
+    /// the words, separated by `|`. No output may show the password. The last URL stays in use.
+    pub fn check_logins(&mut self, lines: &str) -> Result<()> {
+        let (scheme, port, database) = match (&self.postgres, &self.mariadb) {
+            (Some(server), _) => ("postgres", server.port, "postgres"),
+            (_, server) => ("mysql", server.as_ref().context("no server")?.port, "shop"),
+        };
+        for line in lines.lines() {
+            let cells = Vec::from_iter(line.split('|').map(str::trim));
+            let (login, options) = (cells[0], cells[1]);
+            self.url = format!("{scheme}://billing_worker:{login}:{port}/{database}?{options}");
+            let check = self.source(&["check"])?;
+            let printed = format!("{}{}", check.stdout, check.stderr);
+            assert!(!printed.contains("hunter2"), "{line}: {printed}");
+            check.expect(cells[2].parse()?, &cells[3..])?;
+        }
+        Ok(())
+    }
+
     pub fn lose_state_file(&self) -> Result<()> {
-        Ok(std::fs::remove_file(
-            self.folder.path().join("billing.toml.state"),
-        )?)
+        Ok(fs::remove_file(self.path("billing.toml.state"))?)
     }
 
     pub fn edit_mapping(&self, old: &str, new: &str) -> Result<()> {
-        let file = self.folder.path().join("billing.toml");
-        Ok(std::fs::write(
-            &file,
-            std::fs::read_to_string(&file)?.replace(old, new),
-        )?)
+        self.write_config(&self.read("billing.toml")?.replace(old, new))
     }
 
     pub async fn table(&self) -> Result<Source> {
@@ -238,7 +255,7 @@ impl Shop {
     }
 
     pub fn config(&self) -> Result<Config> {
-        let mut config = Config::read(&self.folder.path().join("billing.toml"))?;
+        let mut config = Config::read(&self.path("billing.toml"))?;
         *match &mut config {
             Config::Columns(config) => &mut config.database,
             Config::Queries(config) => &mut config.database,
@@ -272,7 +289,7 @@ impl Billing<'_> {
     }
 
     pub async fn with_sandbox<'a>(shop: &'a Shop, flags: &[&str]) -> Result<Billing<'a>> {
-        let options = one_node(shop.folder.path().join("cluster"));
+        let options = one_node(shop.path("cluster"));
         Ok(Billing {
             cluster: Cluster::start(options).await?,
             provider: Provider::start(shop.folder.path(), flags).await?,
@@ -282,21 +299,16 @@ impl Billing<'_> {
 
     /// Starts `billing-worker` with exactly these arguments.
     pub fn worker(&self, arguments: &str) -> Result<Process> {
-        let mut command = self.shop.command("billing-worker")?;
-        command
-            .args(arguments.split_whitespace())
-            .env("BILLING_WORKER_ENDPOINTS", self.cluster.endpoint(1))
-            .env(
-                "BILLING_WORKER_PROVIDER_URL",
-                format!("http://{}", self.provider.address()),
-            )
-            .env("BILLING_WORKER_SOURCE_POLL", "200ms")
-            .env("BILLING_PROVIDER_KEY", TEST_KEY);
-        Process::start(
-            "worker",
-            command,
-            &Output::File(self.shop.folder.path().join("worker.log")),
-        )
+        let provider = format!("http://{}", self.provider.address());
+        let mut command = worker_command(&self.cluster, &provider, arguments)?;
+        command.env("DATABASE_URL", &self.shop.url);
+        command.env("BILLING_WORKER_SOURCE_POLL", "200ms");
+        start_in(&self.shop.folder, "worker", command)
+    }
+
+    /// Runs such a worker to its end, and checks its exit code and words.
+    pub async fn run(&self, arguments: &str, code: i32, words: &[&str]) -> Result<()> {
+        self.worker(arguments)?.expect_exit(code, words).await
     }
 
     /// Kills a worker and ends its session, so that the next worker need not wait for the TTL.
@@ -307,8 +319,15 @@ impl Billing<'_> {
 
     /// Runs a worker on billing.toml until no row is left.
     pub async fn charge_all(&self, code: i32, words: &[&str]) -> Result<()> {
-        let mut worker = self.worker("--source billing.toml --yes --until-empty --patience 30s")?;
-        worker.expect_exit(code, words).await
+        let flags = "--source billing.toml --yes --until-empty --patience 30s";
+        self.run(flags, code, words).await
+    }
+
+    /// Runs a worker that submits the owed rows, charges none, and prints `words`.
+    pub async fn submit_only(&self, words: &[&str]) -> Result<()> {
+        self.operator("cluster pause-charges --reason test").await?;
+        self.charge_all(1, words).await?;
+        self.operator("cluster resume-charges --reason test").await
     }
 
     /// Starts a worker on billing.toml, and returns when the provider has made its first charge.
@@ -339,12 +358,7 @@ impl Billing<'_> {
     }
 
     pub async fn operator(&self, arguments: &str) -> Result<()> {
-        let arguments: Vec<_> = arguments.split(' ').collect();
-        self.cluster
-            .billingctl(&arguments)
-            .await?
-            .expect(0, &[])
-            .map(drop)
+        billingctl(&self.cluster, arguments, 0, &[]).await.map(drop)
     }
 
     /// The provider's successful charges, as `invoice:amount`.
