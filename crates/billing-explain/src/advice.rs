@@ -113,12 +113,7 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
              revision, by billingctl invoice submit --correct-attempted, or in its row"
         ),
         NextStepKind::StateDebt => {
-            let typed = state.entries().iter().rfind(|it| {
-                matches!(
-                    it.kind(),
-                    v1::EntryKind::Transfer | v1::EntryKind::CreditNote
-                ) && !it.struck
-            });
+            let typed = state.last_typed_entry();
             let mistake =
                 typed.map(|it| format!("; if the id is a mistake: {}", strike_of(&it.entry_id)));
             format!(
