@@ -203,7 +203,7 @@ class Test:
     def start_run(self):
         machine = self.machines["node1"]
         self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency
-            seq -f 'run-%g,cus-1,1000,EUR' {INVOICES}) | billingctl invoice submit -""")
+            seq -f 'run-%g,cus-1,1000,EUR' {INVOICES}) | billingctl invoice submit - --timeout 2m""")
         self.submitted = INVOICES + 1
         expect_words(machine.run("sudo billingd-run charge-one"), "charged=1 ")
         machine.run(f"{CURL_PROVIDER}/_config/faults -d lose_reply_every=40 -d delay_ms=500..1500")
