@@ -56,16 +56,15 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         NextStepKind::ConfirmOrStrike => {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
             let is_early = |it: &v1::Entry| !it.own && it.currency == state.currency();
-            let excess = state.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
-            let does = match state.entries().iter().find(|it| it.entry_id == *entry) {
-                Some(entry) if is_early(entry) => "belongs to this invoice".to_owned(),
-                // We charged 90 and the row asks for 2. A confirmation alone would keep the 88.
-                _ if (1..step.amount_minor).contains(&excess) => format!(
+            let asked = state.entries().iter().find(|it| it.entry_id == *entry);
+            let does = match (asked, state.partial_excess(step)) {
+                (Some(entry), _) if is_early(entry) => "belongs to this invoice".to_owned(),
+                (_, Some(excess)) => format!(
                     "is for this invoice, refund up to {} that your books show as not owed, and \
                      if the review stays",
                     state.money(excess)
                 ),
-                _ => "pays the invoice".to_owned(),
+                (_, None) => "pays the invoice".to_owned(),
             };
             let rest = match state.open_minor() {
                 open if open == 0 || open == state.amount_minor() => String::new(),
@@ -148,7 +147,14 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
         true => "if the application has stated only a rest, let it PUT the whole debt; otherwise ",
         false => "",
     };
-    format!("{check}refund {} of {payment} {how}", state.money(minor))
+    let wait = match !state.is_at_stripe(payment) && state.may_lose_payment() {
+        true => "unless Stripe shows an open dispute, ",
+        false => "",
+    };
+    format!(
+        "{check}{wait}refund {} of {payment} {how}",
+        state.money(minor)
+    )
 }
 
 fn split(from: &str, payment: &str, to: &str) -> String {

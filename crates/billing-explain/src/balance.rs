@@ -199,6 +199,19 @@ impl InvoiceState {
         }
     }
 
+    /// What a confirmation of this step's payment would keep, if that is only a part of it. We
+    /// charged 90 and the row asks for 2, so that is 88.
+    pub fn partial_excess(&self, step: &v1::NextStep) -> Option<i64> {
+        let excess = self.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
+        (1..step.amount_minor).contains(&excess).then_some(excess)
+    }
+
+    /// Whether a refund by hand must wait for disputes. A card and a transfer have each paid 80. If
+    /// the transfer goes back and the bank then takes the card's 80, nothing is paid.
+    pub fn may_lose_payment(&self) -> bool {
+        self.receipts().any(|it| self.is_at_stripe(&it.entry_id))
+    }
+
     /// Whether the application may have stated only the rest of a debt. After a deposit of 50, a
     /// job's first call asks for the other 30. The 20 are then not too much.
     pub fn may_be_rest(&self) -> bool {

@@ -192,6 +192,9 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
         NextStepKind::Refund => &[Refund, Keep],
+        NextStepKind::ConfirmOrStrike if state.partial_excess(&step).is_some() => {
+            &[Refund, Confirm, Strike]
+        }
         NextStepKind::ConfirmOrStrike => &[Confirm, Strike],
         NextStepKind::ListPayment if state.row_closed => &[Refund, Confirm],
         NextStepKind::ListPayment => &[Counted, Strike],

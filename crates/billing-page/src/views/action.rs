@@ -304,9 +304,13 @@ fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> 
     let own = preview.and_then(|invoices| invoices.first());
     let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
     html! {
-        @if action == Action::Confirm && given_up > 0 {
+        @if matches!(action, Action::Confirm | Action::Requeue) && given_up > 0 {
             (banner("warn", &format!("This gives up {}.", state.money(given_up)),
                 "billingd will not charge that rest.", html! {}))
+        }
+        @if action == Action::Confirm && given_up < 0 {
+            (banner("warn", &format!("This keeps another {}.", state.money(-given_up)),
+                "billingd will not ask you to refund that.", html! {}))
         }
         @if let Some(invoices) = preview.filter(|invoices| !invoices.is_empty()) {
             @for (before, after) in invoices { (balance(before, Some(after))) }

@@ -58,11 +58,20 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
                 .into()
         }
         NextStepKind::Refund => refund(state, step),
-        NextStepKind::ConfirmOrStrike => format!(
-            "If {entry} belongs to this invoice, confirm it. That can give up the rest, so first \
-             record money that came another way. If it does not belong here, strike it, and record \
-             it where it belongs or pay it back."
-        ),
+        NextStepKind::ConfirmOrStrike => {
+            let first = match state.partial_excess(step) {
+                Some(excess) => format!(
+                    "That can keep {} too much, so first refund what your books show as not owed.",
+                    state.money(excess)
+                ),
+                None => "That can give up the rest, so first record money that came another way."
+                    .to_owned(),
+            };
+            format!(
+                "If {entry} belongs to this invoice, confirm it. {first} If it does not belong \
+                 here, strike it, and record it where it belongs or pay it back."
+            )
+        }
         NextStepKind::ListPayment if offers(Action::Confirm) => format!(
             "The table's row is closed. Compare {entry} with your books, and refund only \
              what was not owed. Then confirm it."
@@ -71,6 +80,11 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
             "Book {entry} in the table, unless the row's open amount counts it already. If the \
              table lists no payments, say here that the row counts it. If it pays something else, \
              strike it."
+        ),
+        NextStepKind::CheckDispute if state.row_closed => format!(
+            "Book the dispute {entry} in the table, and a worker reads the new amount. Only if the \
+             table has booked it, and the row is paid all the same, requeue the invoice. That \
+             charges nothing."
         ),
         NextStepKind::CheckDispute => format!(
             "If the row's amount includes the dispute {entry}, requeue the invoice. If not, book \
@@ -86,8 +100,8 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
             let strike =
                 typed.map(|it| format!(" If the id is wrong, strike \"{}\".", it.entry_id));
             format!(
-                "If the invoice comes from an application or a table, wait for it. Otherwise state \
-                 the debt here.{}",
+                "If the invoice comes from an application or from an open row of a table, wait for \
+                 it. Otherwise state the whole debt here.{}",
                 strike.unwrap_or_default()
             )
         }
@@ -115,6 +129,9 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     if state.may_be_rest() {
         let check = "First check that the application has stated the whole debt, not only a rest.";
         sentences.push(check.to_owned());
+    }
+    if !state.is_at_stripe(payment) && state.may_lose_payment() {
+        sentences.push("If Stripe shows an open dispute, wait for its end.".to_owned());
     }
     sentences.push(match state.is_at_stripe(payment) {
         true => format!(

@@ -30,7 +30,7 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Requeue => (
             "Requeue",
-            "A worker charges the customer when the invoice is due.",
+            "A worker charges what the customer still owes, when the invoice is due.",
         ),
         Action::Charged => (
             "Resolve as charged",
