@@ -273,6 +273,9 @@ async fn a_worker_with_a_bundle_of_the_last_release_is_told_what_it_lacks() -> R
          2$ {FIRST_START} => 0
          2$ {GO_LIVE} => 2 => first set BILLING_WORKER_LEDGER_ID
          2$ printf 'BILLING_WORKER_LEDGER_ID=acme\\nFLAGS=\"--yes --skip-search\"' >>{settings} => 0
+         2$ echo 'api_token_hashes = \"mine\"' >$ROOT/etc/billing-worker/worker.toml => 0
+         2$ {GO_LIVE} => 2 => API tokens could charge real money
+         2$ rm $ROOT/etc/billing-worker/worker.toml => 0
          2$ echo other | billingd-go-live => 2 => no key of Stripe
          2$ {GO_LIVE} => 0 => real money at https://api.stripe.com
          2$ cat {settings} => 0 => ID=acme-live => FLAGS=--live --calls-only --skip-search"
