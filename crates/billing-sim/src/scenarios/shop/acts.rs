@@ -211,8 +211,8 @@ impl People {
         if act == Act::RestoreDatabase || shop.counts.get("RestoreDatabase") > Some(&0) {
             for debt in &mut shop.debts {
                 let mut payments = shop.payments.of(&debt.id);
-                debt.undisturbed &=
-                    !shop.lost.contains(&debt.id) && !payments.any(|it| it.created_s == debt.due_s);
+                debt.undisturbed &= !shop.lost.contains(&debt.id)
+                    && !payments.any(|it| it.ours && it.created_s == debt.due_s);
             }
         }
         let invoice = if of_the_whole_shop {
