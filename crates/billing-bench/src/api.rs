@@ -11,15 +11,18 @@ use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{
     Output, Process, TIMEOUT, binary, free_ports, invoice, run as run_command, wait_until,
 };
-use billing_testkit::http::{self, Request};
+use bytes::Bytes;
 use futures::future::try_join_all;
+use http_body_util::Full;
+use hyper::{Request, header};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use crate::{
     cluster::BenchCluster,
     common::Common,
+    direct::Connection,
     pace,
     provider::Shop,
     report::{Report, number},
@@ -144,24 +147,47 @@ impl<'a> Caller<'a> {
     async fn start(cluster: &BenchCluster, shop: &'a Shop, nth: u8) -> Result<(Self, Process)> {
         let hashes = cluster.folder().join(format!("tokens-{nth}"));
         let mut create = Command::new(binary("billingctl")?);
-        create.args("token create --name bench --roles application --hashes".split(' '));
+        create.args([
+            "token",
+            "create",
+            "--name",
+            "bench",
+            "--roles",
+            "application",
+            "--hashes",
+        ]);
         let token = run_command(create.arg(&hashes))?.expect(0, &[])?;
         let api = format!("127.0.0.1:{}", free_ports(1)?[0]);
-        let mut command = shop.live_worker(cluster)?;
+        let mut command = shop.default_worker(cluster)?;
         command
-            .args(["--log", "warn", "--api-listen", &api, "--api-token-hashes"])
-            .arg(&hashes);
+            .args(["--live", "--payers", "stripe", "--log", "warn"])
+            .args(["--api-listen", &api, "--api-token-hashes"])
+            .arg(&hashes)
+            .env("BILLING_PROVIDER_KEY", "sk_live_bench");
         let output = Output::File(cluster.folder().join(format!("worker-{nth}.log")));
         let mut worker = Process::start("worker", command, &output)?;
         let token = token.trim().to_owned();
         let caller = Caller { shop, api, token };
         wait_until("the worker is ready", TIMEOUT, async || {
             worker.check_running()?;
-            let ready = http::get(&format!("http://{}/readyz", caller.api)).await;
-            Ok(ready.is_ok_and(|ready| ready.status == 200))
+            let ready = Request::get("/readyz").header(header::HOST, &caller.api);
+            let ready = async {
+                caller
+                    .connect()
+                    .await?
+                    .exchange(ready.body(Full::default())?)
+                    .await
+            };
+            Ok(ready.await.is_ok())
         })
         .await?;
         Ok((caller, worker))
+    }
+
+    async fn connect(&self) -> Result<Connection> {
+        let stream = TcpStream::connect(&self.api).await?;
+        stream.set_nodelay(true)?;
+        Connection::over(stream).await
     }
 
     /// Charges in both ways at the same time, so that they meet the same load of the machine.
@@ -184,29 +210,30 @@ impl<'a> Caller<'a> {
     /// Charges a new customer, and returns how long that took on an open connection.
     async fn charge(&self, way: Way, group: &str, call: u32) -> Result<Duration> {
         let customer = customer(&format!("{group}{way:?}"), call);
+        let mut connection = match way {
+            Way::Api => self.connect().await?,
+            Way::OneRequest => self.shop.direct.connect().await?,
+        };
+        let began = Instant::now();
         match way {
-            Way::Api => self.call_api(&customer).await,
-            Way::OneRequest => {
-                let mut connection = self.shop.direct.connect().await?;
-                let began = Instant::now();
-                connection.charge_at_once(&customer).await?;
-                Ok(began.elapsed())
-            }
+            Way::Api => self.call_api(&mut connection, &customer).await?,
+            Way::OneRequest => connection.charge_at_once(&customer).await?,
         }
+        Ok(began.elapsed())
     }
 
-    async fn call_api(&self, customer: &str) -> Result<Duration> {
+    async fn call_api(&self, connection: &mut Connection, customer: &str) -> Result<()> {
         let order = json!({
             "amount_minor": 1_999, "currency": "EUR", "customer": customer, "payment_method": "pm_card_visa",
         });
-        let request = Request::new(&format!("POST /v1/invoices/for-{customer}/charge"));
-        let request = request.header("Host", &self.api).bearer(&self.token);
-        let stream = TcpStream::connect(&self.api).await?;
-        stream.set_nodelay(true)?;
-        let began = Instant::now();
-        let answer = request.json(&order).send_over(stream).await?;
-        ensure!(answer.json()?["status"] == "paid", "{answer}");
-        Ok(began.elapsed())
+        let request = Request::post(format!("/v1/invoices/for-{customer}/charge"))
+            .header(header::HOST, &self.api)
+            .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Full::new(Bytes::from(order.to_string())))?;
+        let answer: Value = serde_json::from_slice(&connection.exchange(request).await?)?;
+        ensure!(answer["status"] == "paid", "{answer}");
+        Ok(())
     }
 
     /// Fails if any invoice was charged twice.

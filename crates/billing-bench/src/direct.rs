@@ -7,16 +7,19 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request, client::conn::http1, header};
+use hyper::{Method, Request, client::conn::http1::SendRequest, header};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 use tokio_rustls::{
     TlsConnector,
     rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer},
 };
 
-use crate::load::{Caller, Operation, Size, Workload};
+use crate::load::{Caller, Operation, Share, Workload};
 
 /// The sandbox accepts any test key.
 pub const KEY: &str = "sk_test_bench";
@@ -29,7 +32,7 @@ pub struct Direct {
 }
 
 /// A kept-alive connection with one request at a time.
-pub struct Connection(http1::SendRequest<Full<Bytes>>);
+pub struct Connection(SendRequest<Full<Bytes>>);
 
 impl Direct {
     pub fn to(address: &str, ca: CertificateDer<'static>) -> Result<Direct> {
@@ -53,9 +56,7 @@ impl Direct {
             .connector
             .connect("localhost".try_into()?, stream)
             .await?;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok(Connection(sender))
+        Connection::over(stream).await
     }
 
     pub async fn get(&self, path: &str) -> Result<serde_json::Value> {
@@ -107,8 +108,8 @@ impl DirectCharges {
 impl Workload for DirectCharges {
     type Caller = DirectCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<DirectCaller>> {
-        let opened = (0..size.callers).map(|_| async {
+    async fn open(&self, share: Share) -> Result<Vec<DirectCaller>> {
+        let opened = share.callers.map(|_| async {
             anyhow::Ok(DirectCaller {
                 connection: self.direct.connect().await?,
                 customers: self.customers.clone(),
@@ -130,6 +131,15 @@ impl Caller for DirectCaller {
 }
 
 impl Connection {
+    pub async fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> Result<Connection> {
+        let (sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(Connection(sender))
+    }
+
     /// Creates and confirms with one request, as a job without billingd does.
     pub async fn charge_at_once(&mut self, customer: &str) -> Result<()> {
         let form = format!(
@@ -196,6 +206,12 @@ impl Connection {
             request = request.header("idempotency-key", key);
         }
         let request = request.body(Full::new(Bytes::copy_from_slice(form.as_bytes())))?;
+        Ok(serde_json::from_slice(&self.exchange(request).await?)?)
+    }
+
+    /// Returns the body of the response. Fails unless its status is a success.
+    pub async fn exchange(&mut self, request: Request<Full<Bytes>>) -> Result<Bytes> {
+        let path = request.uri().clone();
         self.0.ready().await?;
         let answer = self.0.send_request(request).await?;
         let status = answer.status();
@@ -205,7 +221,7 @@ impl Connection {
             "{path}: {status} {}",
             String::from_utf8_lossy(&body)
         );
-        Ok(serde_json::from_slice(&body)?)
+        Ok(body)
     }
 }
 

@@ -2,7 +2,8 @@
 //! at once, as three nodes share the disk. Every report shows this rate beside its own figures.
 
 use std::{
-    io::Write,
+    fs::File,
+    io::{Seek, SeekFrom, Write},
     path::Path,
     time::{Duration, Instant},
 };
@@ -31,32 +32,50 @@ pub struct Syncs {
 
 /// Measures each of the two rates for half of `length`.
 pub fn measure(folder: &Path, length: Duration) -> Result<Syncs> {
-    let alone = rate(folder, length / 2)?;
-    let each_of_three = std::thread::scope(|scope| {
-        let writers = [(); AT_ONCE].map(|()| scope.spawn(|| rate(folder, length / 2)));
-        writers
+    let alone = rate(folder, 0, length / 2)?;
+    let three: Vec<Result<f64>> = std::thread::scope(|scope| {
+        let running: Vec<_> = (0..AT_ONCE)
+            .map(|writer| scope.spawn(move || rate(folder, writer, length / 2)))
+            .collect();
+        running
             .into_iter()
-            .try_fold(f64::INFINITY, |slowest, writer| {
-                anyhow::Ok(slowest.min(writer.join().ok().context("a writer panicked")??))
+            .map(|writer| {
+                writer
+                    .join()
+                    .unwrap_or_else(|_| anyhow::bail!("a writer panicked"))
             })
-    })?;
+            .collect()
+    });
+    let mut each_of_three = f64::INFINITY;
+    for rate in three {
+        each_of_three = each_of_three.min(rate?);
+    }
     Ok(Syncs {
         alone,
         each_of_three,
     })
 }
 
-fn rate(folder: &Path, length: Duration) -> Result<f64> {
-    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+fn rate(folder: &Path, writer: usize, length: Duration) -> Result<f64> {
+    let path = folder.join(format!("fdatasync-{writer}"));
+    let mut file = File::options()
+        .create(true)
+        .truncate(true)
+        .write(true)
+        .open(&path)
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    file.seek(SeekFrom::End(0))?;
     let append = [0x5a; APPEND_BYTES];
     let begun = Instant::now();
     let mut done = 0_u64;
     while begun.elapsed() < length {
         file.write_all(&append)?;
-        file.as_file().sync_data()?;
+        file.sync_data()?;
         done += 1;
     }
-    Ok(done as f64 / begun.elapsed().as_secs_f64())
+    let rate = done as f64 / begun.elapsed().as_secs_f64();
+    std::fs::remove_file(&path)?;
+    Ok(rate)
 }
 
 /// Medians over the rounds.

@@ -65,6 +65,9 @@ pub struct Args {
         value_name = "MS,..."
     )]
     sync_delays: Vec<u16>,
+    /// One more flag for every node, such as --node-flag=--heartbeat=200ms
+    #[arg(long = "node-flag", allow_hyphen_values = true, value_name = "FLAG")]
+    node_flags: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -257,6 +260,7 @@ async fn measure(
         Subject::Billingd | Subject::Python => {
             let mut options = ClusterOptions::new(folder.path().join("nodes"));
             "warn".clone_into(&mut options.log);
+            options.flags.clone_from(&args.node_flags);
             if kind == Fault::Busy {
                 let installed = FaultyDisks::install(&mut options)?;
                 disks = Some(installed.context("slow syncs need a C compiler")?);

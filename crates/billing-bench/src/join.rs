@@ -14,7 +14,7 @@ use crate::{
     invoices::{self, Invoices},
     load::{Load, Size, Window},
     plain::PlainPairs,
-    report::{Report, megabytes, number},
+    report::{Report, number},
     stats::Percentiles,
 };
 
@@ -37,6 +37,9 @@ pub struct Args {
     /// Seconds after which the run fails if the new node has no vote
     #[arg(long, default_value_t = 900, value_parser = clap::value_parser!(u64).range(1..=7_200), value_name = "SECONDS")]
     within: u64,
+    /// One more flag for every node, such as --node-flag=--snapshot-every=50000
+    #[arg(long = "node-flag", allow_hyphen_values = true, value_name = "FLAG")]
+    node_flags: Vec<String>,
 }
 
 /// Resident memory of each node, in bytes.
@@ -82,7 +85,8 @@ impl Side {
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let mut cluster = BenchCluster::start(common).await?;
+    let flags: Vec<&str> = args.node_flags.iter().map(String::as_str).collect();
+    let mut cluster = BenchCluster::with_flags(common, &flags).await?;
     invoices::submit(&cluster, 0..args.invoices).await?;
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
     let leader = cluster.leader().await?;
@@ -98,7 +102,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let snapshot_bytes = purge(&mut cluster, &endpoint, &mut load).await?;
     eprintln!(
         "the leader's log is purged behind a snapshot of {} MB",
-        megabytes(snapshot_bytes)
+        number(snapshot_bytes as f64 / 1e6)
     );
     let term = cluster.nodes.client.status_of(&endpoint).await?.term;
     load.next_window()?;
@@ -236,7 +240,7 @@ fn show(
     report.line(format!(
         "a node joined {NODES} others by a snapshot of {} MB, {} invoices in the ledger: it had a state after {:.1} s, had caught up after \
          {:.1} s and voted after {:.1} s",
-        megabytes(joined.snapshot_bytes),
+        number(joined.snapshot_bytes as f64 / 1e6),
         number(args.invoices as f64),
         joined.installed_seconds,
         joined.caught_up_seconds,
@@ -265,7 +269,12 @@ fn show(
         "{} callers, none of whose calls failed",
         args.callers
     ));
-    let mb = |bytes: &[u64]| Vec::from_iter(bytes.iter().copied().map(megabytes));
+    let mb = |bytes: &[u64]| -> Vec<String> {
+        bytes
+            .iter()
+            .map(|bytes| number(*bytes as f64 / 1e6))
+            .collect()
+    };
     report.line(format!(
         "resident memory of each node, MB: {} before, {} after, the new node last",
         mb(&resident.before).join(" "),

@@ -1,8 +1,9 @@
 //! The load generator: callers that send the next request as soon as the last one is answered, on
-//! a thread of their own. Every measurement uses it. It does not know what the callers ask for.
+//! threads of their own. Every measurement uses it. It does not know what the callers ask for.
 
 use std::{
     future::Future,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -11,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
@@ -43,8 +44,15 @@ pub enum Operation {
 pub trait Workload: Clone + Send + 'static {
     type Caller: Caller;
 
-    /// Opens the callers' connections and sessions. Runs on the thread of the load.
-    fn open(&self, size: Size) -> impl Future<Output = Result<Vec<Self::Caller>>>;
+    /// Opens the connections and sessions of one thread's callers. Runs on that thread.
+    fn open(&self, share: Share) -> impl Future<Output = Result<Vec<Self::Caller>>>;
+}
+
+/// The callers and connections of one thread.
+#[derive(Clone, Debug)]
+pub struct Share {
+    pub callers: Range<usize>,
+    pub connections: usize,
 }
 
 /// How much load is generated.
@@ -52,24 +60,26 @@ pub trait Workload: Clone + Send + 'static {
 pub struct Size {
     pub callers: usize,
     pub connections: usize,
+    pub threads: usize,
 }
 
 impl Size {
-    /// No connection is without a caller.
+    /// Load from a single thread.
     pub fn of(callers: usize, connections: usize) -> Size {
         Size {
             callers,
-            connections: connections.min(callers),
+            connections,
+            threads: 1,
         }
     }
 }
 
 /// Load that runs until it is stopped or dropped.
 pub struct Load {
-    window: Arc<Mutex<Window>>,
+    windows: Vec<Arc<Mutex<Window>>>,
     stop: Arc<AtomicBool>,
-    /// Resolves when the thread has ended.
-    thread: oneshot::Receiver<Result<()>>,
+    /// Each resolves when its thread has ended.
+    threads: Vec<oneshot::Receiver<Result<()>>>,
 }
 
 /// The operations that ended between two moments.
@@ -89,47 +99,80 @@ pub struct Window {
 impl Load {
     /// Starts the callers, and returns when all of them are connected and at work.
     pub async fn start<W: Workload>(workload: &W, size: Size) -> Result<Load> {
-        let window = Arc::new(Mutex::new(Window::begin(size.callers, size.callers)?));
-        let (stop, (is_ready, opened)) = (Arc::new(AtomicBool::new(false)), oneshot::channel());
-        let callers = {
-            let (workload, window, stop) = (workload.clone(), window.clone(), stop.clone());
-            move || run_callers(workload, size, is_ready, window, stop)
+        let threads = size.threads.min(size.callers).max(1);
+        let mut load = Load {
+            windows: Vec::new(),
+            stop: Arc::new(AtomicBool::new(false)),
+            threads: Vec::new(),
         };
-        let thread = spawn_thread("load", callers)?;
-        let load = Load {
-            window,
-            stop,
-            thread,
-        };
-        if opened.await.is_err() {
-            // A thread that could not connect returns the reason as its result.
-            load.stop().await?;
-            bail!("the load ended before it was ready");
+        let mut ready = Vec::new();
+        for number in 0..threads {
+            let callers = part(size.callers, threads, number);
+            let connections = part(size.connections.min(size.callers), threads, number).len();
+            // One window for each thread, so that no caller waits for another thread.
+            let window = Arc::new(Mutex::new(Window::begin(callers.len(), callers.len())?));
+            let share = Share {
+                callers,
+                connections: connections.max(1),
+            };
+            load.windows.push(window.clone());
+            let (is_ready, opened) = oneshot::channel();
+            let (workload, stop) = (workload.clone(), load.stop.clone());
+            let ended = spawn_thread(format!("load-{number}"), move || {
+                run_callers(workload, share, is_ready, window, stop)
+            })?;
+            ready.push(opened);
+            load.threads.push(ended);
+        }
+        for opened in ready {
+            if opened.await.is_err() {
+                // A thread that could not connect returns the reason as its result.
+                load.stop().await?;
+                bail!("a load thread ended before it was ready");
+            }
         }
         Ok(load)
     }
 
     /// Fails when a caller has failed.
     pub fn check(&mut self) -> Result<()> {
-        match self.thread.try_recv() {
-            Err(TryRecvError::Empty) => Ok(()),
-            Ok(Err(error)) => Err(error),
-            Ok(Ok(())) => bail!("the callers had nothing left to do"),
-            Err(TryRecvError::Closed) => bail!("the load panicked"),
+        for thread in &mut self.threads {
+            match thread.try_recv() {
+                Err(TryRecvError::Empty) => {}
+                Ok(result) => {
+                    result?;
+                    bail!("the callers had nothing left to do");
+                }
+                Err(TryRecvError::Closed) => bail!("a load thread panicked"),
+            }
         }
+        Ok(())
     }
 
     /// Ends the current window and begins the next one.
     pub fn next_window(&self) -> Result<Window> {
-        let mut window = self.window.lock();
-        let next = Window::begin(window.done.len(), window.working)?;
-        Ok(std::mem::replace(&mut *window, next).end())
+        let mut all: Option<Window> = None;
+        for window in &self.windows {
+            let mut window = window.lock();
+            let next = Window::begin(window.done.len(), window.working)?;
+            let ended = std::mem::replace(&mut *window, next).end();
+            match &mut all {
+                None => all = Some(ended),
+                Some(all) => all.merge(&ended)?,
+            }
+        }
+        all.context("no load thread runs")
     }
 
     /// Lets every caller finish its operation. Fails when one has failed.
     pub async fn stop(mut self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        (&mut self.thread).await.context("the load panicked")?
+        for thread in std::mem::take(&mut self.threads) {
+            thread
+                .await
+                .map_err(|_| anyhow!("a load thread panicked"))??;
+        }
+        Ok(())
     }
 }
 
@@ -175,6 +218,17 @@ impl Window {
         self
     }
 
+    fn merge(&mut self, other: &Window) -> Result<()> {
+        self.latencies.add(&other.latencies)?;
+        self.done.extend(&other.done);
+        self.working += other.working;
+        self.last_ended = self.last_ended.max(other.last_ended);
+        if other.longest_pause > self.longest_pause {
+            (self.longest_pause, self.pause_ended) = (other.longest_pause, other.pause_ended);
+        }
+        Ok(())
+    }
+
     /// Until the last caller had nothing left to do, if that was before the window ended.
     pub fn length(&self) -> Duration {
         self.last_ended - self.began
@@ -185,7 +239,8 @@ impl Window {
         &self.latencies
     }
 
-    /// The longest time in which no operation ended, and when it was over, from the window's start.
+    /// The longest time in which no operation of one thread ended, and when it was over, from the
+    /// start of the window.
     pub fn longest_pause(&self) -> (Duration, Duration) {
         (self.longest_pause, self.pause_ended - self.began)
     }
@@ -248,6 +303,11 @@ pub async fn measure<W: Workload>(
     })
 }
 
+/// Part `number` of `parts` nearly equal parts of `0..whole`.
+fn part(whole: usize, parts: usize, number: usize) -> Range<usize> {
+    whole * number / parts..whole * (number + 1) / parts
+}
+
 /// CPU time of this process, then of each of `pids`.
 fn cpu_times(pids: &[u32]) -> Result<Vec<Duration>> {
     let ours = std::iter::once_with(cpu::used_by_us);
@@ -256,37 +316,35 @@ fn cpu_times(pids: &[u32]) -> Result<Vec<Duration>> {
 
 /// Runs the future that `work` creates on a thread of its own. The receiver gets its result.
 pub fn spawn_thread<F: Future<Output = Result<()>>>(
-    name: &str,
+    name: String,
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Result<oneshot::Receiver<Result<()>>> {
     let (ends, ended) = oneshot::channel();
-    thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build();
-            let result = runtime.map_err(anyhow::Error::from);
-            let result = result.and_then(|runtime| runtime.block_on(work()));
-            // The receiver is gone when the measurement has failed already.
-            let _ = ends.send(result);
-        })?;
+    thread::Builder::new().name(name).spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let result = runtime.map_err(anyhow::Error::from);
+        let result = result.and_then(|runtime| runtime.block_on(work()));
+        // The receiver is gone when the measurement has failed already.
+        let _ = ends.send(result);
+    })?;
     Ok(ended)
 }
 
-/// Runs the callers until they are stopped or one fails.
+/// Runs one thread's callers until they are stopped or one fails.
 async fn run_callers<W: Workload>(
     workload: W,
-    size: Size,
+    share: Share,
     is_ready: oneshot::Sender<()>,
     window: Arc<Mutex<Window>>,
     stop: Arc<AtomicBool>,
 ) -> Result<()> {
     let mut running = JoinSet::new();
-    for (number, caller) in workload.open(size).await?.into_iter().enumerate() {
+    for (number, caller) in workload.open(share).await?.into_iter().enumerate() {
         running.spawn(run_caller(caller, number, window.clone(), stop.clone()));
     }
-    // The receiver is gone when the measurement was dropped.
+    // The receiver is gone when another thread has failed.
     let _ = is_ready.send(());
     while let Some(ended) = running.join_next().await {
         ended.context("a caller panicked")??;
@@ -336,8 +394,8 @@ mod tests {
     impl Workload for Sleepers {
         type Caller = Sleepers;
 
-        async fn open(&self, size: Size) -> Result<Vec<Sleepers>> {
-            Ok((0..size.callers).map(|_| self.clone()).collect())
+        async fn open(&self, share: Share) -> Result<Vec<Sleepers>> {
+            Ok(share.callers.map(|_| self.clone()).collect())
         }
     }
 
@@ -358,6 +416,7 @@ mod tests {
     const SIZE: Size = Size {
         callers: 5,
         connections: 2,
+        threads: 2,
     };
     const LENGTH: Duration = Duration::from_millis(100);
 
@@ -410,11 +469,19 @@ mod tests {
             ..Sleepers::default()
         };
         let mut load = Load::start(&sleepers, SIZE).await?;
-        (&mut load.thread).await??;
+        for thread in load.threads.drain(..) {
+            thread.await??;
+        }
         let all_idle = Instant::now();
         let window = load.next_window()?;
         assert_eq!(window.done.iter().sum::<u64>(), 5 * 5 * 3);
         assert!(window.began + window.length() <= all_idle, "{window:?}");
-        Ok(())
+        load.stop().await
+    }
+
+    #[test]
+    fn parts_are_the_whole() {
+        let parts: Vec<_> = (0..3).map(|number| part(8, 3, number)).collect();
+        assert_eq!(parts, [0..2, 2..5, 5..8]);
     }
 }

@@ -1,6 +1,7 @@
 //! Measures how much of Stripe's rate limit live workers use with default settings. The sandbox
 //! enforces the limits and answers slowly.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -32,6 +33,9 @@ pub struct Args {
     /// Invoices of each row
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     invoices: u32,
+    /// Name the payment methods in a payers file, which saves the request for each customer
+    #[arg(long)]
+    named_methods: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -92,10 +96,21 @@ async fn measure(common: &Common, workers: u8, args: &Args) -> Result<Figure> {
     let due = (0..invoices)
         .map(|number| invoice(format!("inv-{number}"), &format!("cus_{number:014}"), 1_999));
     cluster.nodes.submit(due).await?;
+    let mut payers = PathBuf::from("stripe");
+    if args.named_methods {
+        let mut file = "customer_id,provider_customer,payment_method\n".to_owned();
+        file.extend((0..invoices).map(|n| format!("cus_{n:014},cus_{n:014},pm_card_visa\n")));
+        payers = cluster.folder().join("named.csv");
+        std::fs::write(&payers, file)?;
+    }
     let mut running = Vec::new();
     for number in 0..workers {
-        let mut command = shop.live_worker(&cluster)?;
-        command.args(["--until-empty", "--log", "warn,billing_worker=debug"]);
+        let mut command = shop.default_worker(&cluster)?;
+        command
+            .args(["--live", "--until-empty", "--payers"])
+            .arg(&payers)
+            .args(["--log", "warn,billing_worker=debug"])
+            .env("BILLING_PROVIDER_KEY", "sk_live_bench");
         let output = Output::File(cluster.folder().join(format!("worker-{number}.log")));
         running.push(Process::start("worker", command, &output)?);
     }
@@ -103,8 +118,13 @@ async fn measure(common: &Common, workers: u8, args: &Args) -> Result<Figure> {
     for worker in &mut running {
         worker.ended(Duration::from_secs(invoices.into())).await?;
         worker.expect_exit(0, &[]).await?;
-        let log = worker.printed();
-        ends.extend(log.lines().filter_map(charged).map(|(end, _)| end));
+        ends.extend(
+            worker
+                .printed()
+                .lines()
+                .filter_map(charged)
+                .map(|(end, _)| end),
+        );
     }
     cluster.stop().await?;
     Figure::new(&shop, workers, invoices, &ends).await

@@ -33,6 +33,9 @@ pub struct Args {
     /// Connections that the callers share
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
     connections: u8,
+    /// Threads that make the load
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
+    threads: u8,
     /// Ways to ask billingd, one figure each
     #[arg(long, value_delimiter = ',', value_enum, default_values_t = [Way::Plain, Way::Leader, Way::Pipeline], value_name = "WAY,...")]
     ways: Vec<Way>,
@@ -123,7 +126,11 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     for round in common.each_round() {
         syncs.push(disk::measure(billingd.folder(), length)?);
         for cell in &mut cells {
-            let size = Size::of(cell.callers, args.connections.into());
+            let size = Size {
+                callers: cell.callers,
+                connections: args.connections.into(),
+                threads: args.threads.into(),
+            };
             cell.rounds.push(match cell.who {
                 Subject::Billingd(way) => {
                     let cluster = if cell.tls {

@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 
 use crate::{
     invoices::Invoices,
-    load::{Caller, Operation, Size, Workload},
+    load::{Caller, Operation, Share, Workload},
     wire::{self, Leases, Session},
 };
 
@@ -29,22 +29,22 @@ impl Turns {
     }
 }
 
-/// Opens the connections, and returns the turns of each caller. Callers begin with different
-/// nodes. There are as many connections to each node, at least one.
+/// Opens the connections of one thread, and returns the turns of each of its callers. Callers begin
+/// with different nodes. There are as many connections to each node, at least one.
 async fn connect(
     endpoints: &[String],
     tls: Option<&Tls>,
-    size: Size,
+    share: &Share,
 ) -> Result<Vec<(usize, Turns)>> {
     let mut connections = Vec::new();
-    for _ in 0..size.connections.div_ceil(endpoints.len()) {
+    for _ in 0..share.connections.div_ceil(endpoints.len()) {
         let mut channels = Vec::new();
         for endpoint in endpoints {
             channels.push(wire::channel(endpoint, tls).await?);
         }
         connections.push(channels);
     }
-    let turns = (0..size.callers).map(|caller| {
+    let turns = share.callers.clone().map(|caller| {
         let turns = Turns {
             channels: connections[caller % connections.len()].clone(),
             next: caller % endpoints.len(),
@@ -74,9 +74,9 @@ pub struct PlainCaller {
 impl Workload for PlainPairs {
     type Caller = PlainCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<PlainCaller>> {
+    async fn open(&self, share: Share) -> Result<Vec<PlainCaller>> {
         let mut callers = Vec::new();
-        for (caller, mut turns) in connect(&self.endpoints, self.tls.as_ref(), size).await? {
+        for (caller, mut turns) in connect(&self.endpoints, self.tls.as_ref(), &share).await? {
             let mut leases = Leases::new(turns.next());
             let holder = format!("bench-{caller}");
             callers.push(PlainCaller {

@@ -108,6 +108,10 @@ pub struct Shop {
 }
 
 impl Shop {
+    pub async fn open(folder: &Path) -> Result<Shop> {
+        Shop::with_flags(folder, &[]).await
+    }
+
     /// `flags`: further flags of the sandbox.
     pub async fn with_flags(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
@@ -153,6 +157,13 @@ impl Shop {
         cluster.nodes.submit(invoices).await
     }
 
+    /// The command for a worker that charges at this sandbox without a rate limit.
+    pub fn worker(&self, cluster: &BenchCluster, in_flight: u16) -> Result<Command> {
+        let mut command = self.default_worker(cluster)?;
+        command.args(["--concurrency", &in_flight.to_string(), "--rate", "1000000"]);
+        Ok(command)
+    }
+
     /// The command for a worker with default settings that charges at this sandbox.
     pub fn default_worker(&self, cluster: &BenchCluster) -> Result<Command> {
         let (_, port) = self
@@ -170,24 +181,15 @@ impl Shop {
         Ok(command)
     }
 
-    /// The same for a live worker that asks the sandbox for each customer's payment method.
-    pub fn live_worker(&self, cluster: &BenchCluster) -> Result<Command> {
-        let mut command = self.default_worker(cluster)?;
-        command.args(["--live", "--payers", "stripe"]);
-        command.env("BILLING_PROVIDER_KEY", "sk_live_bench");
-        Ok(command)
-    }
-
-    /// Runs a worker without a rate limit for `length`, and reads its charges from its log.
+    /// Runs a worker for `length`, and reads its charges from its log.
     async fn work(
         &mut self,
         cluster: &BenchCluster,
         in_flight: u16,
         length: Duration,
     ) -> Result<Charges> {
-        let mut command = self.default_worker(cluster)?;
+        let mut command = self.worker(cluster, in_flight)?;
         command
-            .args(["--concurrency", &in_flight.to_string(), "--rate", "1000000"])
             .args(["--log", "warn,billing_worker=debug", "--payers"])
             .arg(self.folder.join("payers.csv"));
         let output = Output::File(self.folder.join("worker.log"));
@@ -232,7 +234,7 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
-    let mut shop = Shop::with_flags(cluster.folder(), &[]).await?;
+    let mut shop = Shop::open(cluster.folder()).await?;
     let length = common.length() + WARM_UP;
     let wanted = |before: &[Charges]| {
         let rate = before

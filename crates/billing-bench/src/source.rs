@@ -121,7 +121,7 @@ async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
     let due =
         (0..args.invoices[0]).map(|id| invoice(id.to_string(), &format!("cus_{id:014}"), 1_999));
     cluster.nodes.submit(due).await?;
-    let mut worker = start(shop.live_worker(&cluster)?, &cluster)?;
+    let mut worker = start(shop.default_worker(&cluster)?, &cluster)?;
     let mut figures = Figures::default();
     count_charges(&mut worker, args, 0, &mut figures).await?;
     cluster.stop().await?;
@@ -137,7 +137,7 @@ async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> 
     let first_scan = async |due_in_days: &str| {
         let file = cluster.folder().join("billing.toml");
         fs::write(&file, CONFIG.replace("{days}", due_in_days))?;
-        let mut command = shop.live_worker(&cluster)?;
+        let mut command = shop.default_worker(&cluster)?;
         command.args(["--yes", "--source"]).arg(file);
         command.env("DATABASE_URL", postgres.url("admin"));
         let mut worker = start(command, &cluster)?;
@@ -177,9 +177,15 @@ async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> 
 }
 
 fn start(mut worker: Command, cluster: &BenchCluster) -> Result<Process> {
-    worker.args(["--log", "warn,billing_worker=debug"]);
-    let output = Output::File(cluster.folder().join("worker.log"));
-    Process::start("worker", worker, &output)
+    worker
+        .args(["--live", "--payers", "stripe"])
+        .args(["--log", "warn,billing_worker=debug"])
+        .env("BILLING_PROVIDER_KEY", "sk_live_bench");
+    Process::start(
+        "worker",
+        worker,
+        &Output::File(cluster.folder().join("worker.log")),
+    )
 }
 
 /// Returns the worker's log.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{
     cluster::BenchCluster,
     invoices::Invoices,
-    load::{Caller, Measurement, Operation, Size, Workload},
+    load::{Caller, Measurement, Operation, Share, Size, Workload},
     plain::PlainPairs,
     wire,
 };
@@ -104,12 +104,12 @@ struct ClientCaller {
 impl Workload for ByClient {
     type Caller = ClientCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<ClientCaller>> {
-        let clients = (0..size.connections)
+    async fn open(&self, share: Share) -> Result<Vec<ClientCaller>> {
+        let clients = (0..share.connections)
             .map(|_| self.client())
             .collect::<Result<Vec<_>>>()?;
         let mut callers = Vec::new();
-        for caller in 0..size.callers {
+        for caller in share.callers {
             let client = &clients[caller % clients.len()];
             let options = SessionOptions::new(holder(caller), CLIENT_TTL);
             callers.push(ClientCaller {
@@ -153,8 +153,8 @@ struct ClientBatchCaller {
 impl Workload for ClientBatches {
     type Caller = ClientBatchCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<ClientBatchCaller>> {
-        let callers = self.0.open(size).await?.into_iter().enumerate();
+    async fn open(&self, share: Share) -> Result<Vec<ClientBatchCaller>> {
+        let callers = share.callers.clone().zip(self.0.open(share).await?);
         Ok(callers
             .map(|(number, caller)| ClientBatchCaller {
                 session: caller.session,

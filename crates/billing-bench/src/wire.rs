@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use billing_client::{Tls, types::Env};
-use billing_proto::v1::{self, lease_service_client::LeaseServiceClient};
+use billing_proto::v1::{
+    self, acquire_leases_response, lease_service_client::LeaseServiceClient, pipeline_request,
+    pipeline_response,
+};
 use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 
 /// The longest TTL that a session can have, so that a measurement needs no keep-alives.
@@ -70,15 +75,31 @@ impl Session {
 
     /// Builds an acquire for a session without other unanswered requests.
     pub fn acquire(&mut self, invoice: &str, wait: Duration) -> v1::AcquireLeaseRequest {
+        let done_below = self.seq + 1;
+        self.acquire_beside(invoice, wait, done_below)
+    }
+
+    /// Builds an acquire while requests from `done_below` on are unanswered.
+    pub fn acquire_beside(
+        &mut self,
+        invoice: &str,
+        wait: Duration,
+        done_below: u64,
+    ) -> v1::AcquireLeaseRequest {
         self.seq += 1;
         v1::AcquireLeaseRequest {
             invoice_id: invoice.to_owned(),
             session_id: self.id.clone(),
             seq: self.seq,
-            done_below: self.seq,
+            done_below,
             wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
             ..Default::default()
         }
+    }
+
+    /// The `seq` of the next request.
+    pub fn next_seq(&self) -> u64 {
+        self.seq + 1
     }
 }
 
@@ -92,4 +113,106 @@ pub fn release(invoice: &str, token: u64) -> v1::ReleaseLeaseRequest {
 
 pub fn token(granted: v1::AcquireLeaseResponse) -> Result<u64> {
     Ok(granted.lease.context("the answer names no lease")?.token)
+}
+
+/// One caller's share of a Pipeline stream, with one unanswered request. Its tag is its position.
+pub struct Lane {
+    tag: u64,
+    requests: mpsc::Sender<v1::PipelineRequest>,
+    answers: mpsc::Receiver<v1::PipelineResponse>,
+}
+
+impl Lane {
+    /// Opens a stream for `lanes` callers. When the stream ends, a waiting caller gets an error.
+    pub async fn open(leases: &mut Leases, lanes: usize) -> Result<Vec<Lane>> {
+        let (requests, outgoing) = mpsc::channel(lanes.max(1));
+        let mut incoming = leases
+            .pipeline(ReceiverStream::new(outgoing))
+            .await
+            .context("cannot open a Pipeline")?
+            .into_inner();
+        let (senders, lanes): (Vec<_>, Vec<_>) = (0_u64..)
+            .take(lanes)
+            .map(|tag| {
+                let (sender, answers) = mpsc::channel(1);
+                let lane = Lane {
+                    tag,
+                    requests: requests.clone(),
+                    answers,
+                };
+                (sender, lane)
+            })
+            .unzip();
+        tokio::spawn(async move {
+            // When the stream ends, the senders are dropped and each waiting caller gets an error.
+            while let Ok(Some(answer)) = incoming.message().await {
+                let sender = usize::try_from(answer.tag)
+                    .ok()
+                    .and_then(|tag| senders.get(tag));
+                if let Some(sender) = sender {
+                    // Fails only when the caller was dropped.
+                    let _ = sender.try_send(answer);
+                }
+            }
+        });
+        Ok(lanes)
+    }
+
+    pub async fn ask(
+        &mut self,
+        request: pipeline_request::Request,
+    ) -> Result<pipeline_response::Result> {
+        let request = v1::PipelineRequest {
+            tag: self.tag,
+            request: Some(request),
+        };
+        self.requests
+            .send(request)
+            .await
+            .ok()
+            .context("the Pipeline has ended")?;
+        let answer = self
+            .answers
+            .recv()
+            .await
+            .context("the Pipeline ended before its answer")?;
+        match answer.result.context("an answer without a result")? {
+            pipeline_response::Result::Error(error) => {
+                bail!("refused: {}", error.message)
+            }
+            result => Ok(result),
+        }
+    }
+}
+
+/// Acquires leases on all of `invoices` in one call. Returns their tokens in the same order.
+pub async fn acquire_all(
+    leases: &mut Leases,
+    session: &mut Session,
+    invoices: &[String],
+) -> Result<Vec<u64>> {
+    use acquire_leases_response::item::Result as Acquired;
+    let done_below = session.next_seq();
+    let items = invoices
+        .iter()
+        .map(|invoice| session.acquire_beside(invoice, Duration::ZERO, done_below))
+        .collect();
+    let request = v1::AcquireLeasesRequest { items };
+    let acquired = leases.acquire_leases(request).await?.into_inner();
+    ensure!(
+        acquired.items.len() == invoices.len(),
+        "{} answers for {} items",
+        acquired.items.len(),
+        invoices.len()
+    );
+    acquired
+        .items
+        .into_iter()
+        .map(
+            |item| match item.result.context("an item without a result")? {
+                Acquired::Granted(granted) => token(granted),
+                Acquired::Error(error) => bail!("refused: {}", error.message),
+            },
+        )
+        .collect()
 }

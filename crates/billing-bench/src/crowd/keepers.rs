@@ -3,131 +3,301 @@
 //! counts, because the server may be the reason.
 
 use std::{
-    sync::Arc,
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow};
 use billing_proto::v1::{self, keep_alive_response};
-use billing_testkit::harness::wait_until;
-use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
 
 use crate::{
     load::spawn_thread,
-    stats::{Latencies, Percentiles},
-    wire::{self, Session},
+    stats::Latencies,
+    wire::{self, Leases, Session},
 };
 
 /// Sessions that one connection opens at the same time.
 const OPENING_MAX: usize = 32;
-const OPENED_WITHIN: Duration = Duration::from_secs(3_600);
 /// Keep-alives that wait to be sent on one connection.
 const BEATS_QUEUED: usize = 1_024;
 const STREAMS: usize = 8;
 
+/// The other load while a keep-alive is timed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Opening,
+    Quiet,
+    Queue,
+    Storm,
+    Expiry,
+}
+
+pub const PHASES: [Phase; 5] = [
+    Phase::Opening,
+    Phase::Quiet,
+    Phase::Queue,
+    Phase::Storm,
+    Phase::Expiry,
+];
+
+impl Phase {
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Opening => "while the sessions are opened",
+            Phase::Quiet => "nothing else",
+            Phase::Queue => "the queue forms and is served",
+            Phase::Storm => "acquire storm",
+            Phase::Expiry => "mass expiry",
+        }
+    }
+}
+
 /// Keeps sessions alive on a thread of its own until it is stopped or dropped.
 pub struct Keepers {
-    tally: Arc<Mutex<Tally>>,
-    stop: oneshot::Sender<()>,
+    shared: Arc<Shared>,
+    stop: watch::Sender<bool>,
     ended: oneshot::Receiver<Result<()>>,
 }
 
-struct Tally {
-    opened: usize,
+struct Shared {
+    ttl: Duration,
+    phase: AtomicUsize,
+    opened: AtomicU64,
     /// Keep-alives that were refused because the session had ended.
-    lost: u64,
-    beats: Latencies,
+    lost: AtomicU64,
+    /// Latencies of the keep-alives, in the order of [`PHASES`].
+    beats: Mutex<Vec<Latencies>>,
+}
+
+/// Results of all keep-alives.
+pub struct Kept {
+    /// Latencies in the order of [`PHASES`].
+    pub beats: Vec<Latencies>,
+    pub lost: u64,
 }
 
 impl Keepers {
     /// Opens `count` sessions and keeps them alive. Returns when all are open.
     pub async fn start(endpoint: &str, count: usize, ttl: Duration) -> Result<Keepers> {
-        let tally = Arc::new(Mutex::new(Tally {
-            opened: 0,
-            lost: 0,
-            beats: Latencies::new()?,
-        }));
-        let (stop, stopped) = oneshot::channel();
-        let (endpoint, theirs) = (endpoint.to_owned(), tally.clone());
-        let mut ended = spawn_thread("keepers", move || async move {
-            let numbers = |stream| Vec::from_iter((stream..count).step_by(STREAMS));
-            let streams = (0..STREAMS).map(|stream| keep(&endpoint, numbers(stream), ttl, &theirs));
-            tokio::select! {
-                failed = try_join_all(streams) => failed.map(drop),
-                _ = stopped => Ok(()),
-            }
+        let shared = Arc::new(Shared {
+            ttl,
+            phase: AtomicUsize::new(0),
+            opened: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
+            beats: Mutex::new(
+                PHASES
+                    .iter()
+                    .map(|_| Latencies::new())
+                    .collect::<Result<_>>()?,
+            ),
+        });
+        let (stop, stopped) = watch::channel(false);
+        let endpoint = endpoint.to_owned();
+        let theirs = shared.clone();
+        let ended = spawn_thread("keepers".to_owned(), move || async move {
+            let streams = (0..STREAMS).map(|stream| {
+                let share = count * (stream + 1) / STREAMS - count * stream / STREAMS;
+                keep(&endpoint, stream, share, &theirs, stopped.clone())
+            });
+            try_join_all(streams).await?;
+            Ok(())
         })?;
-        wait_until("all sessions are open", OPENED_WITHIN, async || {
-            ended.try_recv().unwrap_or(Ok(()))?;
-            Ok(tally.lock().opened == count)
+        let mut keepers = Keepers {
+            shared,
+            stop,
+            ended,
+        };
+        while keepers.shared.opened.load(Ordering::Relaxed) < count as u64 {
+            tokio::select! {
+                ended = &mut keepers.ended => {
+                    ended.map_err(|_| anyhow!("the keepers panicked"))??;
+                    anyhow::bail!("the keepers ended");
+                }
+                () = tokio::time::sleep(Duration::from_millis(50)) => {}
+            }
+        }
+        Ok(keepers)
+    }
+
+    /// Counts keep-alives that become due from now on under `phase`.
+    pub fn enter(&self, phase: Phase) {
+        self.shared.phase.store(phase as usize, Ordering::Relaxed);
+    }
+
+    /// Stops the keep-alives.
+    pub async fn stop(self) -> Result<Kept> {
+        self.stop.send_replace(true);
+        self.ended
+            .await
+            .map_err(|_| anyhow!("the keepers panicked"))??;
+        let beats = std::mem::take(&mut *self.shared.beats.lock());
+        Ok(Kept {
+            beats,
+            lost: self.shared.lost.load(Ordering::Relaxed),
         })
-        .await?;
-        Ok(Keepers { tally, stop, ended })
-    }
-
-    /// The latencies of the keep-alives that were answered since the last call.
-    pub fn take_latencies(&self) -> Result<Percentiles> {
-        Ok(std::mem::replace(&mut self.tally.lock().beats, Latencies::new()?).figures())
-    }
-
-    /// Stops the keep-alives, and returns how many were refused.
-    pub async fn stop(self) -> Result<u64> {
-        drop(self.stop);
-        self.ended.await.context("the keepers panicked")??;
-        Ok(self.tally.lock().lost)
     }
 }
 
-/// Opens the sessions with these numbers, and keeps them alive over one stream until it fails. The
-/// tag of a keep-alive is the microsecond in which it was due.
+/// A keep-alive that is not answered yet.
+#[derive(Clone, Copy)]
+struct Beat {
+    due: Instant,
+    phase: usize,
+}
+
+/// The sessions of one stream.
+struct Hearts {
+    ids: Vec<Vec<u8>>,
+    /// By session.
+    unanswered: Vec<Option<Beat>>,
+    /// The next keep-alives, in the order in which they are due.
+    due: VecDeque<(Instant, usize)>,
+}
+
 async fn keep(
     endpoint: &str,
-    numbers: Vec<usize>,
-    ttl: Duration,
-    tally: &Mutex<Tally>,
+    stream: usize,
+    count: usize,
+    shared: &Shared,
+    mut stopped: watch::Receiver<bool>,
 ) -> Result<()> {
-    let (leases, began, every) = (wire::connect(endpoint).await?, Instant::now(), ttl / 3);
+    let mut leases = wire::connect(endpoint).await?;
     let (beats, outgoing) = mpsc::channel(BEATS_QUEUED);
     let mut answers = leases
-        .clone()
         .keep_alive(ReceiverStream::new(outgoing))
         .await?
         .into_inner();
-    // Holds each session once, in the order in which they are due.
-    let (schedule, mut due) = mpsc::channel(numbers.len());
-    let open = async |number| {
-        let session = Session::open(&mut leases.clone(), &format!("crowd-{number}"), ttl).await?;
-        tally.lock().opened += 1;
-        anyhow::Ok(schedule.try_send((began.elapsed() + every, session.id))?)
+    let mut hearts = Hearts {
+        ids: Vec::new(),
+        unanswered: Vec::new(),
+        due: VecDeque::new(),
     };
-    let open_all = stream::iter(numbers)
-        .map(open)
-        .buffer_unordered(OPENING_MAX);
-    let send = async {
-        while let Some((at, id)) = due.recv().await {
-            tokio::time::sleep_until((began + at).into()).await;
-            let (tag, session_id) = (u64::try_from(at.as_micros())?, id.clone());
-            beats.send(v1::KeepAliveRequest { tag, session_id }).await?;
-            schedule.try_send((at + every, id))?;
+    let mut opening = FuturesUnordered::new();
+    let mut asked = 0;
+    let every = shared.ttl / 3;
+    loop {
+        while asked < count && opening.len() < OPENING_MAX {
+            opening.push(open(
+                leases.clone(),
+                format!("crowd-{stream}-{asked}"),
+                shared.ttl,
+            ));
+            asked += 1;
         }
-        Ok(())
-    };
-    let hear = async {
-        while let Some(answer) = answers.message().await? {
-            let (mut tally, due) = (tally.lock(), Duration::from_micros(answer.tag));
-            tally.lost += u64::from(!is_kept(&answer));
-            tally.beats.record(began.elapsed().saturating_sub(due));
+        let now = Instant::now();
+        let next = hearts.due.front().map_or(now + every, |(due, _)| *due);
+        let is_due = next <= now;
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+            answer = answers.message() => {
+                let answer = answer?.context("the keep-alive stream ended")?;
+                hearts.answered(answer, shared)?;
+            }
+            place = beats.reserve(), if is_due => {
+                let place = place.ok().context("the keep-alive stream ended")?;
+                if let Some(beat) = hearts.next(every, shared) {
+                    place.send(beat);
+                }
+            }
+            Some(opened) = opening.next() => {
+                let opened: Session = opened?;
+                hearts.ids.push(opened.id);
+                hearts.unanswered.push(None);
+                hearts.due.push_back((Instant::now() + every, hearts.ids.len() - 1));
+                shared.opened.fetch_add(1, Ordering::Relaxed);
+            }
+            () = tokio::time::sleep_until(next.into()), if !is_due => {}
         }
-        bail!("the keep-alive stream ended")
-    };
-    let ((), (), ()) = tokio::try_join!(open_all.try_collect(), send, hear)?;
-    Ok(())
+    }
 }
 
-/// Whether the session was still alive.
-pub fn is_kept(answer: &v1::KeepAliveResponse) -> bool {
-    matches!(answer.result, Some(keep_alive_response::Result::Session(_)))
+async fn open(mut leases: Leases, holder: String, ttl: Duration) -> Result<Session> {
+    Session::open(&mut leases, &holder, ttl).await
+}
+
+impl Hearts {
+    /// Returns the next keep-alive to send. `None` when the session's last one is still unanswered;
+    /// that one continues to be timed.
+    fn next(&mut self, every: Duration, shared: &Shared) -> Option<v1::KeepAliveRequest> {
+        let (due, session) = self.due.pop_front()?;
+        self.due.push_back((due + every, session));
+        if self.unanswered[session].is_some() {
+            return None;
+        }
+        self.unanswered[session] = Some(Beat {
+            due,
+            phase: shared.phase.load(Ordering::Relaxed),
+        });
+        Some(v1::KeepAliveRequest {
+            tag: session as u64,
+            session_id: self.ids[session].clone(),
+        })
+    }
+
+    fn answered(&mut self, answer: v1::KeepAliveResponse, shared: &Shared) -> Result<()> {
+        let session = usize::try_from(answer.tag)?;
+        let beat = self
+            .unanswered
+            .get_mut(session)
+            .and_then(Option::take)
+            .context("an answer to no beat")?;
+        match answer.result.context("an answer without a result")? {
+            keep_alive_response::Result::Session(_) => {}
+            keep_alive_response::Result::Error(_) => {
+                shared.lost.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let mut beats = shared.beats.lock();
+        beats[beat.phase].record(beat.due.elapsed());
+        Ok(())
+    }
+}
+
+/// Sends one keep-alive for each of `sessions` at once. Returns when each was sent.
+pub async fn last_beats(leases: &mut Leases, sessions: &[Session]) -> Result<Vec<Instant>> {
+    let (beats, outgoing) = mpsc::channel(BEATS_QUEUED);
+    let mut answers: Streaming<v1::KeepAliveResponse> = leases
+        .keep_alive(ReceiverStream::new(outgoing))
+        .await?
+        .into_inner();
+    let send = async {
+        let mut sent = Vec::with_capacity(sessions.len());
+        for (tag, session) in (0_u64..).zip(sessions) {
+            sent.push(Instant::now());
+            let beat = v1::KeepAliveRequest {
+                tag,
+                session_id: session.id.clone(),
+            };
+            beats
+                .send(beat)
+                .await
+                .ok()
+                .context("the keep-alive stream ended")?;
+        }
+        anyhow::Ok(sent)
+    };
+    let hear = async {
+        for _ in sessions {
+            let answer = answers
+                .message()
+                .await?
+                .context("the keep-alive stream ended")?;
+            if let Some(keep_alive_response::Result::Error(error)) = answer.result {
+                anyhow::bail!("refused: {}", error.message);
+            }
+        }
+        anyhow::Ok(())
+    };
+    let (sent, ()) = futures::future::try_join(send, hear).await?;
+    Ok(sent)
 }

@@ -7,12 +7,12 @@ mod keepers;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{AcquireOptions, Client, SessionOptions, v1};
+use billing_proto::v1::{pipeline_request, pipeline_response};
 use billing_testkit::harness::wait_until;
-use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use self::keepers::{Keepers, is_kept};
+use self::keepers::{Keepers, PHASES, Phase, last_beats};
 use crate::{
     cluster::{BenchCluster, Memory},
     common::Common,
@@ -21,7 +21,7 @@ use crate::{
     report::{Report, number},
     stats::{Latencies, Percentiles},
     ways::{self, Way},
-    wire::{self, Leases, Session},
+    wire::{self, Lane, Leases, Session},
 };
 
 const INVOICE: &str = "crowd-one";
@@ -37,7 +37,7 @@ const AT_ONCE: usize = 64;
 /// The waiters queue in this many waves, each after the one before is in the queue: that gives the
 /// expected order.
 const WAVES: usize = 10;
-const LEASES_PER_SESSION: usize = 100;
+const LEASES_PER_SESSION: u64 = 100;
 const STORM_CALLERS: usize = 256;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -60,6 +60,7 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Queue {
     waiters: usize,
+    served: usize,
     /// Granted before a waiter of an earlier wave.
     out_of_order: usize,
     handoffs_per_second: f64,
@@ -83,17 +84,17 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("opening {} sessions", args.sessions);
     let sessions = usize::try_from(args.sessions)?;
     let keepers = Keepers::start(&endpoint, sessions, TTL).await?;
-    let mut beats = vec![("while the sessions are opened", keepers.take_latencies()?)];
     memory.push(cluster.memory("all sessions open")?);
     eprintln!("nothing else");
+    keepers.enter(Phase::Quiet);
     tokio::time::sleep(PHASE_LENGTH).await;
-    beats.push(("nothing else", keepers.take_latencies()?));
 
     eprintln!("{} waiters on one invoice", args.waiters);
+    keepers.enter(Phase::Queue);
     let queue = queue(&mut cluster, &mut memory, usize::try_from(args.waiters)?).await?;
-    beats.push(("the queue forms and is served", keepers.take_latencies()?));
 
     eprintln!("acquire storm");
+    keepers.enter(Phase::Storm);
     let size = Size::of(STORM_CALLERS, CONNECTIONS);
     let way = Way::Pipeline;
     let storm = ways::measure(&mut cluster, way, Invoices::Own, size, PHASE_LENGTH).await?;
@@ -101,30 +102,31 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("{} leases expire", args.expiring);
     let expiring = hold_expiring(&endpoint, args.expiring).await?;
     memory.push(cluster.memory("expiring leases held")?);
-    beats.push(("acquire storm", keepers.take_latencies()?));
+    keepers.enter(Phase::Expiry);
     let expiry = expire(&mut cluster, expiring, args.expiring).await?;
     memory.push(cluster.memory("after the mass expiry")?);
 
-    beats.push(("mass expiry", keepers.take_latencies()?));
-    let lost = keepers.stop().await?;
+    let kept = keepers.stop().await?;
     cluster.nodes.all_running()?;
     cluster.stop().await?;
     let mut report = Report::default();
     report.line(format!(
-        "{} sessions of TTL {} s kept alive throughout: {lost} lost",
+        "{} sessions of TTL {} s kept alive throughout: {} lost",
         number(sessions as f64),
-        TTL.as_secs()
+        TTL.as_secs(),
+        kept.lost
     ));
     report.fact("sessions", sessions);
-    report.fact("sessions_lost", lost);
-    show_beats(&mut report, &beats);
+    report.fact("sessions_lost", kept.lost);
+    show_beats(&mut report, &kept.beats)?;
     report.line(format!(
         "storm: {} pairs/s by {STORM_CALLERS} callers",
         number(storm.per_second())
     ));
     report.line(format!(
-        "{} waiters on one invoice: {} out of order, {} hand-offs/s; wait once it was free: {}",
+        "{} waiters on one invoice: {} served, {} out of order, {} hand-offs/s; wait once it was free: {}",
         number(queue.waiters as f64),
+        number(queue.served as f64),
         queue.out_of_order,
         number(queue.handoffs_per_second),
         queue.wait
@@ -142,20 +144,105 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         &memory.iter().map(Memory::row).collect::<Vec<_>>(),
     );
     report.fact("memory", serde_json::to_value(&memory)?);
-    let text = &report.text;
-    ensure!(lost == 0, "sessions were lost:\n{text}");
-    ensure!(queue.out_of_order == 0, "not served in order:\n{text}");
+    ensure!(
+        kept.lost == 0,
+        "{} sessions were lost:\n{}",
+        kept.lost,
+        report.text
+    );
+    ensure!(
+        queue.served == queue.waiters && queue.out_of_order == 0,
+        "the queue was not served in order:\n{}",
+        report.text
+    );
     Ok(report)
 }
 
-fn show_beats(report: &mut Report, beats: &[(&str, Percentiles)]) {
-    report.line("keep-alives, from when they were due:");
-    let mut facts = Vec::new();
-    for (phase, latency) in beats {
-        report.line(format!("  {phase}: {} beats, {latency}", latency.count));
-        facts.push(serde_json::json!({"phase": phase, "latency": latency}));
-    }
+fn show_beats(report: &mut Report, beats: &[Latencies]) -> Result<()> {
+    let rows: Vec<Vec<String>> = PHASES
+        .iter()
+        .zip(beats)
+        .map(|(phase, beats)| {
+            let figures = beats.figures();
+            let ms = [
+                figures.p50_ms,
+                figures.p99_ms,
+                figures.p999_ms,
+                figures.most_ms,
+            ];
+            [phase.name().to_owned(), number(figures.count as f64)]
+                .into_iter()
+                .chain(ms.map(|ms| format!("{ms:.1}")))
+                .collect()
+        })
+        .collect();
+    report.table(
+        &[
+            "keep-alives, from when they were due",
+            "beats",
+            "p50 ms",
+            "p99 ms",
+            "p99.9 ms",
+            "worst ms",
+        ],
+        &rows,
+    );
+    let facts: Vec<_> = PHASES
+        .iter()
+        .zip(beats)
+        .map(
+            |(phase, beats)| serde_json::json!({"phase": phase.name(), "latency": beats.figures()}),
+        )
+        .collect();
     report.fact("keep_alives", facts);
+    Ok(())
+}
+
+/// Opens sessions over one connection, in order.
+async fn open_all(leases: &Leases, name: &str, count: usize) -> Result<Vec<Session>> {
+    stream::iter(0..count)
+        .map(|number| {
+            let mut leases = leases.clone();
+            let holder = format!("{name}-{number}");
+            async move { Session::open(&mut leases, &holder, TTL * 10).await }
+        })
+        .buffered(AT_ONCE)
+        .try_collect()
+        .await
+}
+
+/// A client in the queue of the invoice.
+struct Waiter {
+    lane: Lane,
+    session: Session,
+    wave: usize,
+}
+
+struct Served {
+    wave: usize,
+    token: u64,
+    at: Instant,
+}
+
+impl Waiter {
+    /// Waits for the lease and releases it at once.
+    async fn wait(mut self) -> Result<Served> {
+        use pipeline_request::Request;
+        use pipeline_response::Result as Answer;
+        let request = self.session.acquire(INVOICE, WAIT);
+        let token = match self.lane.ask(Request::AcquireLease(request)).await? {
+            Answer::AcquireLease(granted) => wire::token(granted)?,
+            other => anyhow::bail!("an acquire was answered with {other:?}"),
+        };
+        let at = Instant::now();
+        let request = wire::release(INVOICE, token);
+        self.lane.ask(Request::ReleaseLease(request)).await?;
+        Ok(Served {
+            wave: self.wave,
+            token,
+            at,
+        })
+    }
 }
 
 async fn queue(
@@ -164,47 +251,66 @@ async fn queue(
     count: usize,
 ) -> Result<Queue> {
     let endpoint = cluster.leader_endpoint().await?;
-    let client = Client::builder().endpoints([&endpoint]).deadline(PATIENCE);
-    let client = client.connections(CONNECTIONS).build()?;
-    let open = |number| client.open_session(SessionOptions::new(format!("waiter-{number}"), WAIT));
-    let sessions = stream::iter(0..count).map(open).buffered(AT_ONCE);
-    let sessions: Vec<_> = sessions.try_collect().await?;
-    let held = client
-        .acquire(INVOICE, "holder", AcquireOptions::default().ttl(WAIT))
-        .await?;
+    let mut first = wire::connect(&endpoint).await?;
+    let mut holder = Session::open(&mut first, "holder", TTL * 10).await?;
+    let held = first
+        .acquire_lease(holder.acquire(INVOICE, Duration::ZERO))
+        .await?
+        .into_inner();
+    let held = wire::token(held)?;
+    let mut lanes = Vec::new();
+    for _ in 0..CONNECTIONS {
+        let mut leases = wire::connect(&endpoint).await?;
+        lanes.push(Lane::open(&mut leases, count.div_ceil(CONNECTIONS)).await?);
+    }
+    let sessions = open_all(&first, "waiter", count).await?;
     let mut waiting = Vec::with_capacity(count);
-    for (wave, sessions) in sessions.chunks(count.div_ceil(WAVES)).enumerate() {
-        waiting.extend(sessions.iter().cloned().map(|session| {
-            tokio::spawn(async move {
-                let lease = session.acquire(INVOICE, AcquireOptions::wait(WAIT)).await?;
-                let granted = (lease.token(), wave, Instant::now());
-                lease.release().await?;
-                anyhow::Ok(granted)
+    for (number, session) in sessions.into_iter().enumerate() {
+        let waiter = Waiter {
+            lane: lanes[number % CONNECTIONS]
+                .pop()
+                .context("more waiters than lanes")?,
+            session,
+            wave: number * WAVES / count,
+        };
+        let next_wave = (number + 1) * WAVES / count > waiter.wave;
+        waiting.push(tokio::spawn(waiter.wait()));
+        if next_wave {
+            let what = format!("{} clients are in the queue", waiting.len());
+            wait_until(&what, PATIENCE, async || {
+                let view = cluster.nodes.client.status_of(&endpoint).await?;
+                Ok(view.waiters >= waiting.len() as u64)
             })
-        }));
-        wait_until("a wave is in the queue", PATIENCE, async || {
-            Ok(client.status_of(&endpoint).await?.waiters >= waiting.len() as u64)
-        })
-        .await?;
+            .await?;
+        }
     }
     memory.push(cluster.memory("the queue stands")?);
-
     let freed = Instant::now();
-    held.release().await?;
-    let served = try_join_all(waiting).await.context("a waiter panicked")?;
-    let mut served = served.into_iter().collect::<Result<Vec<_>>>()?;
+    first.release_lease(wire::release(INVOICE, held)).await?;
+    let mut served = Vec::with_capacity(count);
+    for waiter in waiting {
+        served.push(waiter.await.context("a waiter panicked")??);
+    }
+    served.sort_unstable_by_key(|served| served.token);
+    let mut wait = Latencies::new()?;
+    let mut last = Duration::ZERO;
+    for served in &served {
+        let waited = served.at.saturating_duration_since(freed);
+        last = last.max(waited);
+        wait.record(waited);
+    }
     // Tokens grow with every grant, so in the order of tokens the waves must not decrease.
-    served.sort_unstable();
-    let (mut wait, mut latest, mut out_of_order) = (Latencies::new()?, 0, 0);
-    for (_, wave, at) in served {
-        wait.record(at.saturating_duration_since(freed));
-        out_of_order += usize::from(wave < latest);
-        latest = latest.max(wave);
+    let mut latest = 0;
+    let mut out_of_order = 0;
+    for served in &served {
+        out_of_order += usize::from(served.wave < latest);
+        latest = latest.max(served.wave);
     }
     Ok(Queue {
         waiters: count,
+        served: served.len(),
         out_of_order,
-        handoffs_per_second: count as f64 * 1e3 / wait.most_ms(),
+        handoffs_per_second: served.len() as f64 / last.as_secs_f64(),
         wait: wait.figures(),
     })
 }
@@ -215,28 +321,29 @@ struct Expiring {
     sessions: Vec<Session>,
 }
 
-async fn hold_expiring(endpoint: &str, count: u64) -> Result<Expiring> {
-    let leases = wire::connect(endpoint).await?;
-    let fill = async |first| {
-        let (mut leases, holder) = (leases.clone(), format!("expiring-{first}"));
-        let mut session = Session::open(&mut leases, &holder, EXPIRING_TTL).await?;
-        let acquire = |number| v1::AcquireLeaseRequest {
-            done_below: 0,
-            ..session.acquire(&format!("expiring-{number}"), Duration::ZERO)
-        };
-        let items = (first..count)
-            .take(LEASES_PER_SESSION)
-            .map(acquire)
-            .collect();
-        // `expire` notices a refused item, because it counts the leases.
-        leases
-            .acquire_leases(v1::AcquireLeasesRequest { items })
-            .await?;
-        anyhow::Ok(session)
-    };
-    let firsts = stream::iter((0..count).step_by(LEASES_PER_SESSION));
-    let sessions = firsts.map(fill).buffered(AT_ONCE).try_collect().await?;
-    Ok(Expiring { leases, sessions })
+async fn hold_expiring(endpoint: &str, leases: u64) -> Result<Expiring> {
+    let connection = wire::connect(endpoint).await?;
+    let firsts = (0..leases).step_by(usize::try_from(LEASES_PER_SESSION)?);
+    let sessions = stream::iter(firsts)
+        .map(|first| {
+            let mut connection = connection.clone();
+            let invoices: Vec<String> = (first..leases.min(first + LEASES_PER_SESSION))
+                .map(|number| format!("expiring-{number}"))
+                .collect();
+            async move {
+                let holder = format!("expiring-{first}");
+                let mut session = Session::open(&mut connection, &holder, EXPIRING_TTL).await?;
+                wire::acquire_all(&mut connection, &mut session, &invoices).await?;
+                anyhow::Ok(session)
+            }
+        })
+        .buffered(AT_ONCE)
+        .try_collect()
+        .await?;
+    Ok(Expiring {
+        leases: connection,
+        sessions,
+    })
 }
 
 /// Keeps the sessions alive one last time, all at once, and measures when their leases end.
@@ -245,27 +352,26 @@ async fn expire(cluster: &mut BenchCluster, mut expiring: Expiring, leases: u64)
     let held = cluster.nodes.client.status_of(&endpoint).await?.leases;
     ensure!(
         held >= leases,
-        "{leases} leases should be held, the leader counts {held}: some were refused or expired early"
+        "{leases} leases should be held, the leader counts {held}: some expired before their time"
     );
-    let beat = |session: &Session| v1::KeepAliveRequest {
-        tag: 0,
-        session_id: session.id.clone(),
-    };
-    let beats = stream::iter(Vec::from_iter(expiring.sessions.iter().map(beat)));
-    let earliest = Instant::now() + EXPIRING_TTL;
-    let answers = expiring.leases.keep_alive(beats).await?.into_inner();
-    let answers: Vec<_> = answers.try_collect().await?;
-    ensure!(
-        answers.iter().all(is_kept),
-        "a session ended before its time"
-    );
+    let sent = last_beats(&mut expiring.leases, &expiring.sessions).await?;
     let mut delay = Latencies::new()?;
+    let mut deadlines = sent
+        .into_iter()
+        .flat_map(|sent| {
+            std::iter::repeat_n(
+                sent + EXPIRING_TTL,
+                usize::try_from(LEASES_PER_SESSION).unwrap_or(0),
+            )
+        })
+        .take(usize::try_from(leases)?);
     let mut gone = 0;
+    let deadline = Instant::now() + EXPIRING_TTL + PATIENCE;
     while gone < leases {
         let left = cluster.nodes.client.status_of(&endpoint).await?.leases;
         let seen = Instant::now();
         let gone_now = held.saturating_sub(left).clamp(gone, leases);
-        for _ in gone..gone_now {
+        for earliest in deadlines.by_ref().take(usize::try_from(gone_now - gone)?) {
             ensure!(
                 seen + EARLY_MAX >= earliest,
                 "a lease ended {:?} before its time",
@@ -275,7 +381,7 @@ async fn expire(cluster: &mut BenchCluster, mut expiring: Expiring, leases: u64)
         }
         gone = gone_now;
         ensure!(
-            seen < earliest + PATIENCE,
+            seen < deadline,
             "{} of {leases} leases did not expire",
             leases - gone
         );

@@ -13,12 +13,12 @@ use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, Client, FencingToken, LeaseGuard, Session, SessionOptions};
 use billing_proto::Failure;
 use billing_testkit::harness::check_lease;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::python::PythonCallers;
 use crate::{
-    load::{Caller, Load, Operation, Size, Workload},
+    load::{Caller, Load, Operation, Share, Size, Workload},
     peers::etcd,
 };
 
@@ -32,6 +32,8 @@ const RESOLUTION: Duration = Duration::from_millis(5);
 /// After this time a caller of etcd tries the next member. It is far below etcd's election
 /// time-out, so that the gap measures the election.
 const ETCD_CALL_TIMEOUT: Duration = Duration::from_millis(100);
+/// Longer than any run, so that etcd's leases need no keep-alives.
+const ETCD_TTL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Callers at work.
 pub struct Callers {
@@ -44,7 +46,8 @@ enum Source {
     Python(PythonCallers),
 }
 
-type SharedLog = Arc<Mutex<Log>>;
+#[derive(Clone, Default)]
+struct SharedLog(Arc<Mutex<Log>>);
 
 #[derive(Default)]
 struct Log {
@@ -71,6 +74,12 @@ impl Log {
             [.., before, last] if at - *before < RESOLUTION => *last = at,
             _ => self.granted.push(at),
         }
+    }
+}
+
+impl SharedLog {
+    fn lock(&self) -> MutexGuard<'_, Log> {
+        self.0.lock()
     }
 }
 
@@ -187,16 +196,16 @@ struct LoggedCaller {
 impl Workload for LoggedAcquires {
     type Caller = LoggedCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<LoggedCaller>> {
+    async fn open(&self, share: Share) -> Result<Vec<LoggedCaller>> {
         let mut sessions = Vec::new();
-        for number in 0..size.connections {
+        for number in 0..share.connections {
             let client = Client::builder()
                 .endpoints(self.endpoints.clone())
                 .build()?;
             let options = SessionOptions::new(format!("failover-{number}"), TTL);
             sessions.push(client.open_session(options).await?);
         }
-        let callers = (0..size.callers).map(|number| LoggedCaller {
+        let callers = share.callers.map(|number| LoggedCaller {
             number,
             acquires: 0,
             last_token: None,
@@ -271,13 +280,14 @@ impl Workload for EtcdLocks {
     type Caller = EtcdLocker;
 
     /// Opens one connection to each member. The callers begin with different members.
-    async fn open(&self, size: Size) -> Result<Vec<EtcdLocker>> {
+    async fn open(&self, share: Share) -> Result<Vec<EtcdLocker>> {
         let mut channels = Vec::new();
         for endpoint in &self.endpoints {
             channels.push(etcd::connect(endpoint).await?);
         }
-        let lease = etcd::grant_lease(&channels[0]).await?;
-        let callers = (0..size.callers).map(|number| EtcdLocker {
+        let mut leases = etcd::Leases::new(channels[0].clone());
+        let lease = etcd::grant_lease(&mut leases, ETCD_TTL).await?;
+        let callers = share.callers.map(|number| EtcdLocker {
             number,
             acquires: 0,
             lease,

@@ -4,39 +4,44 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{
-    NodeHost, NodeView, Output, Process, TIMEOUT, free_ports, wait_for,
-};
+use billing_testkit::harness::{NodeHost, NodeView, Output, Process, free_ports};
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 
 use super::wire::{
     kv::{
-        Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, StatusRequest,
-        TxnRequest, compare::TargetUnion, kv_client::KvClient, lease_client::LeaseClient,
-        maintenance_client::MaintenanceClient, request_op,
+        Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+        PutRequest, RequestOp, StatusRequest, TxnRequest, compare::TargetUnion,
+        kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+        request_op,
     },
     lock::{LockRequest, UnlockRequest, lock_client::LockClient},
 };
 use crate::{
     cluster::NODES,
-    load::{Caller, Operation, Size, Workload},
+    load::{Caller, Operation, Share, Workload},
 };
 
 const PROGRAM: &str = "etcd";
+const LED_WITHIN: Duration = Duration::from_secs(30);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
-/// Longer than any run, so that the leases need no keep-alives, like billingd's with plain calls.
-const TTL_S: i64 = 24 * 3_600;
+/// The same as for billingd, with a keep-alive every third of it.
+const TTL: Duration = Duration::from_secs(30);
+/// Keep-alives that wait to be sent.
+const BEATS_QUEUED: usize = 4;
 /// Values of the enums in etcd's `Compare` message.
 const EQUAL: i32 = 0;
 const CREATE: i32 = 1;
 
 pub type Keys = KvClient<Channel>;
+pub type Leases = LeaseClient<Channel>;
 
 /// Returns the first line of `etcd --version`.
 pub fn version() -> Result<String> {
@@ -120,15 +125,22 @@ impl Etcd {
 
     /// Waits for a leader, and returns its number, from 1.
     pub async fn leader(&mut self) -> Result<usize> {
-        wait_for("an etcd member leads", TIMEOUT, async || {
-            self.members
-                .iter_mut()
-                .try_for_each(Process::check_running)?;
-            let leads = |view: &NodeView| view.leader_id == view.node_id;
-            let mut views = (1..).zip(self.views().await);
-            Ok(views.find_map(|(id, view)| view.filter(leads).map(|_| id)))
-        })
-        .await
+        let deadline = Instant::now() + LED_WITHIN;
+        loop {
+            for (id, view) in (1..).zip(self.views().await) {
+                if view.is_some_and(|view| view.leader_id == view.node_id) {
+                    return Ok(id);
+                }
+            }
+            for member in &mut self.members {
+                member.check_running()?;
+            }
+            ensure!(
+                Instant::now() < deadline,
+                "no etcd leader within {LED_WITHIN:?}"
+            );
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
     }
 
     /// The ids, term and applied index of each member; `None` for a member that does not answer.
@@ -186,11 +198,12 @@ pub struct EtcdPairs {
     pub shared: bool,
 }
 
-/// A caller with an etcd lease of its own.
+/// A caller with an etcd lease of its own, which is kept alive.
 pub struct EtcdCaller {
     how: How,
     name: Vec<u8>,
     lease: i64,
+    _alive: KeptAlive,
 }
 
 enum How {
@@ -199,18 +212,35 @@ enum How {
     Locks(LockClient<Channel>),
 }
 
+/// Keeps the lease alive, and revokes it when dropped.
+struct KeptAlive {
+    beats: tokio::task::JoinHandle<()>,
+    leases: Leases,
+    lease: i64,
+}
+
+impl Drop for KeptAlive {
+    fn drop(&mut self) {
+        self.beats.abort();
+        let mut leases = self.leases.clone();
+        let lease = LeaseRevokeRequest { id: self.lease };
+        // Best effort: otherwise the lease ends by its TTL.
+        tokio::spawn(async move { leases.lease_revoke(lease).await.ok() });
+    }
+}
+
 impl Workload for EtcdPairs {
     type Caller = EtcdCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<EtcdCaller>> {
+    async fn open(&self, share: Share) -> Result<Vec<EtcdCaller>> {
         let mut channels = Vec::new();
-        for _ in 0..size.connections {
+        for _ in 0..share.connections {
             channels.push(connect(&self.endpoint).await?);
         }
         let mut callers = Vec::new();
-        for caller in 0..size.callers {
+        for caller in share.callers {
             let channel = channels[caller % channels.len()].clone();
-            let lease = grant_lease(&channel).await?;
+            let alive = keep_alive(Leases::new(channel.clone())).await?;
             let name = if self.shared {
                 "bench-one".to_owned()
             } else {
@@ -223,7 +253,8 @@ impl Workload for EtcdPairs {
                     How::Keys(Keys::new(channel))
                 },
                 name: name.into_bytes(),
-                lease,
+                lease: alive.lease,
+                _alive: alive,
             });
         }
         Ok(callers)
@@ -231,11 +262,9 @@ impl Workload for EtcdPairs {
 }
 
 /// Returns the id of a new lease.
-pub async fn grant_lease(channel: &Channel) -> Result<i64> {
-    let request = LeaseGrantRequest { ttl: TTL_S, id: 0 };
-    let granted = LeaseClient::new(channel.clone())
-        .lease_grant(request)
-        .await?;
+pub async fn grant_lease(leases: &mut Leases, ttl: Duration) -> Result<i64> {
+    let ttl = i64::try_from(ttl.as_secs())?;
+    let granted = leases.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
     Ok(granted.into_inner().id)
 }
 
@@ -265,6 +294,32 @@ pub async fn create(kv: &mut Keys, key: &[u8], lease: i64) -> Result<bool> {
 pub async fn delete(kv: &mut Keys, key: &[u8]) -> Result<bool> {
     let delete = DeleteRangeRequest { key: key.to_vec() };
     Ok(kv.delete_range(delete).await?.into_inner().deleted == 1)
+}
+
+async fn keep_alive(mut leases: Leases) -> Result<KeptAlive> {
+    let lease = grant_lease(&mut leases, TTL).await?;
+    let (beat, beats) = tokio::sync::mpsc::channel(BEATS_QUEUED);
+    // Before the call, because etcd opens the response stream only with its first answer.
+    beat.send(LeaseKeepAliveRequest { id: lease }).await?;
+    let mut answers = leases
+        .lease_keep_alive(ReceiverStream::new(beats))
+        .await?
+        .into_inner();
+    let beats = tokio::spawn(async move {
+        // When the stream ends the lease expires, and the caller's next call fails.
+        while let Ok(Some(_)) = answers.message().await {
+            tokio::time::sleep(TTL / 3).await;
+            let next = LeaseKeepAliveRequest { id: lease };
+            if beat.send(next).await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(KeptAlive {
+        beats,
+        leases,
+        lease,
+    })
 }
 
 impl Caller for EtcdCaller {

@@ -1,21 +1,27 @@
 //! Starts three NATS servers with JetStream on the measured disk, and measures a lock as NATS's
 //! users write one: a key of a replicated key-value bucket that is created and deleted.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Context, Result, bail};
-use billing_testkit::harness::{Output, Process, TIMEOUT, free_ports, wait_until};
+use anyhow::{Context, Result, bail, ensure};
+use billing_testkit::harness::{Output, Process, free_ports};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::nats_wire::{self, Requester};
 use crate::{
     cluster::NODES,
-    load::{Caller, Operation, Size, Workload},
+    load::{Caller, Operation, Share, Workload},
 };
 
 const PROGRAM: &str = "nats-server";
+const READY_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// The stream's leader still counts the key's last message as in flight, although it acknowledged
 /// that message.
@@ -81,15 +87,18 @@ impl Nats {
 
     /// Creates the bucket as soon as the servers have found each other.
     async fn until_ready(&mut self) -> Result<()> {
-        let mut last = Ok(());
-        let ready = wait_until("NATS has the bucket", TIMEOUT, async || {
-            self.servers
-                .iter_mut()
-                .try_for_each(Process::check_running)?;
-            last = create_bucket(&self.endpoints()[0]).await;
-            Ok(last.is_ok())
-        });
-        ready.await.with_context(|| format!("{last:?}"))
+        let deadline = Instant::now() + READY_WITHIN;
+        while let Err(error) = create_bucket(&self.endpoints()[0]).await {
+            for server in &mut self.servers {
+                server.check_running()?;
+            }
+            ensure!(
+                Instant::now() < deadline,
+                "no NATS bucket within {READY_WITHIN:?}: {error:#}"
+            );
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        Ok(())
     }
 
     pub fn pids(&self) -> Vec<u32> {
@@ -186,10 +195,10 @@ pub struct NatsCaller {
 impl Workload for NatsPairs {
     type Caller = NatsCaller;
 
-    async fn open(&self, size: Size) -> Result<Vec<NatsCaller>> {
-        let each = size.callers.div_ceil(size.connections);
+    async fn open(&self, share: Share) -> Result<Vec<NatsCaller>> {
+        let each = share.callers.len().div_ceil(share.connections);
         let mut callers = Vec::new();
-        for endpoint in self.endpoints.iter().cycle().take(size.connections) {
+        for endpoint in self.endpoints.iter().cycle().take(share.connections) {
             for requester in nats_wire::connect(endpoint, each).await? {
                 callers.push(NatsCaller {
                     subject: format!("{KEYS}{}", requester.unique_name()),
@@ -198,7 +207,7 @@ impl Workload for NatsPairs {
                 });
             }
         }
-        callers.truncate(size.callers);
+        callers.truncate(share.callers.len());
         Ok(callers)
     }
 }
