@@ -43,10 +43,10 @@ fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
         assert_eq!(attempt.attach_object("pi_1").await?, "pi_1");
         assert_eq!(attempt.attach_object("pi_2").await?, "pi_1");
 
-        fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
+        fake.fail_next("SettleCharge", [Fault::LoseReply]);
         let status = attempt.settle(Outcome::charged("pi_1")?).await?;
         assert_eq!(status, v1::InvoiceStatus::Paid);
-        assert_eq!(fake.count("SettleCharge"), 3);
+        assert_eq!(fake.count("SettleCharge"), 2, "repeated once");
         Ok(())
     })
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Failure, FencingToken, Rejection, v1};
-use futures::future::try_join_all;
+use futures::{FutureExt, future::try_join_all};
 
 use crate::fake::{Fake, Fault, SECOND, assert_matches, eventually, session_with_ttl, soon};
 
@@ -88,6 +88,22 @@ async fn a_broken_stream_leaves_only_its_unanswered_changes_unknown() -> anyhow:
 }
 
 #[tokio::test]
+async fn the_next_request_goes_to_the_named_leader_over_a_new_stream() -> anyhow::Result<()> {
+    let (fake, client) = Fake::with_client(3)?;
+    let session = client.session("ana").await?;
+    let before = fake.nodes_called("Pipeline");
+    let next = (before[0] + 1) % 3;
+    fake.set_hint(&fake.addresses[next]);
+    let first = session.acquire("inv-1").await?;
+    let second = session.acquire("inv-2").await?;
+    assert_eq!(fake.nodes_called("Pipeline"), [before[0], next]);
+    assert_eq!(fake.nodes_called("AcquireLease").pop(), Some(next));
+    // Leases that were granted over the first stream can be released over the second.
+    assert!(first.release().await? && second.release().await?);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
     let fake = Fake::in_memory(1)?;
     let client = fake.builder().attempt(TTL).deadline(TTL).build()?;
@@ -109,6 +125,26 @@ async fn a_keep_alive_overtakes_all_queued_requests() -> anyhow::Result<()> {
     );
     assert_eq!(fake.nodes_called("Pipeline"), [0]);
     reads.iter().for_each(tokio::task::JoinHandle::abort);
+    Ok(())
+}
+
+#[tokio::test]
+async fn requests_are_answered_while_another_waits_for_a_lease() -> anyhow::Result<()> {
+    let (fake, client) = Fake::with_client(1)?;
+    let session = client.session("ana").await?;
+    let held = session.acquire("inv-7").await?;
+    let waits = session.acquire_with("inv-7", AcquireOptions::wait(TTL));
+    tokio::pin!(waits);
+    let queued = fake.until_waiting("inv-7", 1);
+    tokio::select! {
+        granted = &mut waits => panic!("{granted:?}"),
+        queued = queued => queued?,
+    }
+    // Other requests on the stream do not wait behind it.
+    let guard = soon("another lease meanwhile", session.acquire("inv-8")).await??;
+    assert!(soon("a release meanwhile", guard.release()).await??);
+    drop(waits.now_or_never());
+    drop(held);
     Ok(())
 }
 
