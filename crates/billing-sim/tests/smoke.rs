@@ -81,13 +81,14 @@ fn a_shop_is_repeatable() -> Result<()> {
 #[test]
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
-    /// The first ones are those with the most kinds of events.
-    const SEEDS: [u64; 9] = [44, 8, 1, 12, 18, 10, 3, 9, 27];
+    /// These had all kinds together. When a change gives them other events, more seeds follow.
+    const SEEDS: [u64; 8] = [18, 10, 3023, 1, 3019, 12, 3008, 5];
     /// Few seeds leave an invoice undisturbed.
     const UNDISTURBED: (&str, u64) = ("shop_stories", 45);
     let (folder, mut counts) = (tempfile::tempdir()?, BTreeMap::<String, u64>::new());
     let trace = folder.path().join("trace");
-    let mut runs = Vec::from(SEEDS.map(|seed| ("shop", seed)));
+    let seeds = SEEDS.into_iter().chain(101..=125);
+    let mut runs = Vec::from_iter(seeds.map(|seed| ("shop", seed)));
     // After the first seed, which names all kinds.
     runs.insert(1, UNDISTURBED);
     for (scenario, seed) in runs {
