@@ -43,7 +43,7 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
 }
 
 fn file(shop: &Shop) -> Result<String> {
-    Ok(shop.read("billing.toml")?)
+    shop.read("billing.toml")
 }
 
 /// Runs init and the SQL that it prints. The programs then have only the printed privileges.
