@@ -41,7 +41,9 @@ test("of two forms on two nodes, a second one that counts is never called done",
     const texts = (await Promise.all(both.map((it) => it.text()))).join();
     const counted = get(id).balance.to_refund_minor;
     t.diagnostic(`${id}: ${counted} counted`);
-    const told = counted === 2 ? "so was another one" : "has changed since you saw it";
+    // The first form can count between the second one's read and its preview, which then asks again.
+    const refused = "has changed since you saw it|Nothing was changed yet";
+    const told = counted === 2 ? "so was another one" : refused;
     assert.match(texts, new RegExp(`${told}|may have been made`));
   }
 });
