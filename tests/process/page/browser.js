@@ -31,9 +31,14 @@ function billingctl(words, ...more) {
 }
 
 const sees = (page, text) => page.getByText(text).first().waitFor();
-const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
 const ids = (page) => page.locator("tbody th").allTextContents();
 const get = (id) => JSON.parse(billingctl("invoice get -o json", id));
+
+// A click returns before the new page is read to its end.
+async function follow(page, name) {
+  await page.getByRole("link", { name, exact: true }).click();
+  await page.waitForLoadState();
+}
 
 async function fill(page, fields) {
   for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);

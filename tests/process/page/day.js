@@ -24,6 +24,7 @@ async function begin(page, id, action, fields) {
 
 // The rows of the form's table, such as `Paid 170.00 150.00`.
 async function preview(page) {
+  await page.locator(".preview").first().waitFor();
   const rows = await page.locator(".preview tbody tr").allInnerTexts();
   return rows.map((row) => row.replaceAll(" EUR", "").replace(/\s+/g, " ").trim());
 }
