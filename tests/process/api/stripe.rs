@@ -90,30 +90,17 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
 }
 
 #[tokio::test]
-async fn a_job_gets_another_program_s_payment_only_if_that_is_no_deposit() -> Result<()> {
+async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let ask = async |id, more: &str| test.ask(id, 1000, more).await;
-    let (visa, other_card) = ("&payment_method=pm_card_visa", "pm_card_mastercard");
     test.state_debt("stated", 1000, 0).await?.ok()?;
     let poor = format!("&payment_method={POOR}");
     ask("declined", &poor).await?.is(402, json!({}));
-    for (id, card, more, is_its_payment) in [
-        ("same-request", "pm_card_visa", "", true),
-        ("stated", other_card, "", true),
-        ("declined", other_card, "", true),
-        ("other-card", other_card, "", false),
-        ("other-text", "pm_card_visa", "&description=Rest", false),
-        ("other-metadata", "pm_card_visa", "&metadata[part]=2", false),
-    ] {
-        let payment = test.pay_in_shop(id, card).await?["id"].clone();
+    for id in ["stated", "declined", "other-card"] {
+        let payment = test.pay_in_shop(id, "pm_card_mastercard").await?["id"].clone();
         for _ in 0..2 {
-            let answer = ask(id, &format!("{visa}{more}")).await?;
-            if is_its_payment {
-                answer.is(200, json!({"id": payment}));
-            } else {
-                let words = [payment.as_str().context("no id")?, "or a deposit"];
-                assert_advises(&answer, "ask_operator", &words);
-            }
+            let answer = ask(id, "&payment_method=pm_card_visa").await?;
+            answer.is(200, json!({"id": payment}));
         }
         assert_eq!(test.books(id).await?.0, [1000], "{id}");
     }

@@ -176,10 +176,6 @@ impl ReadQuery {
     pub fn payment_intent(id: &str) -> ReadQuery {
         ReadQuery::new(format!("/v1/payment_intents/{}", path_segment(id)))
     }
-
-    pub fn payment_method(id: &str) -> ReadQuery {
-        ReadQuery::new(format!("/v1/payment_methods/{}", path_segment(id)))
-    }
 }
 
 /// The answer to a [`ReadQuery`]. `Debug` hides the body, which has personal data and secrets.

@@ -4,8 +4,7 @@
 use billing_client::{Failure, Rejection, v1};
 use billing_core::{InvoiceId, MethodId, What, release};
 use billing_env::within;
-use billing_gate::{LedgerPort, Outcome, ReadQuery};
-use serde_json::Value;
+use billing_gate::{LedgerPort, Outcome};
 
 use super::call::{Call, due_invoice};
 use super::error::{ApiError, Reason};
@@ -62,63 +61,18 @@ impl Call {
         }
     }
 
-    /// Fails unless a call for an exact amount may book a payment of its paid invoice. After a deposit
-    /// of 40, a job that asks for the other 40 must not get the deposit.
+    /// Fails unless the paid invoice has a payment of the call's exact amount.
     async fn check_payment_is_for(
         &self,
         call: &ChargeCall,
         state: &v1::InvoiceBalance,
     ) -> Result<(), ApiError> {
-        let payment = exact::payment_of(state, call.amount);
-        if payment.is_some_and(|it| it.own) {
+        if exact::payment_of(state, call.amount).is_some() {
             return Ok(());
         }
         let history = self.worker.charger.client.history(&call.invoice).await?;
         let is_whole = exact::is_whole_debt(state, &history);
-        match payment {
-            Some(payment) if is_whole || self.repeats(call, &payment.entry_id).await? => Ok(()),
-            _ => Err(exact::paid_otherwise(state, call.amount, is_whole)),
-        }
-    }
-
-    /// Whether the call repeats the request that has made this PaymentIntent, as a job does that ran
-    /// without billingd before.
-    async fn repeats(&self, call: &ChargeCall, payment: &str) -> Result<bool, ApiError> {
-        let mut query = ReadQuery::payment_intent(payment);
-        query.path += "?expand[]=payment_method";
-        let intent = self.read_object(&query).await?;
-        let (invoice, customer) = (call.invoice.as_str(), call.customer.as_str());
-        if !call.details.are_those_of(&intent, invoice, customer) {
-            return Ok(false);
-        }
-        let method = match &call.method {
-            Some(named) => Some(named.clone()),
-            None => self.default_method(&call.customer).await?,
-        };
-        let (Some(method), used) = (method, &intent["payment_method"]) else {
-            return Ok(false);
-        };
-        if used["id"] == method.as_str() {
-            return Ok(true);
-        }
-        // One card can be saved under several ids.
-        let query = ReadQuery::payment_method(method.as_str());
-        let (named, card) = (
-            self.read_object(&query).await?,
-            &used["card"]["fingerprint"],
-        );
-        Ok(card.is_string() && *card == named["card"]["fingerprint"])
-    }
-
-    /// Null if the provider has no such object.
-    async fn read_object(&self, query: &ReadQuery) -> Result<Value, ApiError> {
-        let why = match self.worker.charger.gate.read(query).await {
-            Ok(read) if read.status.is_success() => return Ok(read.body),
-            Ok(read) if read.status.is_client_error() => return Ok(Value::Null),
-            Ok(read) => format!("the provider has answered a read with {}", read.status),
-            Err(why) => why,
-        };
-        Err(ApiError::new(Reason::Unavailable, why))
+        Err(exact::paid_otherwise(state, call.amount, is_whole))
     }
 
     /// Whether the ledger has granted only this call's request since attempt `after`. If our card was

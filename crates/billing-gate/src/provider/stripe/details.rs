@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use billing_core::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
-use serde_json::Value;
 
 use super::metadata::{OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
@@ -100,27 +99,6 @@ impl ChargeDetails {
             .finish()
     }
 
-    /// Whether an off-session request with just these details, for this invoice and customer, would
-    /// have made this PaymentIntent. A payment page that saves the card sets `setup_future_usage`.
-    pub fn are_those_of(&self, intent: &Value, invoice: &str, customer: &str) -> bool {
-        let metadata = intent["metadata"].as_object().into_iter().flatten();
-        let texts = ["description", "statement_descriptor_suffix"];
-        let mut shown: BTreeMap<_, _> = metadata
-            .map(|(key, value)| (format!("metadata[{key}]"), value))
-            .chain(texts.map(|name| (name.to_owned(), &intent[name])))
-            .filter_map(|(name, value)| Some((name, value.as_str()?)))
-            .collect();
-        // Details leave out the pairs that the gate sets itself.
-        let own = [("metadata[invoice_id]", invoice), (CUSTOMER_ID, customer)];
-        shown.retain(|name, value| !own.contains(&(name.as_str(), *value)));
-        let sent = (self.0.iter())
-            .filter(|(name, _)| name.starts_with("metadata[") || texts.contains(&name.as_str()))
-            .map(|(name, value)| (name.clone(), value.as_str()));
-        intent["customer"] == customer
-            && intent["setup_future_usage"].is_null()
-            && shown.into_iter().eq(sent)
-    }
-
     /// Stripe refuses line items that do not add up to the amount, as after a part payment.
     pub(crate) fn without_line_items(mut self) -> ChargeDetails {
         self.0.retain(|name, _| !name.starts_with(LEVEL3));
@@ -186,25 +164,8 @@ mod tests {
     }
 
     #[test]
-    fn a_payment_repeats_a_request_only_if_no_field_differs() -> Result<(), BadDetail> {
+    fn a_rest_goes_without_the_line_items() -> Result<(), BadDetail> {
         let details = ChargeDetails::decode("description=Rest&metadata[order]=7&level3[a]=1")?;
-        let made = serde_json::json!({
-            "customer": "cus_1", "description": "Rest", "setup_future_usage": null,
-            "metadata": { "invoice_id": "inv-1", "order": "7" },
-        });
-        assert!(details.are_those_of(&made, "inv-1", "cus_1"));
-        assert!(!ChargeDetails::default().are_those_of(&made, "inv-1", "cus_1"));
-        for field in [
-            "/customer",
-            "/description",
-            "/setup_future_usage",
-            "/metadata/order",
-            "/metadata/invoice_id",
-        ] {
-            let mut other = made.clone();
-            *other.pointer_mut(field).expect("a field") = "other".into();
-            assert!(!details.are_those_of(&other, "inv-1", "cus_1"), "{field}");
-        }
         let rest = details.without_line_items().encode();
         assert_eq!(rest, "description=Rest&metadata%5Border%5D=7");
         Ok(())
