@@ -152,7 +152,7 @@ impl InvoiceState {
         }
     }
 
-    /// What is open, and the gap that a restore has left.
+    /// The sum that the customer still owes, plus the gap that a restore has left.
     pub fn uncovered_minor(&self) -> i64 {
         self.open_minor() + self.sum(|it| it.gap_minor)
     }

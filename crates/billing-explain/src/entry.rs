@@ -109,7 +109,7 @@ impl TypedEntry<'_> {
     }
 }
 
-/// The `known` currency. If that is empty, the one that the typed amount names.
+/// Returns `known`. If that is empty, returns the currency that the operator typed in `amount`.
 pub fn currency_of<'a>(amount: &'a str, known: &'a str) -> &'a str {
     match known {
         "" => amount.trim_matches(|letter: char| !letter.is_ascii_alphabetic()),

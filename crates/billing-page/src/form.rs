@@ -312,7 +312,7 @@ impl Form {
     }
 }
 
-/// The invoice with the payment in question, and the one that may get a part of it.
+/// The ids of the invoice that has the payment, and of the invoice that may get a part of it.
 pub fn split_invoices(state: &InvoiceState) -> (String, String) {
     let step = state.step().unwrap_or_default();
     match step.kind() {
