@@ -20,6 +20,8 @@ pub enum Barred {
     Restored,
     /// The worker may still finish the open attempts of its account, and close their objects.
     TestOnLiveLedger,
+    /// The nodes have started another ledger than the worker's, as when they go live.
+    OtherLedger,
 }
 
 impl fmt::Display for Barred {
@@ -30,6 +32,7 @@ impl fmt::Display for Barred {
                 "the cluster runs release {release}, and this worker needs release {BALANCES}: upgrade every node"
             ),
             Barred::Restored => Rejection::ChargesNotAllowed.fmt(f),
+            Barred::OtherLedger => f.write_str("the cluster's ledger is not that of --ledger-id"),
             Barred::TestOnLiveLedger => f.write_str(
                 "this ledger has charged real money, and the worker is in test mode: pass --live with a live key, or rehearse with another cluster",
             ),

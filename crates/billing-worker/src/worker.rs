@@ -176,8 +176,9 @@ impl Worker {
         }
         let mut source = None;
         if let Some((options, health)) = self.source.zip(self.handle.source.clone()) {
-            let run = self.options.clone();
-            source = Some(Source::open(options, client, gate, run, self.has_payers, health).await?);
+            let (run, id) = (self.options.clone(), self.ledger_id.clone());
+            let opened = Source::open(options, client, gate, run, id, self.has_payers, health);
+            source = Some(opened.await?);
         }
         if gate.is_live() {
             tracing::warn!("LIVE MODE: this run charges real money");

@@ -176,8 +176,9 @@ async fn no_worker_charges_in_the_other_ledger_while_only_some_machines_are_live
     ))
 }
 
-#[tokio::test]
-async fn a_live_worker_takes_no_row_before_the_operator_has_confirmed_the_database() -> Result<()> {
+/// A rehearsal with one node. The worker of the last machine charges the two rows of `shop.db`, of
+/// which `real.db` is a copy. `setting` is another line of its settings.
+async fn rehearsal_with_rows(workers: &[usize], setting: &str) -> Result<Option<Site>> {
     const SHOP: &str = "
         create table invoices (id integer primary key, customer_id text, amount_cents integer,
             currency text, status text, payment_method text, billing_reference text,
@@ -185,19 +186,42 @@ async fn a_live_worker_takes_no_row_before_the_operator_has_confirmed_the_databa
         insert into invoices (customer_id, amount_cents, currency, status, payment_method)
             values ('c1', 1000, 'EUR', 'open', 'pm_card_visa'), ('c2', 2000, 'EUR', 'open', 'pm_card_visa');";
     let Some(mut python) = python_with("sqlite3").map(Command::new) else {
-        return Ok(());
+        return Ok(None);
     };
-    let Some(site) = rehearsal(1, &[1], &[1]).await? else {
-        return Ok(());
+    let last = workers.len();
+    let Some(site) = rehearsal(last, &[1], workers).await? else {
+        return Ok(None);
     };
     let create = "import sqlite3, sys; sqlite3.connect('shop.db').executescript(sys.argv[1])";
     run(python.args(["-c", create, SHOP]).current_dir(site.path()))?.expect(0, &[])?;
     let settings = "$ROOT/etc/billing-worker/worker.env";
     site.check(&format!(
-        "1$ cp shop.db real.db; cp $REPOSITORY/tests/released/1f04459/billing.toml . => 0
-         1$ printf '%s\\n' FLAGS=--yes BILLING_WORKER_SOURCE=$PWD/billing.toml >>{settings} => 0
-         1$ systemctl restart billing-worker => 0"
+        "{last}$ cp shop.db real.db; cp $REPOSITORY/tests/released/1f04459/billing.toml . => 0
+         {last}$ printf '%s\\n' FLAGS=--yes BILLING_WORKER_SOURCE=$PWD/billing.toml {setting} >>{settings} => 0
+         {last}$ systemctl restart billing-worker => 0"
     ))?;
+    Ok(Some(site))
+}
+
+#[tokio::test]
+async fn a_forgotten_test_worker_submits_no_row_to_the_live_ledger() -> Result<()> {
+    // Without a provider the worker opens no session, so only its scans meet the new ledger.
+    let no_provider = "BILLING_WORKER_PROVIDER_URL=http://$HOST:1";
+    let Some(site) = rehearsal_with_rows(&[1, 2], no_provider).await? else {
+        return Ok(());
+    };
+    site.eventually(0, &are("PENDING", "1 2")).await?;
+    site.check(&format!("1$ {GO_LIVE} => 0"))?;
+    let waits = "grep 'the due rows wait: .* --ledger-id' $ROOT/billing-worker.log";
+    site.eventually(2, waits).await?;
+    site.eventually(0, &are("PENDING", "")).await
+}
+
+#[tokio::test]
+async fn a_live_worker_takes_no_row_before_the_operator_has_confirmed_the_database() -> Result<()> {
+    let Some(site) = rehearsal_with_rows(&[1], "").await? else {
+        return Ok(());
+    };
     site.eventually(0, &are("PAID", "1 2")).await?;
     site.check(&format!("1$ {GO_LIVE} => 0"))?;
     site.eventually(1, "grep 'not confirmed yet' $ROOT/billing-worker.log")

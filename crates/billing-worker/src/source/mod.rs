@@ -23,10 +23,11 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use billing_client::Client;
+use billing_core::LedgerId;
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
 
-use crate::admission::{Barred, barred};
+use crate::admission::{Barred, barred, other_ledger};
 use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
 pub use health::Health;
@@ -83,6 +84,8 @@ pub(crate) struct Source {
     client: Client,
     gate: Arc<Gate>,
     options: RunOptions,
+    /// The only ledger that may hear of the rows. `None`: any.
+    ledger_id: Option<LedgerId>,
     poll: Duration,
     /// A row without a payment method must wait. It must not be charged to the default test card.
     payers_only_in_rows: bool,
@@ -101,6 +104,7 @@ impl Source {
         client: &Client,
         gate: &Arc<Gate>,
         run: RunOptions,
+        ledger_id: Option<LedgerId>,
         has_payers: bool,
         health: Arc<Health>,
     ) -> Result<Arc<Source>> {
@@ -118,6 +122,7 @@ impl Source {
             client: client.clone(),
             gate: gate.clone(),
             options: run,
+            ledger_id,
             poll: options.poll,
             trust_row_ids: options.trust_row_ids,
             state_file: std::path::absolute(options.state_file)?,
@@ -325,6 +330,11 @@ impl Source {
     /// Fails with [`Barred`] unless the worker may change the ledger and the database. Call it
     /// between reading the ledger and acting on it: the cluster may have been restored meanwhile.
     async fn check_admitted(&self) -> Result<()> {
+        if let Some(expected) = &self.ledger_id
+            && other_ledger(&self.client, expected).await?.is_some()
+        {
+            return Err(Barred::OtherLedger.into());
+        }
         match barred(&self.client, self.gate.is_live()).await? {
             Some(barred) => Err(barred.into()),
             None => Ok(()),
