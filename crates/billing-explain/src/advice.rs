@@ -166,3 +166,47 @@ fn split(from: &str, payment: &str, to: &str) -> String {
         quoted(to)
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn receipt(id: &str, kind: v1::EntryKind, dollars: i64) -> v1::Entry {
+        let mut entry = v1::Entry::default();
+        (entry.entry_id, entry.currency) = (id.to_owned(), "USD".to_owned());
+        (entry.amount_minor, entry.own) = (dollars * 100, kind == v1::EntryKind::Payment);
+        entry.set_kind(kind);
+        entry
+    }
+
+    /// The advice about the last of these receipts, for a debt of `owed` dollars.
+    fn advice_about(kind: NextStepKind, owed: i64, receipts: &[v1::Entry]) -> String {
+        let mut state = InvoiceState::default();
+        let balance = state.balance.get_or_insert_default();
+        balance.owed_minor = owed * 100;
+        balance.paid_minor = receipts.iter().map(|it| it.amount_minor).sum();
+        balance.entries = receipts.to_vec();
+        let last = &receipts[receipts.len() - 1];
+        let step = v1::NextStep::new(kind, &last.entry_id, last.amount_minor);
+        sentence(&state, &step)
+    }
+
+    #[test]
+    fn a_confirmation_names_the_excess_that_it_would_keep() {
+        let charged = [receipt("pi_1", v1::EntryKind::Payment, 90)];
+        let said = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
+        assert!(said(2).contains("refund up to 88.00 USD"), "{}", said(2));
+        assert!(!said(90).contains("refund up to"), "{}", said(90));
+    }
+
+    #[test]
+    fn a_transfer_goes_back_only_if_no_bank_may_take_the_other_payment() {
+        let transfer = |id| receipt(id, v1::EntryKind::Transfer, 80);
+        let waits = |first| {
+            advice_about(NextStepKind::Refund, 80, &[first, transfer("t2")])
+                .starts_with("unless Stripe shows an open dispute, refund 80.00 USD of t2")
+        };
+        assert!(waits(receipt("pi_1", v1::EntryKind::Payment, 80)));
+        assert!(!waits(transfer("t1")));
+    }
+}

@@ -157,7 +157,11 @@ fn until_charges_are_allowed_a_correction_of_the_lost_log_reaches_a_paid_invoice
         from release 4
          0s  app states inv of 80                                 => submitted
          0s  app states other of 80                               => submitted
+         0s  app states third of 80                               => submitted
          1s  op restores                                          => restored L
+         2s  fix records payment pi_3 of 80 on third attempt 1    => PAID
+         2s  app states third of 85 replacing 1                   => corrected
+         2s  step of third                                        => RecordLostEntries 5
          2s  fix records payment pi_1 of 80 on inv attempt 1      => PAID
          2s  fix records payment pi_2 of 80 on other attempt 1    => PAID
          3s  app states inv of 50 replacing 1                     => corrected
