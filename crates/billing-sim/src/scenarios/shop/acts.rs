@@ -338,6 +338,10 @@ impl People {
             }
             Act::PayInForm => pay_in_form(shop, debt, shop.random.one_of(&IN_FORM))?,
             Act::NewCustomer if sibling.is_some() => return None,
+            // Before its first call billingd has no list of the former id, and the search lags.
+            Act::NewCustomer if way == Way::Api && !is_stated(shop.world.records(), &id) => {
+                return None;
+            }
             Act::NewCustomer if way == Way::Api => {
                 unpaid?;
                 self.papers += 1;
