@@ -25,6 +25,15 @@ impl Sums {
     }
 }
 
+impl Entry {
+    /// The part of this payment that was refunded because it was too much.
+    pub(super) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
+        let refunds = entries.iter().filter(|it| !it.struck);
+        let refunds = refunds.filter(|it| it.kind.payment() == Some(&self.id));
+        refunds.map(|it| it.excess).sum()
+    }
+}
+
 impl Invoice {
     /// Whether the rules of balances have changed this record. Until then its entries and its
     /// decision follow from the fields of release 2.
@@ -97,9 +106,10 @@ impl Invoice {
         let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
         let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
         let row = self.extension.row.as_ref();
-        // After a dispute, the shop may have booked the rest of our payment by hand.
+        // A dispute of any payment opens the row again. The shop may then book our 80 by hand.
+        let is_dispute = |it: &Entry| matches!(it.kind, EntryKind::Dispute { .. }) && !it.struck;
         let may_be_unlisted = |row: &Row| match payment.own {
-            true => !self.is_of_release_3() && self.taken_from(&self.entries(), payment).1 > 0,
+            true => !self.is_of_release_3() && self.entries().iter().any(is_dispute),
             false => row.remainder,
         };
         row.is_some_and(|row| may_be_unlisted(row) && row.closed_by.is_some())
@@ -177,10 +187,8 @@ impl Invoice {
             balance.disputed += disputed;
             let paid = amount - disputed * u64::from(rule!(DisputeIsOwedAgain));
             let paid = paid.saturating_sub(self.moved_from(&entry.id));
-            let refunds = entries.iter().filter(|it| !it.struck);
-            let refunds = refunds.filter(|it| it.kind.payment() == Some(&entry.id));
             let excess = match rule!(RefundIsNotOwedAgain) {
-                true => refunds.map(|it| it.excess).sum(),
+                true => entry.refunded_excess(&entries),
                 false => refunded,
             };
             // The table has subtracted it, so it is no part of the open amount.

@@ -151,9 +151,10 @@ impl Invoice {
                 Some(Question::Short) => sums.balance.due == 0,
                 Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
                 // We charged 80, and the row asks for 30 again. That is owed only if the bank took 30
-                // back.
+                // back, or if all 80 were refunded as too much.
                 Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
                     sums.balance.due == 0
+                        || (entry.refunded_excess(&entries) == amount && !self.is_of_release_3())
                 }
                 // If the row counts it, less of the others is to be refunded.
                 Some(Question::Uncounted) if is_overpaid => false,

@@ -437,3 +437,36 @@ fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
          6s  balance of inv                                      => PAID, owed 80, paid 80, disputed 10
     ");
 }
+
+#[test]
+fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
+    check("
+        from release 4
+         0s  db reports inv of 74                             => submitted
+         1s  ana records payment pi_1 of 74 on inv attempt 1  => PAID
+         2s  hook records payment pi_a of 54 on inv           => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         3s  hook records dispute du_1 from pi_a on inv       => PAID
+         4s  db reports inv of 62                             => corrected
+             alarm: inv pi_1: charged with another sum than invoiced
+         5s  db reports inv of 62 closed                      => corrected
+         5s  step of inv                                      => ListPayment 74, pi_1
+         5s  balance of inv                                   => REVIEW, paid 74, disputed 54
+    ");
+}
+
+#[test]
+fn a_row_that_returns_need_not_list_our_payment_that_was_refunded_as_too_much() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 78                             => submitted
+         1s  ana records payment pi_1 of 78 on inv attempt 1  => PAID
+         2s  db reports inv of 78 void                        => corrected
+             alarm: inv pi_1: charged although cancelled
+         3s  hook records refund re_1 from pi_1 on inv        => CANCELLED
+         4s  db reports inv of 13                             => corrected
+         4s  balance of inv                                   => FAILED, owed 13, paid 78, refunded 78, due 13
+    ",
+    );
+}
