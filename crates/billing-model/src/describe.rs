@@ -2,9 +2,9 @@
 
 use stateright::Model;
 
-use crate::model::{InvoiceModel, ModelStep};
+use crate::model::{InvoiceModel, ModelStep, WorkerStep};
 use crate::state::{
-    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, SentRequest, State, number_of, stage,
+    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, State, number_of, stage,
 };
 
 /// A model whose steps can be put into words.
@@ -15,160 +15,25 @@ pub trait Described: Model {
 impl Described for InvoiceModel {
     fn describe(&self, before: &State, step: ModelStep, after: &State) -> String {
         let key = |opening: u8| self.key_name(opening);
-        let activity = |worker: u8| before.workers[usize::from(worker)];
-        let then = |worker: u8| after.workers[usize::from(worker)];
-        let who = |worker: u8| format!("w{}", worker + 1);
-        let object = |object: u8| char::from(b'A' + object);
-        let stale = |worker: u8| {
-            if activity(worker).current {
-                ""
-            } else {
-                ", with a stale token"
-            }
-        };
         let live = before.live_opening().map(|opening| opening as u8);
         let name = live.map_or_else(|| "nothing".to_owned(), key);
         match step {
-            ModelStep::Acquire(worker) => format!("{} acquires the lease", who(worker)),
-            ModelStep::AcquireOldToken(worker, old) => format!(
-                "{} acquires the lease, with the token that {} was granted before the restore",
-                who(worker),
-                who(old)
-            ),
+            ModelStep::Worker(worker, step) => self.describe_worker(before, worker, step, after),
             ModelStep::LeaseEnds => "the lease ends".to_owned(),
-            ModelStep::Begin(worker) => {
-                let opening = then(worker).opening;
-                let opens = Some(opening) != live
-                    || !before
-                        .ledger
-                        .live_all()
-                        .any(|number| before.ledger.openings[number] == opening);
-                let window = if then(worker).window_wrong {
-                    ", with a send window that is too long"
-                } else {
-                    ""
-                };
-                let verb = if opens { "begins" } else { "continues" };
-                format!(
-                    "{} {verb} {}{}{window}",
-                    who(worker),
-                    key(opening),
-                    stale(worker)
-                )
-            }
-            ModelStep::Create(worker) => {
-                format!(
-                    "{} creates object {}",
-                    who(worker),
-                    object(then(worker).object)
-                )
-            }
-            ModelStep::Attach(worker) => {
-                let (ours, recorded) = (activity(worker).object, then(worker).object);
-                if ours == recorded && before.ledger.object != ours {
-                    format!(
-                        "{} attaches object {}{}",
-                        who(worker),
-                        object(ours),
-                        stale(worker)
-                    )
-                } else {
-                    format!(
-                        "{} tries to attach object {}, but {} is already recorded",
-                        who(worker),
-                        object(ours),
-                        object(recorded)
-                    )
-                }
-            }
-            ModelStep::SentRequest(worker) => {
-                let sent = then(worker);
-                let again = if sent.sends > 1 { " again" } else { "" };
-                let through = if sent.object == NONE {
-                    String::new()
-                } else {
-                    format!(", a confirmation of object {}", object(sent.object))
-                };
-                let in_time = before.stages[usize::from(sent.opening)] == stage::OPEN;
-                let late = if in_time || self.config.timeless() {
-                    ""
-                } else {
-                    ", after not_after"
-                };
-                format!(
-                    "{} sends {}{again}{through}{late}",
-                    who(worker),
-                    key(sent.opening)
-                )
-            }
-            ModelStep::GiveUp(worker) => format!(
-                "{} gives up waiting; its request is still on the way",
-                who(worker)
-            ),
-            ModelStep::Answer(worker, approves) => {
-                let opening = activity(worker).opening;
-                let answer = self.describe_answer(
-                    before,
-                    after,
-                    (opening, activity(worker).object),
-                    approves,
-                );
-                format!(
-                    "the provider answers {}'s {}: {answer}",
-                    who(worker),
-                    key(opening)
-                )
-            }
             ModelStep::Arrive(which, approves) => {
-                let send: SentRequest = before.abandoned[usize::from(which)];
+                let sent = before.abandoned[usize::from(which)];
                 let answer =
-                    self.describe_answer(before, after, (send.opening, send.object), approves);
-                format!(
-                    "an abandoned request under {} arrives: {answer}",
-                    key(send.opening)
-                )
+                    self.describe_answer(before, after, (sent.opening, sent.object), approves);
+                let key = key(sent.opening);
+                format!("an abandoned request under {key} arrives: {answer}")
             }
-            ModelStep::Decline(worker) => {
-                let number = number_of(activity(worker).opening);
-                let verdict = match after.ledger.attempts[number] {
-                    Attempt::Dead => "the attempt is over",
-                    _ => "the attempt is closing",
-                };
-                format!(
-                    "{} settles: declined{}; {verdict}",
-                    who(worker),
-                    stale(worker)
-                )
-            }
-            ModelStep::LookUp(worker) => {
-                format!("{} looks {name} up and finds no charge", who(worker))
-            }
-            ModelStep::ReportNothing(worker) => {
-                let number = number_of(activity(worker).opening);
-                let verdict = match after.ledger.attempts[number] {
-                    Attempt::Dead => "the attempt is over",
-                    _ => "which proves nothing",
-                };
-                format!(
-                    "{} reports that it found nothing{}; {verdict}",
-                    who(worker),
-                    stale(worker)
-                )
-            }
-            ModelStep::Restart(worker) => {
-                format!("the gate of {} restarts under the same lease", who(worker))
-            }
-            ModelStep::SecondGate(worker) => {
-                format!("{} is a second gate under the same lease", who(worker))
-            }
-            ModelStep::Dies(worker) => format!("{} dies", who(worker)),
             ModelStep::ChargeReported(at) => format!(
                 "the charge under {} is reported; the invoice is now {}",
                 key(at),
                 phase(after.ledger.phase)
             ),
             ModelStep::CancelObject(at) => {
-                format!("object {} is cancelled at the provider", object(at))
+                format!("object {} is cancelled at the provider", letter(at))
             }
             ModelStep::CancelReported => {
                 "the ledger learns that its object is cancelled".to_owned()
@@ -208,6 +73,91 @@ impl Described for InvoiceModel {
 }
 
 impl InvoiceModel {
+    fn describe_worker(
+        &self,
+        before: &State,
+        worker: usize,
+        step: WorkerStep,
+        after: &State,
+    ) -> String {
+        let (was, is) = (before.workers[worker], after.workers[worker]);
+        let who = format!("w{}", worker + 1);
+        let stale = match was.current {
+            true => "",
+            false => ", with a stale token",
+        };
+        let verdict = |otherwise| match after.ledger.attempts[number_of(was.opening)] {
+            Attempt::Dead => "the attempt is over",
+            _ => otherwise,
+        };
+        let live = before.live_opening().map(|opening| opening as u8);
+        match step {
+            WorkerStep::Acquire => format!("{who} acquires the lease"),
+            WorkerStep::AcquireOldToken(old) => format!(
+                "{who} acquires the lease, with the token that w{} was granted before the restore",
+                old + 1
+            ),
+            WorkerStep::Begin => {
+                let verb = match live == Some(is.opening) {
+                    true => "continues",
+                    false => "begins",
+                };
+                let window = match is.window_wrong {
+                    true => ", with a send window that is too long",
+                    false => "",
+                };
+                format!("{who} {verb} {}{stale}{window}", self.key_name(is.opening))
+            }
+            WorkerStep::Create => format!("{who} creates object {}", letter(is.object)),
+            WorkerStep::Attach if was.object == is.object && before.ledger.object != was.object => {
+                format!("{who} attaches object {}{stale}", letter(was.object))
+            }
+            WorkerStep::Attach => format!(
+                "{who} tries to attach object {}, but {} is already recorded",
+                letter(was.object),
+                letter(is.object)
+            ),
+            WorkerStep::SendRequest => {
+                let mut line = format!("{who} sends {}", self.key_name(is.opening));
+                if is.sends > 1 {
+                    line += " again";
+                }
+                if is.object != NONE {
+                    line += &format!(", a confirmation of object {}", letter(is.object));
+                }
+                if before.stages[usize::from(is.opening)] != stage::OPEN && !self.config.timeless()
+                {
+                    line += ", after not_after";
+                }
+                line
+            }
+            WorkerStep::GiveUp => {
+                format!("{who} gives up waiting; its request is still on the way")
+            }
+            WorkerStep::Answer(approves) => {
+                let key = self.key_name(was.opening);
+                let answer =
+                    self.describe_answer(before, after, (was.opening, was.object), approves);
+                format!("the provider answers {who}'s {key}: {answer}")
+            }
+            WorkerStep::Decline => {
+                let verdict = verdict("the attempt is closing");
+                format!("{who} settles: declined{stale}; {verdict}")
+            }
+            WorkerStep::LookUp => {
+                let key = self.key_name(is.opening);
+                format!("{who} looks {key} up and finds no charge")
+            }
+            WorkerStep::ReportNothing => {
+                let verdict = verdict("which proves nothing");
+                format!("{who} reports that it found nothing{stale}; {verdict}")
+            }
+            WorkerStep::Restart => format!("the gate of {who} restarts under the same lease"),
+            WorkerStep::SecondGate => format!("{who} is a second gate under the same lease"),
+            WorkerStep::Dies => format!("{who} dies"),
+        }
+    }
+
     /// The outcome of a request that has arrived.
     fn describe_answer(
         &self,
@@ -234,6 +184,10 @@ impl InvoiceModel {
         let prime = if again { "'" } else { "" };
         format!("K{number}{prime}")
     }
+}
+
+fn letter(object: u8) -> char {
+    char::from(b'A' + object)
 }
 
 fn phase(phase: InvoicePhase) -> &'static str {

@@ -4,7 +4,9 @@
 
 use crate::config::Rule;
 use crate::model::InvoiceModel;
-use crate::state::{ABANDONED_MAX, Activity, NONE, Object, SentRequest, State, Worker, stage};
+use crate::state::{
+    ABANDONED_MAX, Activity, NONE, Object, SentRequest, State, Worker, only_if, stage,
+};
 
 impl State {
     /// Keeps a request whose sender has stopped waiting. Beyond the bound the request is lost,
@@ -21,6 +23,17 @@ impl State {
 }
 
 impl Worker {
+    /// A worker with the current token and no charge. `opened`: what was opened under its lease.
+    pub fn leased(opened: Option<u8>) -> Self {
+        Self {
+            activity: Activity::Leased,
+            current: true,
+            opening: opened.unwrap_or(NONE),
+            opened: opened.is_some(),
+            ..Self::default()
+        }
+    }
+
     /// The request that this worker waits for.
     pub fn request(&self) -> Option<SentRequest> {
         (self.activity == Activity::Waiting).then_some(SentRequest {
@@ -34,84 +47,65 @@ impl Worker {
 impl InvoiceModel {
     /// Creates an object under the attempt's create key. The provider returns the same object as
     /// long as it remembers that key.
-    pub fn create(&self, before: &State, worker: u8) -> Option<State> {
-        let who = before.workers[usize::from(worker)];
+    pub fn create(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
         let ready = self.config.objects && who.activity == Activity::Begun && who.object == NONE;
-        if !ready || !self.may_send(before, &who) {
-            return None;
-        }
-        let mut after = *before;
+        only_if(ready && self.may_send(state, &who))?;
         let key = self.key_of(who.opening);
-        let object = match before.creates[key] {
-            NONE => {
-                let free = before
-                    .objects
-                    .iter()
-                    .position(|object| *object == Object::Absent)?;
-                after.objects[free] = Object::Confirmable;
-                after.creates[key] = free as u8;
-                free as u8
-            }
-            known => known,
-        };
-        let who = &mut after.workers[usize::from(worker)];
-        who.object = object;
+        if state.creates[key] == NONE {
+            let free = state.objects.iter().position(|it| *it == Object::Absent)?;
+            state.objects[free] = Object::Confirmable;
+            state.creates[key] = free as u8;
+        }
+        let who = &mut state.workers[worker];
+        who.object = state.creates[key];
         who.activity = Activity::Created;
-        Some(after)
+        Some(())
     }
 
     /// Sends the charge. The request may take any time to arrive.
-    pub fn send(&self, before: &State, worker: u8) -> Option<State> {
-        let who = before.workers[usize::from(worker)];
+    pub fn send(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
         let ready = matches!(who.activity, Activity::Begun | Activity::Doubt)
             && (!self.config.objects || who.object != NONE);
-        if !ready || !self.may_send(before, &who) {
-            return None;
-        }
-        let mut after = *before;
-        let late = self.config.late_sends || before.stages[usize::from(who.opening)] != stage::OPEN;
-        let who = &mut after.workers[usize::from(worker)];
+        only_if(ready && self.may_send(state, &who))?;
+        let late = self.config.late_sends || state.stages[usize::from(who.opening)] != stage::OPEN;
+        let who = &mut state.workers[worker];
         who.activity = Activity::Waiting;
         // The rules only distinguish none, one and several.
         who.sends = (who.sends + 1).min(2);
         who.late = late;
-        Some(after)
+        Some(())
     }
 
     /// Stops waiting, or the answer was lost.
-    pub fn give_up(&self, before: &State, worker: u8) -> Option<State> {
-        let mut after = *before;
-        let who = &mut after.workers[usize::from(worker)];
+    pub fn give_up(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = &mut state.workers[worker];
         let request = who.request()?;
         who.activity = Activity::Doubt;
         who.late = false;
-        after.add_abandoned(request, self.config.abandoned_max);
-        Some(after)
+        state.add_abandoned(request, self.config.abandoned_max);
+        Some(())
     }
 
     /// Finds no charge in the provider's books. Before `in_flight_max` has passed, one may still
     /// follow.
-    pub fn look_up(&self, before: &State, worker: u8) -> Option<State> {
-        let who = before.workers[usize::from(worker)];
+    pub fn look_up(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
         let free = matches!(
             who.activity,
             Activity::Leased | Activity::Begun | Activity::Doubt
         );
-        if !self.config.look_up || !free || !who.current {
-            return None;
-        }
-        let opening = before.live_opening()?;
-        if !self.shows_nothing(before, opening) {
-            return None;
-        }
-        let mut after = *before;
-        after.workers[usize::from(worker)] = Worker {
+        only_if(self.config.look_up && free && who.current)?;
+        let opening = state.live_opening()?;
+        only_if(self.shows_nothing(state, opening))?;
+        state.workers[worker] = Worker {
             activity: Activity::SawNothing,
             current: true,
             opening: opening as u8,
             ..Worker::default()
         };
-        Some(after)
+        Some(())
     }
 
     /// Whether a look-up at this moment may find no charge.
@@ -128,97 +122,69 @@ impl InvoiceModel {
     }
 
     /// A second gate starts to work under the lease of another one, with the same token.
-    pub fn second_gate(&self, before: &State, worker: u8) -> Option<State> {
-        let at = usize::from(worker);
-        let idle = before.workers[at].activity == Activity::Idle;
-        if !self.config.second_gates || !idle || !before.ledger.leased {
-            return None;
-        }
-        let mut after = *before;
-        let opener = before.workers.iter().find(|who| who.current && who.opened);
-        after.workers[at] = Worker {
-            activity: Activity::Leased,
-            current: true,
-            opening: opener.map_or(NONE, |who| who.opening),
-            opened: opener.is_some(),
-            ..Worker::default()
-        };
-        Some(after)
+    pub fn second_gate(&self, state: &mut State, worker: usize) -> Option<()> {
+        let idle = state.workers[worker].activity == Activity::Idle;
+        only_if(self.config.second_gates && idle && state.ledger.leased)?;
+        let opener = state.workers.iter().find(|who| who.current && who.opened);
+        state.workers[worker] = Worker::leased(opener.map(|who| who.opening));
+        Some(())
     }
 
     /// The gate restarts under the same lease and forgets its requests. A sent request stays
     /// on its way.
-    pub fn restart(&self, before: &State, worker: u8) -> Option<State> {
-        let who = before.workers[usize::from(worker)];
+    pub fn restart(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
         let nothing_to_forget = matches!(who.activity, Activity::Idle | Activity::Leased);
-        if !self.config.restarts || !who.current || nothing_to_forget {
-            return None;
-        }
-        let mut after = *before;
-        after.workers[usize::from(worker)] = Worker {
-            activity: Activity::Leased,
-            current: true,
-            opening: if who.opened { who.opening } else { NONE },
-            opened: who.opened,
-            ..Worker::default()
-        };
+        only_if(self.config.restarts && who.current && !nothing_to_forget)?;
+        state.workers[worker] = Worker::leased(who.opened.then_some(who.opening));
         if let Some(request) = who.request() {
-            after.add_abandoned(request, self.config.abandoned_max);
+            state.add_abandoned(request, self.config.abandoned_max);
         }
-        Some(after)
+        Some(())
     }
 
     /// A worker without a lease stops. A worker with a lease ends with `lease_ends`.
-    pub fn dies(&self, before: &State, worker: u8) -> Option<State> {
-        let who = before.workers[usize::from(worker)];
-        if who.activity == Activity::Idle || who.current {
-            return None;
-        }
-        let mut after = *before;
-        after.workers[usize::from(worker)] = Worker::default();
-        Some(after)
+    pub fn dies(&self, state: &mut State, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
+        only_if(who.activity != Activity::Idle && !who.current)?;
+        state.workers[worker] = Worker::default();
+        Some(())
     }
 
     /// True time passes for one opening. Requests that were sent in time arrive before the last
     /// stage, or never.
-    pub fn time_passes(&self, before: &State, opening: u8) -> Option<State> {
+    pub fn time_passes(&self, state: &mut State, opening: u8) -> Option<()> {
         let at = usize::from(opening);
         // All attempts have equal terms, so the deadlines of an earlier attempt pass first.
-        let in_order = before.stages[..at]
+        let in_order = state.stages[..at]
             .iter()
-            .all(|earlier| *earlier > before.stages[at]);
-        if before.stages[at] == stage::DRAINED || !in_order {
-            return None;
-        }
-        let mut after = *before;
-        after.stages[at] += 1;
-        if after.stages[at] == stage::DRAINED {
-            for send in &mut after.abandoned {
+            .all(|earlier| *earlier > state.stages[at]);
+        only_if(state.stages[at] != stage::DRAINED && in_order)?;
+        state.stages[at] += 1;
+        if state.stages[at] == stage::DRAINED {
+            for send in &mut state.abandoned {
                 if send.opening == opening && !send.late {
                     *send = SentRequest::GONE;
                 }
             }
-            for who in &mut after.workers {
+            for who in &mut state.workers {
                 if who.activity == Activity::Waiting && who.opening == opening && !who.late {
                     who.activity = Activity::Doubt;
                 }
             }
         }
-        if !self.config.cluster_lags() && before.live_opening() == Some(at) {
-            after.ledger.cluster_stage = after.stages[at];
+        if !self.config.cluster_lags() && state.live_opening() == Some(at) {
+            state.ledger.cluster_stage = state.stages[at];
         }
-        Some(after)
+        Some(())
     }
 
     /// ClusterTime continues after it stood still or was set back by a restore.
-    pub fn cluster_time_moves(&self, before: &State) -> Option<State> {
-        let opening = before.live_opening()?;
-        if !self.config.cluster_lags() || before.ledger.cluster_stage >= before.stages[opening] {
-            return None;
-        }
-        let mut after = *before;
-        after.ledger.cluster_stage += 1;
-        Some(after)
+    pub fn cluster_time_moves(&self, state: &mut State) -> Option<()> {
+        let opening = state.live_opening()?;
+        only_if(self.config.cluster_lags() && state.ledger.cluster_stage < state.stages[opening])?;
+        state.ledger.cluster_stage += 1;
+        Some(())
     }
 
     /// Whether a token from before the restore may be granted again.

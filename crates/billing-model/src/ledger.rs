@@ -4,7 +4,8 @@
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
 use crate::state::{
-    Activity, Attempt, InvoicePhase, NONE, NUMBERS, Object, State, Worker, number_of, stage,
+    Activity, Attempt, InvoicePhase, NONE, NUMBERS, Object, State, Worker, number_of, only_if,
+    stage,
 };
 
 impl State {
@@ -26,28 +27,18 @@ impl State {
 impl InvoiceModel {
     /// Grants the lease if the status allows it and no lease stands. `old` names a worker that
     /// already holds the same token, which is possible only if a rule is missing.
-    pub fn acquire(&self, before: &State, worker: u8, old: Option<u8>) -> Option<State> {
-        let ledger = &before.ledger;
-        let free = ledger.phase == InvoicePhase::Ready && !ledger.leased;
-        if !free || before.workers[usize::from(worker)].activity != Activity::Idle {
-            return None;
-        }
-        let mut after = *before;
+    pub fn acquire(&self, state: &mut State, worker: usize, old: Option<usize>) -> Option<()> {
+        let free = state.ledger.phase == InvoicePhase::Ready && !state.ledger.leased;
+        only_if(free && state.workers[worker].activity == Activity::Idle)?;
         if let Some(old) = old {
-            let holder = &mut after.workers[usize::from(old)];
-            if !before.restored || holder.activity == Activity::Idle || old == worker {
-                return None;
-            }
+            let holder = &mut state.workers[old];
+            only_if(state.restored && holder.activity != Activity::Idle && old != worker)?;
             holder.current = true;
         }
-        after.ledger.leased = true;
-        after.ledger.granted_after_drain = self.is_drained(before);
-        after.workers[usize::from(worker)] = Worker {
-            activity: Activity::Leased,
-            current: true,
-            ..Worker::default()
-        };
-        Some(after)
+        state.ledger.leased = true;
+        state.ledger.granted_after_drain = self.is_drained(state);
+        state.workers[worker] = Worker::leased(None);
+        Some(())
     }
 
     /// Whether `not_after` + `in_flight_max` of the open attempt has passed, so that a look-up
@@ -67,147 +58,127 @@ impl InvoiceModel {
     }
 
     /// The lease was released, expired, or was ended by an operator.
-    pub fn lease_ends(&self, before: &State) -> Option<State> {
-        let mut after = *before;
-        after.ledger.leased.then(|| after.end_lease())?;
-        Some(after)
+    pub fn lease_ends(&self, state: &mut State) -> Option<()> {
+        state.ledger.leased.then(|| state.end_lease())
     }
 
-    pub fn begin(&self, before: &State, worker: u8) -> Option<State> {
+    /// Whether the ledger accepts this worker's token. `rule` is the one that refuses a stale token.
+    fn accepts_token(&self, state: &State, who: &Worker, rule: Rule) -> bool {
+        who.current || (!self.config.has(rule) && state.ledger.phase != InvoicePhase::Paid)
+    }
+
+    pub fn begin(&self, state: &mut State, worker: usize) -> Option<()> {
         let config = &self.config;
-        let (ledger, who) = (&before.ledger, &before.workers[usize::from(worker)]);
-        if who.activity != Activity::Leased || ledger.charges_closed {
-            return None;
-        }
-        if !who.current && (config.has(Rule::BeginNeedsToken) || ledger.phase == InvoicePhase::Paid)
-        {
-            return None;
-        }
+        let (ledger, who) = (state.ledger, state.workers[worker]);
+        only_if(who.activity == Activity::Leased && !ledger.charges_closed)?;
+        only_if(self.accepts_token(state, &who, Rule::BeginNeedsToken))?;
         match ledger.live() {
-            Some(number) if ledger.attempts[number] == Attempt::Closing => None,
+            Some(number) if ledger.attempts[number] == Attempt::Closing => return None,
             Some(number) if config.has(Rule::OneKeyAtATime) => {
-                Some(self.take_over(before, worker, number))
+                self.take_over(state, worker, number)
             }
             Some(_) | None => {
                 let processing = ledger.phase == InvoicePhase::Ready && ledger.leased;
-                if config.has(Rule::BeginOnlyProcessing) && !processing {
-                    return None;
-                }
-                self.open(before, worker, ledger.next()?)
+                only_if(processing || !config.has(Rule::BeginOnlyProcessing))?;
+                self.open(state, worker, ledger.next()?);
             }
         }
+        Some(())
     }
 
     /// Continues the open attempt under the same key. The caller may be a second gate.
-    fn take_over(&self, before: &State, worker: u8, number: usize) -> State {
-        let mut after = *before;
-        let opening = before.ledger.openings[number];
-        let who = &mut after.workers[usize::from(worker)];
+    fn take_over(&self, state: &mut State, worker: usize, number: usize) {
+        let opening = state.ledger.openings[number];
+        let who = &mut state.workers[worker];
         let own = who.opened && who.opening == opening;
         if !own || self.config.has(Rule::BeginAgainIsTakeOver) {
-            after.ledger.taken_over = true;
+            state.ledger.taken_over = true;
         }
         // BeginCharge derives the send window from ClusterTime and wall time. The gate counts it
         // down on its own clock.
-        let passed = before.stages[usize::from(opening)] > stage::OPEN;
+        let passed = state.stages[usize::from(opening)] > stage::OPEN;
         let window_wrong =
-            !self.config.wall_forbids() && before.ledger.cluster_stage == stage::OPEN && passed;
+            !self.config.wall_forbids() && state.ledger.cluster_stage == stage::OPEN && passed;
         *who = Worker {
             activity: Activity::Begun,
             current: who.current,
             opening,
             opened: own,
-            sole_sender: !after.ledger.taken_over,
+            sole_sender: !state.ledger.taken_over,
             sends: 0,
             window_wrong,
             late: false,
-            object: before.ledger.standing_object().unwrap_or(NONE),
+            object: state.ledger.standing_object().unwrap_or(NONE),
         };
-        after
     }
 
-    fn open(&self, before: &State, worker: u8, number: usize) -> Option<State> {
-        let mut after = *before;
-        let era = if before.restored { NUMBERS } else { 0 };
+    fn open(&self, state: &mut State, worker: usize, number: usize) {
+        let era = if state.restored { NUMBERS } else { 0 };
         let opening = (number + era) as u8;
-        let ledger = &mut after.ledger;
+        let ledger = &mut state.ledger;
         ledger.attempts[number] = Attempt::Open;
         ledger.openings[number] = opening;
         ledger.taken_over = false;
         ledger.granted_after_drain = false;
         ledger.cluster_stage = stage::OPEN;
-        after.stages[usize::from(opening)] = stage::OPEN;
-        let who = &mut after.workers[usize::from(worker)];
+        state.stages[usize::from(opening)] = stage::OPEN;
+        let who = &mut state.workers[worker];
         *who = Worker {
             activity: Activity::Begun,
             current: who.current,
             opening,
             opened: true,
             sole_sender: true,
-            object: before.ledger.standing_object().unwrap_or(NONE),
+            object: state.ledger.standing_object().unwrap_or(NONE),
             ..Worker::default()
         };
-        Some(after)
     }
 
     /// The first attached object wins; later callers get it as the answer.
-    pub fn attach(&self, before: &State, worker: u8) -> Option<State> {
-        let who = &before.workers[usize::from(worker)];
-        let ledger = &before.ledger;
-        if who.activity != Activity::Created {
-            return None;
-        }
-        if !who.current
-            && (self.config.has(Rule::AttachNeedsToken) || ledger.phase == InvoicePhase::Paid)
-        {
-            return None;
-        }
+    pub fn attach(&self, state: &mut State, worker: usize) -> Option<()> {
+        let (ledger, who) = (state.ledger, state.workers[worker]);
+        only_if(who.activity == Activity::Created)?;
+        only_if(self.accepts_token(state, &who, Rule::AttachNeedsToken))?;
         let number = ledger.live()?;
-        let mut after = *before;
         let object = match ledger.standing_object() {
             Some(standing) if self.config.has(Rule::FirstObjectWins) => standing,
             _ => {
                 let known_cancelled = ledger.cancelled && ledger.object == who.object;
-                if ledger.attempts[number] != Attempt::Open || known_cancelled {
-                    return None;
-                }
-                after.ledger.object = who.object;
-                after.ledger.cancelled = false;
+                only_if(ledger.attempts[number] == Attempt::Open && !known_cancelled)?;
+                state.ledger.object = who.object;
+                state.ledger.cancelled = false;
                 who.object
             }
         };
-        let who = &mut after.workers[usize::from(worker)];
+        let who = &mut state.workers[worker];
         who.object = object;
         who.activity = Activity::Begun;
-        Some(after)
+        Some(())
     }
 
     /// Settles with a decline. The gate states why the decline is final, and the ledger checks that
     /// reason.
-    pub fn decline(&self, before: &State, worker: u8) -> Option<State> {
+    pub fn decline(&self, state: &mut State, worker: usize) -> Option<()> {
         let config = &self.config;
-        let who = before.workers[usize::from(worker)];
-        if who.activity != Activity::HeardNo {
-            return None;
-        }
-        let number = self.attempt_to_settle(before, &who, Rule::DeclineNeedsToken)?;
-        let mut after = *before;
-        if self.is_final_decline(before, number, &who) {
-            after.attempt_dead(number);
+        let who = state.workers[worker];
+        only_if(who.activity == Activity::HeardNo)?;
+        let number = self.attempt_to_settle(state, &who, Rule::DeclineNeedsToken)?;
+        if self.is_final_decline(state, number, &who) {
+            state.attempt_dead(number);
             if !config.has(Rule::ObjectOfInvoice) {
-                after.ledger.object = NONE;
+                state.ledger.object = NONE;
             }
         } else {
-            after.ledger.attempts[number] = Attempt::Closing;
+            state.ledger.attempts[number] = Attempt::Closing;
         }
-        after.end_lease();
-        after.workers[usize::from(worker)] = Worker::default();
-        Some(after)
+        state.end_lease();
+        state.workers[worker] = Worker::default();
+        Some(())
     }
 
     /// The gate states its strongest reason. Returns whether that reason holds.
-    fn is_final_decline(&self, before: &State, number: usize, who: &Worker) -> bool {
-        let (config, ledger) = (&self.config, &before.ledger);
+    fn is_final_decline(&self, state: &State, number: usize, who: &Worker) -> bool {
+        let (config, ledger) = (&self.config, &state.ledger);
         if config.objects {
             return ledger.standing_object().is_some();
         }
@@ -228,55 +199,46 @@ impl InvoiceModel {
     }
 
     /// The attempt that a report under this worker's token settles; `None` if it is refused.
-    fn attempt_to_settle(&self, before: &State, who: &Worker, rule: Rule) -> Option<usize> {
-        let stale_taken = !self.config.has(rule) && before.ledger.phase != InvoicePhase::Paid;
-        if !who.current && !stale_taken {
-            return None;
-        }
-        let number = before.ledger.live()?;
+    fn attempt_to_settle(&self, state: &State, who: &Worker, rule: Rule) -> Option<usize> {
+        only_if(self.accepts_token(state, who, rule))?;
+        let number = state.ledger.live()?;
         (number_of(who.opening) == number).then_some(number)
     }
 
     /// Settles with a look-up that found nothing. Whether it counts depends on when the lease was
     /// granted, not on when the gate looked.
-    pub fn report_nothing(&self, before: &State, worker: u8) -> Option<State> {
+    pub fn report_nothing(&self, state: &mut State, worker: usize) -> Option<()> {
         let config = &self.config;
-        let who = before.workers[usize::from(worker)];
-        if who.activity != Activity::SawNothing {
-            return None;
-        }
-        let number = self.attempt_to_settle(before, &who, Rule::LookUpNeedsToken)?;
+        let who = state.workers[worker];
+        only_if(who.activity == Activity::SawNothing)?;
+        let number = self.attempt_to_settle(state, &who, Rule::LookUpNeedsToken)?;
         let counts = if !config.has(Rule::LookUpAfterDrain) {
             true
         } else if config.has(Rule::LookUpGrantedAfter) {
-            before.ledger.granted_after_drain
+            state.ledger.granted_after_drain
         } else {
-            self.is_drained(before)
+            self.is_drained(state)
         };
-        let mut after = *before;
         if counts {
-            after.attempt_dead(number);
+            state.attempt_dead(number);
         }
-        after.end_lease();
-        after.workers[usize::from(worker)] = Worker::default();
-        Some(after)
+        state.end_lease();
+        state.workers[worker] = Worker::default();
+        Some(())
     }
 
     /// Records a charge. The ledger accepts this fact from every source (gate, look-up, webhook,
     /// operator) at any time.
-    pub fn charge_reported(&self, before: &State, key: u8) -> Option<State> {
+    pub fn charge_reported(&self, state: &mut State, key: u8) -> Option<()> {
         let bit = 1 << key;
-        if before.charged & bit == 0 || before.ledger.recorded & bit != 0 {
-            return None;
-        }
-        let mut after = *before;
-        let ledger = &mut after.ledger;
+        only_if(state.charged & bit != 0 && state.ledger.recorded & bit == 0)?;
+        let ledger = &mut state.ledger;
         let live = ledger.live();
         // The report carries the object's id, so it settles the attempt that is open through that
         // object.
         let object = ledger
             .standing_object()
-            .is_some_and(|object| before.objects[usize::from(object)] == Object::Succeeded);
+            .is_some_and(|object| state.objects[usize::from(object)] == Object::Succeeded);
         let named = (0..NUMBERS).find(|number| {
             ledger.attempts[*number] != Attempt::Unused
                 && self.key_of(ledger.openings[*number]) == usize::from(key)
@@ -311,52 +273,43 @@ impl InvoiceModel {
         } else {
             InvoicePhase::Review
         };
-        after.end_lease();
-        Some(after)
+        state.end_lease();
+        Some(())
     }
 
     /// Records that the object is cancelled. Neither the object nor an attempt that uses it can
     /// succeed any more.
-    pub fn cancel_reported(&self, before: &State) -> Option<State> {
-        let object = before.ledger.standing_object()?;
-        if before.objects[usize::from(object)] != Object::Cancelled {
-            return None;
+    pub fn cancel_reported(&self, state: &mut State) -> Option<()> {
+        let object = state.ledger.standing_object()?;
+        only_if(state.objects[usize::from(object)] == Object::Cancelled)?;
+        state.ledger.cancelled = true;
+        if let Some(number) = state.ledger.live() {
+            state.attempt_dead(number);
         }
-        let mut after = *before;
-        after.ledger.cancelled = true;
-        if let Some(number) = before.ledger.live() {
-            after.attempt_dead(number);
-        }
-        Some(after)
+        Some(())
     }
 
     /// If the provider has no look-up, the invoice goes to REVIEW once nothing can be in flight.
     /// Only ClusterTime decides this.
-    pub fn goes_to_review(&self, before: &State) -> Option<State> {
-        let ledger = &before.ledger;
+    pub fn goes_to_review(&self, state: &mut State) -> Option<()> {
+        let ledger = &state.ledger;
         ledger.live()?;
         let due = ledger.cluster_stage == stage::DRAINED
             && !ledger.leased
             && ledger.phase == InvoicePhase::Ready;
-        if self.config.look_up || !due {
-            return None;
-        }
-        let mut after = *before;
-        after.ledger.phase = InvoicePhase::Review;
-        Some(after)
+        only_if(due && !self.config.look_up)?;
+        state.ledger.phase = InvoicePhase::Review;
+        Some(())
     }
 
     /// Possible only if a rule is missing: a closing attempt ends because time has passed.
-    pub fn closing_expires(&self, before: &State) -> Option<State> {
-        let number = before.ledger.live()?;
-        let due = before.ledger.attempts[number] == Attempt::Closing
-            && before.ledger.cluster_stage == stage::DRAINED;
-        if self.config.has(Rule::ClosingNeedsEvidence) || !due {
-            return None;
-        }
-        let mut after = *before;
-        after.attempt_dead(number);
-        Some(after)
+    pub fn closing_expires(&self, state: &mut State) -> Option<()> {
+        let number = state.ledger.live()?;
+        let due = state.ledger.attempts[number] == Attempt::Closing
+            && state.ledger.cluster_stage == stage::DRAINED;
+        only_if(due && !self.config.has(Rule::ClosingNeedsEvidence))?;
+        state.attempt_dead(number);
+        Some(())
     }
 
     /// Whether the gate may send now: within the window from BeginCharge, and once only if the

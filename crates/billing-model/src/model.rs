@@ -18,27 +18,33 @@ pub const PAID: &str = "PAID is reachable";
 pub const SECOND_PAYS: &str = "PAID by a second attempt is reachable";
 pub const REVIEW: &str = "REVIEW is reachable";
 
+/// What one worker does, or what happens to its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkerStep {
+    Acquire,
+    /// Possible only if a rule is missing: the new lease gets a token that another worker already
+    /// holds.
+    AcquireOldToken(usize),
+    Begin,
+    Create,
+    Attach,
+    SendRequest,
+    GiveUp,
+    Answer(bool),
+    Decline,
+    LookUp,
+    ReportNothing,
+    Restart,
+    SecondGate,
+    Dies,
+}
+
 /// One event. Workers, keys and objects are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelStep {
-    Acquire(u8),
-    /// Possible only if a rule is missing: the new lease gets a token that another worker already
-    /// holds.
-    AcquireOldToken(u8, u8),
+    Worker(usize, WorkerStep),
     LeaseEnds,
-    Begin(u8),
-    Create(u8),
-    Attach(u8),
-    SentRequest(u8),
-    GiveUp(u8),
-    Answer(u8, bool),
     Arrive(u8, bool),
-    Decline(u8),
-    LookUp(u8),
-    ReportNothing(u8),
-    Restart(u8),
-    SecondGate(u8),
-    Dies(u8),
     ChargeReported(u8),
     CancelObject(u8),
     CancelReported,
@@ -77,41 +83,43 @@ impl InvoiceModel {
         }
     }
 
-    /// The state after the step, or `None` if the step is not possible.
-    fn apply(&self, before: &State, step: ModelStep) -> Option<State> {
+    /// Changes the state by one step. `None`: the step is not possible.
+    fn apply(&self, state: &mut State, step: ModelStep) -> Option<()> {
         match step {
-            ModelStep::Acquire(worker) => self.acquire(before, worker, None),
-            ModelStep::AcquireOldToken(worker, other) => self.acquire(before, worker, Some(other)),
-            ModelStep::LeaseEnds => self.lease_ends(before),
-            ModelStep::Begin(worker) => self.begin(before, worker),
-            ModelStep::Create(worker) => self.create(before, worker),
-            ModelStep::Attach(worker) => self.attach(before, worker),
-            ModelStep::SentRequest(worker) => self.send(before, worker),
-            ModelStep::GiveUp(worker) => self.give_up(before, worker),
-            ModelStep::Answer(worker, approves) => self.answer(before, worker, approves),
-            ModelStep::Arrive(which, approves) => self.arrive(before, which, approves),
-            ModelStep::Decline(worker) => self.decline(before, worker),
-            ModelStep::LookUp(worker) => self.look_up(before, worker),
-            ModelStep::ReportNothing(worker) => self.report_nothing(before, worker),
-            ModelStep::Restart(worker) => self.restart(before, worker),
-            ModelStep::SecondGate(worker) => self.second_gate(before, worker),
-            ModelStep::Dies(worker) => self.dies(before, worker),
-            ModelStep::ChargeReported(key) => self.charge_reported(before, key),
-            ModelStep::CancelObject(object) => self.cancel_object(before, object),
-            ModelStep::CancelReported => self.cancel_reported(before),
-            ModelStep::TimePasses(opening) => self.time_passes(before, opening),
-            ModelStep::ClusterTimeMoves => self.cluster_time_moves(before),
-            ModelStep::GoesToReview => self.goes_to_review(before),
-            ModelStep::ClosingExpires => self.closing_expires(before),
-            ModelStep::OperatorLooks => self.operator_looks(before),
-            ModelStep::NotCharged => self.not_charged(before),
-            ModelStep::ChargeConfirmed => self.charge_confirmed(before),
-            ModelStep::Requeue => self.requeue(before),
-            ModelStep::Backup => self.back_up(before),
-            ModelStep::Restore => self.restore(before),
-            ModelStep::AllowCharges => self.allow_charges(before),
-            ModelStep::KeyForgotten(key) => self.key_forgotten(before, key),
-            ModelStep::CreateForgotten(key) => self.create_forgotten(before, key),
+            ModelStep::Worker(worker, step) => match step {
+                WorkerStep::Acquire => self.acquire(state, worker, None),
+                WorkerStep::AcquireOldToken(other) => self.acquire(state, worker, Some(other)),
+                WorkerStep::Begin => self.begin(state, worker),
+                WorkerStep::Create => self.create(state, worker),
+                WorkerStep::Attach => self.attach(state, worker),
+                WorkerStep::SendRequest => self.send(state, worker),
+                WorkerStep::GiveUp => self.give_up(state, worker),
+                WorkerStep::Answer(approves) => self.answer(state, worker, approves),
+                WorkerStep::Decline => self.decline(state, worker),
+                WorkerStep::LookUp => self.look_up(state, worker),
+                WorkerStep::ReportNothing => self.report_nothing(state, worker),
+                WorkerStep::Restart => self.restart(state, worker),
+                WorkerStep::SecondGate => self.second_gate(state, worker),
+                WorkerStep::Dies => self.dies(state, worker),
+            },
+            ModelStep::LeaseEnds => self.lease_ends(state),
+            ModelStep::Arrive(which, approves) => self.arrive(state, which, approves),
+            ModelStep::ChargeReported(key) => self.charge_reported(state, key),
+            ModelStep::CancelObject(object) => self.cancel_object(state, object),
+            ModelStep::CancelReported => self.cancel_reported(state),
+            ModelStep::TimePasses(opening) => self.time_passes(state, opening),
+            ModelStep::ClusterTimeMoves => self.cluster_time_moves(state),
+            ModelStep::GoesToReview => self.goes_to_review(state),
+            ModelStep::ClosingExpires => self.closing_expires(state),
+            ModelStep::OperatorLooks => self.operator_looks(state),
+            ModelStep::NotCharged => self.not_charged(state),
+            ModelStep::ChargeConfirmed => self.charge_confirmed(state),
+            ModelStep::Requeue => self.requeue(state),
+            ModelStep::Backup => self.back_up(state),
+            ModelStep::Restore => self.restore(state),
+            ModelStep::AllowCharges => self.allow_charges(state),
+            ModelStep::KeyForgotten(key) => self.key_forgotten(state, key),
+            ModelStep::CreateForgotten(key) => self.create_forgotten(state, key),
         }
     }
 }
@@ -125,42 +133,29 @@ impl Model for InvoiceModel {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<ModelStep>) {
-        for worker in 0..self.config.workers.min(WORKERS as u8) {
-            match state.workers[usize::from(worker)].activity {
+        use WorkerStep::*;
+        let workers = 0..usize::from(self.config.workers).min(WORKERS);
+        for worker in workers.clone() {
+            let by_worker = |step| ModelStep::Worker(worker, step);
+            match state.workers[worker].activity {
                 Activity::Idle => {
-                    steps.extend([ModelStep::Acquire(worker), ModelStep::SecondGate(worker)]);
+                    steps.extend([Acquire, SecondGate].map(by_worker));
                     if self.old_tokens_live() {
-                        steps.extend(
-                            (0..self.config.workers)
-                                .map(|other| ModelStep::AcquireOldToken(worker, other)),
-                        );
+                        steps.extend(workers.clone().map(AcquireOldToken).map(by_worker));
                     }
                 }
-                Activity::Waiting => steps.extend([
-                    ModelStep::Answer(worker, true),
-                    ModelStep::Answer(worker, false),
-                    ModelStep::GiveUp(worker),
-                    ModelStep::Restart(worker),
-                ]),
-                _ => steps.extend([
-                    ModelStep::Begin(worker),
-                    ModelStep::Create(worker),
-                    ModelStep::Attach(worker),
-                    ModelStep::SentRequest(worker),
-                    ModelStep::Decline(worker),
-                    ModelStep::LookUp(worker),
-                    ModelStep::ReportNothing(worker),
-                    ModelStep::Restart(worker),
-                    ModelStep::Dies(worker),
-                ]),
+                Activity::Waiting => {
+                    steps.extend([Answer(true), Answer(false), GiveUp, Restart].map(by_worker))
+                }
+                _ => {
+                    steps.extend([Begin, Create, Attach, SendRequest, Decline].map(by_worker));
+                    steps.extend([LookUp, ReportNothing, Restart, Dies].map(by_worker));
+                }
             }
         }
         for (at, send) in state.abandoned.iter().enumerate() {
             if *send != SentRequest::GONE {
-                steps.extend([
-                    ModelStep::Arrive(at as u8, true),
-                    ModelStep::Arrive(at as u8, false),
-                ]);
+                steps.extend([true, false].map(|approves| ModelStep::Arrive(at as u8, approves)));
             }
         }
         steps.push(ModelStep::LeaseEnds);
@@ -189,7 +184,8 @@ impl Model for InvoiceModel {
     }
 
     fn next_state(&self, before: &State, step: ModelStep) -> Option<State> {
-        let mut after = self.apply(before, step)?;
+        let mut after = *before;
+        self.apply(&mut after, step)?;
         if self.normalized {
             self.normalize(&mut after);
         }

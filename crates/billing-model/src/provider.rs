@@ -3,7 +3,7 @@
 
 use crate::config::KeyRetention;
 use crate::model::InvoiceModel;
-use crate::state::{Activity, KeyMemory, NONE, Object, SentRequest, State, Worker, stage};
+use crate::state::{Activity, KeyMemory, NONE, Object, SentRequest, State, Worker, only_if, stage};
 
 /// The provider's answer to a charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,14 +17,14 @@ pub enum Answered {
 impl InvoiceModel {
     /// Handles a request. `approves` is the bank's decision, if the bank is asked. If it is not
     /// asked, only `approves = true` returns a state, so that the search counts that step once.
-    fn carry_out(&self, after: &mut State, send: SentRequest, approves: bool) -> Option<Answered> {
+    fn carry_out(&self, state: &mut State, send: SentRequest, approves: bool) -> Option<Answered> {
         let config = &self.config;
         let key = self.key_of(send.opening);
-        let asked = match after.memory[key] {
+        let asked = match state.memory[key] {
             KeyMemory::Yes(_) => Some(Answered::Yes),
             KeyMemory::No(_) => Some(Answered::No),
             KeyMemory::Nothing if send.object == NONE => None,
-            KeyMemory::Nothing => match after.objects[usize::from(send.object)] {
+            KeyMemory::Nothing => match state.objects[usize::from(send.object)] {
                 Object::Succeeded => Some(Answered::Yes),
                 Object::Cancelled | Object::Absent => Some(Answered::Unclear),
                 Object::Confirmable => None,
@@ -34,90 +34,74 @@ impl InvoiceModel {
             return approves.then_some(answered);
         }
         if approves {
-            after.charged |= 1 << key;
-            after.charges = after.charges.saturating_add(1);
+            state.charged |= 1 << key;
+            state.charges = state.charges.saturating_add(1);
             if send.object != NONE {
-                after.objects[usize::from(send.object)] = Object::Succeeded;
+                state.objects[usize::from(send.object)] = Object::Succeeded;
             }
         }
+        let (memory, answered) = match approves {
+            true => (KeyMemory::Yes(send.opening), Answered::Yes),
+            false => (KeyMemory::No(send.opening), Answered::No),
+        };
         if config.keys != KeyRetention::Ignored && (approves || config.sticky) {
-            after.memory[key] = if approves {
-                KeyMemory::Yes(send.opening)
-            } else {
-                KeyMemory::No(send.opening)
-            };
+            state.memory[key] = memory;
         }
-        Some(if approves {
-            Answered::Yes
-        } else {
-            Answered::No
-        })
+        Some(answered)
     }
 
     /// The request arrives and the worker gets the answer. A successful charge is reported in a
     /// later step.
-    pub fn answer(&self, before: &State, worker: u8, approves: bool) -> Option<State> {
-        let at = usize::from(worker);
-        let request = before.workers[at].request()?;
-        let mut after = *before;
-        let answered = self.carry_out(&mut after, request, approves)?;
-        let who = &mut after.workers[at];
+    pub fn answer(&self, state: &mut State, worker: usize, approves: bool) -> Option<()> {
+        let request = state.workers[worker].request()?;
+        let answered = self.carry_out(state, request, approves)?;
+        let who = &mut state.workers[worker];
         who.late = false;
         match answered {
             Answered::Yes => *who = Worker::default(),
             Answered::No => who.activity = Activity::HeardNo,
             Answered::Unclear => who.activity = Activity::Doubt,
         }
-        Some(after)
+        Some(())
     }
 
     /// A request arrives whose sender has stopped waiting.
-    pub fn arrive(&self, before: &State, which: u8, approves: bool) -> Option<State> {
+    pub fn arrive(&self, state: &mut State, which: u8, approves: bool) -> Option<()> {
         let at = usize::from(which);
-        let send = before.abandoned[at];
-        if send == SentRequest::GONE {
-            return None;
-        }
-        let mut after = *before;
-        self.carry_out(&mut after, send, approves)?;
-        after.abandoned[at] = SentRequest::GONE;
-        Some(after)
+        let send = state.abandoned[at];
+        only_if(send != SentRequest::GONE)?;
+        self.carry_out(state, send, approves)?;
+        state.abandoned[at] = SentRequest::GONE;
+        Some(())
     }
 
     /// The provider forgets a key, as early as the search's assumptions allow.
-    pub fn key_forgotten(&self, before: &State, key: u8) -> Option<State> {
+    pub fn key_forgotten(&self, state: &mut State, key: u8) -> Option<()> {
         let at = usize::from(key);
-        let (KeyMemory::Yes(first) | KeyMemory::No(first)) = before.memory[at] else {
+        let (KeyMemory::Yes(first) | KeyMemory::No(first)) = state.memory[at] else {
             return None;
         };
         let may = match self.config.keys {
             KeyRetention::Ignored | KeyRetention::Forever => false,
-            KeyRetention::UntilDrained => before.stages[usize::from(first)] == stage::DRAINED,
+            KeyRetention::UntilDrained => state.stages[usize::from(first)] == stage::DRAINED,
             KeyRetention::Unreliable => true,
         };
-        let mut after = *before;
-        after.memory[at] = KeyMemory::Nothing;
-        may.then_some(after)
+        state.memory[at] = KeyMemory::Nothing;
+        only_if(may)
     }
 
-    pub fn create_forgotten(&self, before: &State, key: u8) -> Option<State> {
+    pub fn create_forgotten(&self, state: &mut State, key: u8) -> Option<()> {
         let at = usize::from(key);
-        if !self.config.creates_forgotten || before.creates[at] == NONE {
-            return None;
-        }
-        let mut after = *before;
-        after.creates[at] = NONE;
-        Some(after)
+        only_if(self.config.creates_forgotten && state.creates[at] != NONE)?;
+        state.creates[at] = NONE;
+        Some(())
     }
 
     /// An unpaid object is cancelled at the provider, for good.
-    pub fn cancel_object(&self, before: &State, object: u8) -> Option<State> {
+    pub fn cancel_object(&self, state: &mut State, object: u8) -> Option<()> {
         let at = usize::from(object);
-        if !self.config.cancels || before.objects[at] != Object::Confirmable {
-            return None;
-        }
-        let mut after = *before;
-        after.objects[at] = Object::Cancelled;
-        Some(after)
+        only_if(self.config.cancels && state.objects[at] == Object::Confirmable)?;
+        state.objects[at] = Object::Cancelled;
+        Some(())
     }
 }

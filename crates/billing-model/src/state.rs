@@ -333,3 +333,8 @@ impl State {
 pub fn number_of(opening: u8) -> usize {
     usize::from(opening) % NUMBERS
 }
+
+/// The guard of a step. `None`: the step is not possible, and the caller drops the state.
+pub(crate) fn only_if(condition: bool) -> Option<()> {
+    condition.then_some(())
+}

@@ -12,6 +12,7 @@ use stateright::{Model, Property};
 
 use crate::config::{MissingRules, Rule};
 use crate::describe::Described;
+use crate::state::only_if;
 use ledger::{Attempt, Ledger, Status};
 use world::{AMOUNT, Money, OBJECTS, OUTSIDE, World};
 
@@ -90,7 +91,6 @@ impl State {
 
     /// Changes the state by one step. `None`: the step is not possible.
     fn apply(&mut self, step: Step) -> Option<()> {
-        let only_if = |condition: bool| condition.then_some(());
         let object = self.object();
         let (world, ledger) = (&mut self.world, &mut self.ledger);
         match step {
