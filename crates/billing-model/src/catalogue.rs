@@ -16,7 +16,6 @@ pub const BASE: SearchConfig = SearchConfig {
     look_up: true,
     sole_send: true,
     objects: false,
-    cancels: false,
     creates_forgotten: false,
     late_sends: false,
     restarts: true,
@@ -30,7 +29,6 @@ pub const BASE: SearchConfig = SearchConfig {
     wall_wrong: false,
     missing: MissingRules::none(),
     review_reachable: false,
-    second_pays: true,
 };
 
 /// Single-use objects are the only protection here: keys may be forgotten at any moment, requests
@@ -41,12 +39,12 @@ const OBJECT: SearchConfig = SearchConfig {
     what: "single-use objects only: keys may be forgotten at any moment, requests may arrive at any time, no rule asks a clock",
     keys: KeyRetention::Unreliable,
     objects: true,
-    cancels: true,
     creates_forgotten: true,
     late_sends: true,
     abandoned_max: 2,
     standstill: false,
-    missing: MissingRules::rule(Rule::GateKeepsNotAfter)
+    missing: MissingRules::none()
+        .and(Rule::GateKeepsNotAfter)
         .and(Rule::LookUpAfterDrain)
         .and(Rule::ResolveAfterDrain),
     ..BASE
@@ -59,7 +57,6 @@ const OBJECT_RESTORE: SearchConfig = SearchConfig {
     what: "single-use objects and a restore; requests arrive by not_after + in_flight_max",
     keys: KeyRetention::Unreliable,
     objects: true,
-    cancels: true,
     creates_forgotten: true,
     workers: 2,
     abandoned_max: 1,

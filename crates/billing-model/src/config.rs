@@ -122,11 +122,6 @@ impl MissingRules {
     }
 
     #[must_use]
-    pub const fn rule(rule: Rule) -> Self {
-        Self(1 << rule as u32)
-    }
-
-    #[must_use]
     pub const fn and(self, rule: Rule) -> Self {
         Self(self.0 | 1 << rule as u32)
     }
@@ -134,11 +129,6 @@ impl MissingRules {
     #[must_use]
     pub const fn has(self, rule: Rule) -> bool {
         self.0 & (1 << rule as u32) != 0
-    }
-
-    #[must_use]
-    pub const fn is_empty(self) -> bool {
-        self.0 == 0
     }
 }
 
@@ -176,10 +166,8 @@ pub struct SearchConfig {
     pub look_up: bool,
     /// The gate may state SOLE_SEND as the reason why a decline is final.
     pub sole_send: bool,
-    /// Charges go through single-use objects.
+    /// Charges go through single-use objects, which may be cancelled while they are unpaid.
     pub objects: bool,
-    /// Unpaid objects may be cancelled at the provider.
-    pub cancels: bool,
     /// The provider may forget which object a create key made, and make another one.
     pub creates_forgotten: bool,
     /// A request may arrive at any later moment, even after `in_flight_max`.
@@ -206,8 +194,6 @@ pub struct SearchConfig {
     pub missing: MissingRules,
     /// REVIEW must be reachable; otherwise the search would prove nothing about it.
     pub review_reachable: bool,
-    /// PAID by the second attempt must be reachable.
-    pub second_pays: bool,
 }
 
 impl SearchConfig {

@@ -129,7 +129,7 @@ impl Model for InvoiceModel {
     type Action = ModelStep;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::new()]
+        vec![State::default()]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<ModelStep>) {
@@ -202,13 +202,11 @@ impl Model for InvoiceModel {
             Property::sometimes(PAID, |_, state: &State| {
                 state.ledger.phase == InvoicePhase::Paid
             }),
-        ];
-        if self.config.second_pays {
-            properties.push(Property::sometimes(SECOND_PAYS, |_, state: &State| {
+            Property::sometimes(SECOND_PAYS, |_, state: &State| {
                 state.ledger.phase == InvoicePhase::Paid
                     && state.ledger.attempts == [Attempt::Dead, Attempt::Settled]
-            }));
-        }
+            }),
+        ];
         if self.config.review_reachable {
             properties.push(Property::sometimes(REVIEW, |_, state: &State| {
                 state.ledger.phase == InvoicePhase::Review

@@ -100,7 +100,7 @@ impl InvoiceModel {
     /// An unpaid object is cancelled at the provider, for good.
     pub fn cancel_object(&self, state: &mut State, object: u8) -> Option<()> {
         let at = usize::from(object);
-        only_if(self.config.cancels && state.objects[at] == Object::Confirmable)?;
+        only_if(state.objects[at] == Object::Confirmable)?;
         state.objects[at] = Object::Cancelled;
         Some(())
     }

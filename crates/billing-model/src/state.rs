@@ -209,8 +209,8 @@ pub struct State {
     pub operator_saw_nothing_for: u8,
 }
 
-impl State {
-    pub fn new() -> Self {
+impl Default for State {
+    fn default() -> Self {
         Self {
             ledger: Ledger {
                 phase: InvoicePhase::Ready,
@@ -238,18 +238,14 @@ impl State {
             operator_saw_nothing_for: NONE,
         }
     }
+}
 
+impl State {
     /// The opening of the attempt that is open or closing.
     pub fn live_opening(&self) -> Option<usize> {
         self.ledger
             .live()
             .map(|number| usize::from(self.ledger.openings[number]))
-    }
-}
-
-impl Default for State {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -11,19 +11,9 @@ use billing_model::model::InvoiceModel;
 use billing_model::state::State;
 use stateright::Model;
 
-/// Compares whole states, field by field.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Seen(State);
-
-impl std::hash::Hash for Seen {
-    fn hash<H: std::hash::Hasher>(&self, hasher: &mut H) {
-        self.0.hash(hasher);
-    }
-}
-
 /// The smallest of all states that differ only in names. `with_canonical_names` is faster, but
 /// keeps some of them apart.
-fn nameless(state: &State) -> Seen {
+fn nameless(state: &State) -> State {
     let orders = [
         [0, 1, 2],
         [0, 2, 1],
@@ -39,22 +29,22 @@ fn nameless(state: &State) -> Seen {
         other.abandoned.sort_unstable();
         other
     });
-    Seen(renamed.into_iter().min().unwrap_or(*state))
+    renamed.into_iter().min().unwrap_or(*state)
 }
 
 /// All reachable states.
 fn reached(model: InvoiceModel) -> Vec<State> {
-    let mut seen: AHashSet<Seen> = AHashSet::new();
+    let mut seen: AHashSet<State> = AHashSet::new();
     let mut todo: VecDeque<State> = model.init_states().into();
-    seen.extend(todo.iter().copied().map(Seen));
+    seen.extend(todo.iter().copied());
     while let Some(state) = todo.pop_front() {
         for next in model.next_states(&state) {
-            if seen.insert(Seen(next)) {
+            if seen.insert(next) {
                 todo.push_back(next);
             }
         }
     }
-    seen.into_iter().map(|seen| seen.0).collect()
+    seen.into_iter().collect()
 }
 
 fn check(config: SearchConfig) {
@@ -62,12 +52,12 @@ fn check(config: SearchConfig) {
         config,
         normalized: true,
     };
-    let with: AHashSet<Seen> = reached(normalized).iter().map(nameless).collect();
+    let with: AHashSet<State> = reached(normalized).iter().map(nameless).collect();
     let all = reached(InvoiceModel {
         config,
         normalized: false,
     });
-    let without: AHashSet<Seen> = all
+    let without: AHashSet<State> = all
         .iter()
         .map(|state| {
             let mut state = *state;
@@ -93,7 +83,7 @@ fn check(config: SearchConfig) {
     let broken = |state: &State| model_breaks(&normalized, state);
     assert_eq!(
         all.iter().any(broken),
-        with.iter().any(|seen| broken(&seen.0)),
+        with.iter().any(broken),
         "{}: another verdict",
         config.name
     );
