@@ -1,13 +1,13 @@
 //! The list of searches: each provider profile with all rules, then with single rules missing, and
 //! the verdict that each search must reach.
 
-use crate::config::{ExpectedVerdict, KeyRetention, MissingRules, Rule, SearchConfig};
+use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, Verdict};
 
 /// Allows everything that can go wrong with any profile.
 pub const BASE: SearchConfig = SearchConfig {
     name: "",
     what: "",
-    expected: ExpectedVerdict::Safe,
+    expected: Verdict::Safe,
     balance: false,
     workers: 3,
     abandoned_max: 3,
@@ -128,7 +128,7 @@ const fn wrong_money(name: &'static str, what: &'static str, rule: Rule) -> Sear
     SearchConfig {
         name,
         what,
-        expected: ExpectedVerdict::WrongMoney,
+        expected: Verdict::WrongMoney,
         ..without(BALANCE, rule)
     }
 }
@@ -137,7 +137,7 @@ const fn safe(name: &'static str, what: &'static str, config: SearchConfig) -> S
     SearchConfig {
         name,
         what,
-        expected: ExpectedVerdict::Safe,
+        expected: Verdict::Safe,
         ..config
     }
 }
@@ -146,7 +146,7 @@ const fn double(name: &'static str, what: &'static str, config: SearchConfig) ->
     SearchConfig {
         name,
         what,
-        expected: ExpectedVerdict::Double,
+        expected: Verdict::Double,
         ..config
     }
 }
@@ -292,7 +292,7 @@ pub const SEARCHES: &[SearchConfig] = &[
     SearchConfig {
         name: "object/second-key",
         what: "the next lease holder begins under a new key: two open attempts, but both confirm one object",
-        expected: ExpectedVerdict::TwoOpen,
+        expected: Verdict::TwoOpen,
         ..without(with_two_workers(OBJECT), Rule::OneKeyAtATime)
     },
     safe(

@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, thread};
 
 use anyhow::{Context, Result, bail};
 use billing_model::catalogue::{self, SEARCHES};
-use billing_model::config::{ExpectedVerdict, SearchConfig};
-use billing_model::search::{SearchOutcome, Verdict, search};
+use billing_model::config::{SearchConfig, Verdict};
+use billing_model::search::{SearchOutcome, search};
 use clap::{Parser, Subcommand};
 
 /// Searches every order of events around one invoice for a second charge.
@@ -169,33 +169,33 @@ fn line(config: &SearchConfig, outcome: &SearchOutcome) -> bool {
 }
 
 fn verdict(outcome: &SearchOutcome) -> String {
-    match &outcome.verdict {
-        Verdict::Safe => "safe".to_owned(),
-        Verdict::Double(steps) => format!("double charge found in {} steps", steps.len()),
-        Verdict::TwoOpen(steps) => format!("two open attempts in {} steps", steps.len()),
-        Verdict::WrongMoney(steps) => format!("wrong money found in {} steps", steps.len()),
-        Verdict::Broken(_) => "broken model".to_owned(),
+    match &outcome.finding {
+        Ok((Verdict::Safe, _)) => "safe".to_owned(),
+        Ok((Verdict::Double, steps)) => format!("double charge found in {} steps", steps.len()),
+        Ok((Verdict::TwoOpen, steps)) => format!("two open attempts in {} steps", steps.len()),
+        Ok((Verdict::WrongMoney, steps)) => format!("wrong money found in {} steps", steps.len()),
+        Err(_) => "broken model".to_owned(),
     }
 }
 
 fn expected(config: &SearchConfig) -> &'static str {
     match config.expected {
-        ExpectedVerdict::Safe => "safe",
-        ExpectedVerdict::Double => "double",
-        ExpectedVerdict::TwoOpen => "two open",
-        ExpectedVerdict::WrongMoney => "wrong",
+        Verdict::Safe => "safe",
+        Verdict::Double => "double",
+        Verdict::TwoOpen => "two open",
+        Verdict::WrongMoney => "wrong",
     }
 }
 
 fn steps(outcome: &SearchOutcome) {
-    match &outcome.verdict {
-        Verdict::Safe => println!("  every reachable state keeps every property"),
-        Verdict::Double(steps) | Verdict::TwoOpen(steps) | Verdict::WrongMoney(steps) => {
+    match &outcome.finding {
+        Ok((Verdict::Safe, _)) => println!("  every reachable state keeps every property"),
+        Ok((_, steps)) => {
             for (at, step) in steps.iter().enumerate() {
                 println!("  {:>2}  {step}", at + 1);
             }
         }
-        Verdict::Broken(what) => println!("  {what}"),
+        Err(what) => println!("  {what}"),
     }
 }
 

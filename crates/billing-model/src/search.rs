@@ -7,30 +7,17 @@ use std::time::Instant;
 use stateright::{Checker, Expectation, HasDiscoveries, Path};
 
 use crate::balance::{BalanceModel, RIGHT_MONEY};
-use crate::config::{ExpectedVerdict, SearchConfig};
+use crate::config::{SearchConfig, Verdict};
 use crate::describe::Described;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
 
-/// The result of a search.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// The search visited every reachable state, and every property held.
-    Safe,
-    /// The customer was charged twice. One line for each step of the shortest way there.
-    Double(Vec<String>),
-    /// Two attempts were open at once, but the customer was charged once at most. One line for each
-    /// step.
-    TwoOpen(Vec<String>),
-    /// A payment was too high, or a status hid the truth. One line for each step.
-    WrongMoney(Vec<String>),
-    /// Another property failed, or a state that must be reachable is not: the model itself has a
-    /// bug.
-    Broken(String),
-}
+/// The verdict, with one line for each step of the shortest way there. An error: another property
+/// failed, or a state that must be reachable is not, so the model itself has a bug.
+pub type Finding = Result<(Verdict, Vec<String>), String>;
 
 #[derive(Clone, Debug)]
 pub struct SearchOutcome {
-    pub verdict: Verdict,
+    pub finding: Finding,
     /// Distinct states visited.
     pub states: usize,
     /// Steps from the first state to the farthest one.
@@ -40,14 +27,8 @@ pub struct SearchOutcome {
 
 impl SearchOutcome {
     #[must_use]
-    pub fn as_expected(&self, expected: ExpectedVerdict) -> bool {
-        match self.verdict {
-            Verdict::Safe => expected == ExpectedVerdict::Safe,
-            Verdict::Double(_) => expected == ExpectedVerdict::Double,
-            Verdict::TwoOpen(_) => expected == ExpectedVerdict::TwoOpen,
-            Verdict::WrongMoney(_) => expected == ExpectedVerdict::WrongMoney,
-            Verdict::Broken(_) => false,
-        }
+    pub fn as_expected(&self, expected: Verdict) -> bool {
+        matches!(self.finding, Ok((verdict, _)) if verdict == expected)
     }
 }
 
@@ -66,11 +47,7 @@ pub fn search(config: &SearchConfig) -> SearchOutcome {
 
 /// Searches until `property` fails. The search is breadth first on one thread, so that the first
 /// failure found is near a shortest one.
-fn search_for<M>(
-    model: M,
-    property: &'static str,
-    failed: fn(Vec<String>) -> Verdict,
-) -> SearchOutcome
+fn search_for<M>(model: M, property: &'static str, failed: Verdict) -> SearchOutcome
 where
     M: Described + Copy + Send + Sync + 'static,
     M::State: Clone + Debug + Hash + PartialEq + Send + Sync,
@@ -83,7 +60,7 @@ where
         .spawn_bfs()
         .join();
     let (states, depth) = (checker.unique_state_count(), checker.max_depth() - 1);
-    let verdict = match checker.discovery(property) {
+    let finding = match checker.discovery(property) {
         Some(mut path) => {
             // The checker finishes its current block of states after a discovery and reports the
             // last one in it. Search again with a smaller depth until there is no shorter path.
@@ -99,12 +76,12 @@ where
                     None => break,
                 }
             }
-            failed(describe_path(&model, path))
+            Ok((failed, describe_path(&model, path)))
         }
         None => judge(&model, &checker),
     };
     SearchOutcome {
-        verdict,
+        finding,
         states,
         depth,
         seconds: started.elapsed().as_secs_f64(),
@@ -112,29 +89,29 @@ where
 }
 
 /// Checks all other properties of a search that found no wrong money.
-fn judge<M>(model: &M, checker: &impl Checker<M>) -> Verdict
+fn judge<M>(model: &M, checker: &impl Checker<M>) -> Finding
 where
     M: Described<State: Clone + PartialEq, Action: Copy + PartialEq>,
 {
     let found = checker.discoveries();
     if let Some(path) = found.get(ONE_OPEN_ATTEMPT) {
-        return Verdict::TwoOpen(describe_path(model, path.clone()));
+        return Ok((Verdict::TwoOpen, describe_path(model, path.clone())));
     }
     for property in model.properties() {
         let path = found.get(property.name);
         match (property.expectation, path) {
             (Expectation::Always | Expectation::Eventually, Some(path)) => {
                 let steps = describe_path(model, path.clone()).join("\n  ");
-                return Verdict::Broken(format!("not always: {}\n  {steps}", property.name));
+                return Err(format!("not always: {}\n  {steps}", property.name));
             }
             (Expectation::Sometimes, None) => {
-                return Verdict::Broken(format!("never: {}", property.name));
+                return Err(format!("never: {}", property.name));
             }
             (Expectation::Always | Expectation::Eventually, None)
             | (Expectation::Sometimes, Some(_)) => {}
         }
     }
-    Verdict::Safe
+    Ok((Verdict::Safe, Vec::new()))
 }
 
 fn describe_path<M: Described<Action: Copy>>(
