@@ -4,18 +4,35 @@ use std::sync::Arc;
 
 use billing_core::*;
 
-use super::leases::{already_paid, backoff, invalid, not_found, not_submitted};
+use super::leases::backoff;
+use super::refusals::*;
 use super::{Attempt, End, Expected, Invoice, Model, Object, Report, Rest, Told};
 
 impl Model {
     /// The status after the command, before the next waiter gets the lease.
-    pub fn status_reply(&mut self, id: &InvoiceId) -> Expected {
+    pub fn status_after(&mut self, id: &InvoiceId) -> InvoiceStatus {
         self.review_unanswered(id);
-        let status = self
-            .invoices
-            .get(id)
-            .map_or(InvoiceStatus::Pending, |invoice| self.status(invoice));
+        let invoice = self.invoices.get(id);
+        invoice.map_or(InvoiceStatus::Pending, |invoice| self.status(invoice))
+    }
+
+    pub fn status_reply(&mut self, id: &InvoiceId) -> Expected {
+        let status = self.status_after(id);
         Ok(Reply::Status { status })
+    }
+
+    /// Answers a command after which the waiters of the invoice must be served.
+    pub fn changed(&mut self, id: &InvoiceId) -> Expected {
+        self.freed.insert(id.clone());
+        self.status_reply(id)
+    }
+
+    /// Answers a command after which the invoice cannot be leased, so that its lease ends.
+    pub fn closed(&mut self, id: &InvoiceId) -> Expected {
+        if self.invoices[id].lease.is_some() {
+            self.end_lease(id, End::Ended);
+        }
+        self.changed(id)
     }
 
     pub fn wrong_status(&self, id: &InvoiceId, invoice: &Invoice) -> Rejection {
@@ -50,16 +67,9 @@ impl Model {
                 Some(Rest::Paid | Rest::Failed | Rest::Review(_)) | None => {}
             }
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
-        let invoice = self.invoices.get_mut(id).expect("looked up");
-        invoice.cancelled();
-        if invoice.lease.is_some() {
-            self.end_lease(id, End::Ended);
-        }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        refuse_for(reasons)?;
+        self.invoices.get_mut(id).expect("looked up").cancelled();
+        self.closed(id)
     }
 
     pub fn requeue(&mut self, requeue: &RequeueInvoice) -> Expected {
@@ -70,9 +80,7 @@ impl Model {
         {
             reasons.push(self.wrong_status(id, invoice));
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        refuse_for(reasons)?;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         invoice.rest = None;
         invoice.was_cancelled = false;
@@ -80,8 +88,7 @@ impl Model {
         invoice.doubts = 0;
         invoice.next_try = 0;
         invoice.pending_until = 0;
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     pub fn begin(&mut self, begin: &BeginCharge) -> Expected {
@@ -94,11 +101,9 @@ impl Model {
         if let Some((provider, reason)) = self.charges_paused.clone() {
             reasons.push(Rejection::ProviderPaused { provider, reason });
         }
-        for (provider, reason) in &self.paused {
-            if *provider == terms.provider {
-                let (provider, reason) = (provider.clone(), reason.clone());
-                reasons.push(Rejection::ProviderPaused { provider, reason });
-            }
+        if let Some(reason) = self.paused.get(&terms.provider).cloned() {
+            let provider = terms.provider.clone();
+            reasons.push(Rejection::ProviderPaused { provider, reason });
         }
         let Some(invoice) = self.invoices.get(id) else {
             reasons.push(not_found(id));
@@ -141,16 +146,10 @@ impl Model {
                 if let Some(object) = invoice.standing_object() {
                     reasons.extend(other_account(id, &object.terms, terms));
                 }
-                if invoice.highest >= limits::ATTEMPT_NUMBER_MAX {
-                    reasons.push(Rejection::AttemptsUsedUp {
-                        invoice: id.clone(),
-                    });
-                }
+                reasons.extend(attempts_used_up(id, invoice));
             }
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        refuse_for(reasons)?;
 
         let (now, wall) = (self.now, self.wall_low);
         let invoice = self.invoices.get_mut(id).expect("looked up");
@@ -177,8 +176,7 @@ impl Model {
                 });
             }
         }
-        let invoice = &self.invoices[id];
-        let attempt = self.attempt_view(id, invoice, invoice.live().expect("open"));
+        let attempt = self.open_attempt(id, &self.invoices[id]).expect("open");
         Ok(Reply::Begun(Box::new(attempt)))
     }
 
@@ -204,9 +202,7 @@ impl Model {
             return Err(reasons);
         };
         if invoice.live().is_none() {
-            reasons.push(Rejection::NoOpenAttempt {
-                invoice: id.clone(),
-            });
+            reasons.push(no_open_attempt(id));
         }
         if invoice.rest == Some(Rest::Paid) {
             reasons.push(already_paid(id, invoice));
@@ -215,26 +211,17 @@ impl Model {
         if known.is_some_and(|known| known.cancelled && known.id == attach.object) {
             reasons.push(invalid()); // A cancelled object cannot be attached again.
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
-        if let Some(object) = invoice.standing_object() {
-            return Ok(Reply::Attached {
-                object: object.id.clone(),
+        refuse_for(reasons)?;
+        if invoice.standing_object().is_none() {
+            let terms = invoice.live().and_then(|attempt| attempt.terms.clone());
+            invoice.object = Some(Object {
+                id: attach.object.clone(),
+                cancelled: false,
+                terms: terms.expect("opened with terms"),
             });
         }
-        let terms = invoice
-            .live()
-            .and_then(|attempt| attempt.terms.clone())
-            .expect("opened with terms");
-        invoice.object = Some(Object {
-            id: attach.object.clone(),
-            cancelled: false,
-            terms,
-        });
-        Ok(Reply::Attached {
-            object: attach.object.clone(),
-        })
+        let object = invoice.standing_object().expect("attached").id.clone();
+        Ok(Reply::Attached { object })
     }
 
     pub fn settle(&mut self, settle: &SettleCharge, told: &Told) -> Expected {
@@ -250,33 +237,34 @@ impl Model {
         expected
     }
 
-    fn settle_once(&mut self, settle: &SettleCharge) -> Expected {
-        let id = &settle.invoice;
+    /// Why this key was not issued for this invoice.
+    fn key_reasons(&self, id: &InvoiceId, key: &IdempotencyKey) -> Vec<Rejection> {
         let mut reasons = Vec::new();
         let ledger_id = self.ledger_id.clone().expect("bootstrapped");
-        if settle.key.ledger != ledger_id {
+        if key.ledger != ledger_id {
             reasons.push(Rejection::ForeignKey {
-                presented: settle.key.clone(),
+                presented: key.clone(),
                 ledger_id,
             });
         }
-        if settle.key.invoice != *id {
-            reasons.push(wrong_key(settle));
-            reasons.push(invalid());
+        if key.invoice != *id {
+            reasons.extend([wrong_key(id, key), invalid()]);
         }
+        reasons
+    }
+
+    fn settle_once(&mut self, settle: &SettleCharge) -> Expected {
+        let id = &settle.invoice;
+        let mut reasons = self.key_reasons(id, &settle.key);
         match &settle.outcome {
             Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => {
-                if !reasons.is_empty() {
-                    return Err(reasons);
-                }
+                refuse_for(reasons)?;
                 return self.charged(id, settle.key.number, charged, settle.token);
             }
             Outcome::Cancelled { object } => return self.cancelled(settle, object, reasons),
             _ => reasons.extend(self.not_about_the_live_attempt(settle)),
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        refuse_for(reasons)?;
         match &settle.outcome {
             Outcome::Declined {
                 code,
@@ -322,22 +310,7 @@ impl Model {
         if invoice.rest == Some(Rest::Paid) {
             reasons.push(already_paid(id, invoice));
         }
-        match invoice.live() {
-            None => {
-                reasons.push(Rejection::NoOpenAttempt {
-                    invoice: id.clone(),
-                });
-                if !invoice
-                    .attempts
-                    .iter()
-                    .any(|attempt| attempt.number == settle.key.number)
-                {
-                    reasons.push(wrong_key(settle));
-                }
-            }
-            Some(attempt) if attempt.number != settle.key.number => reasons.push(wrong_key(settle)),
-            Some(_) => {}
-        }
+        reasons.extend(attempt_reasons(id, invoice, &settle.key));
         reasons
     }
 
@@ -363,10 +336,7 @@ impl Model {
             return self.status_reply(id);
         }
         if invoice.charges.len() >= limits::CHARGES_PER_INVOICE_MAX {
-            return Err(vec![Rejection::Overloaded {
-                bound: Bound::ChargesPerInvoice,
-                max: limits::CHARGES_PER_INVOICE_MAX as u64,
-            }]);
+            return Err(vec![self.overloaded(Bound::ChargesPerInvoice)]);
         }
         let live = invoice.live().map(|attempt| attempt.number);
         // The object belongs to the invoice, so its payment settles the unresolved attempt,
@@ -428,12 +398,7 @@ impl Model {
             self.alarms
                 .push((id.clone(), charged.reference.clone(), wrong));
         }
-        // A paid invoice or one in review cannot be leased, so the lease ends.
-        if self.invoices[id].lease.is_some() {
-            self.end_lease(id, End::Ended);
-        }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.closed(id)
     }
 
     /// Ends the attempt with evidence that it did not charge the customer, and schedules the next
@@ -532,34 +497,17 @@ impl Model {
             reasons.push(not_found(id));
             return Err(reasons);
         };
-        let recorded = invoice.object.as_ref().map(|object| object.id.clone());
-        if recorded.as_ref() != Some(object) {
-            let (invoice, presented) = (id.clone(), object.clone());
-            reasons.push(Rejection::OtherObject {
-                invoice,
-                presented,
-                recorded,
-            });
-        }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        reasons.extend(other_object(id, invoice, object));
+        refuse_for(reasons)?;
         let known = invoice.object.as_mut().expect("recorded");
         if known.cancelled {
             // A repeat. An attempt that began since does not use this object.
             return self.status_reply(id);
         }
-        if let Some(reference) = invoice
-            .charges
-            .iter()
-            .find(|reference| reference.as_str() == object.as_str())
-            .cloned()
-        {
+        let mut charges = invoice.charges.iter();
+        if let Some(reference) = charges.find(|paid| paid.as_str() == object.as_str()) {
             // The payment has succeeded, so the report of its cancellation is wrong.
-            return Err(vec![Rejection::ChargeRecorded {
-                invoice: id.clone(),
-                reference,
-            }]);
+            return Err(vec![charge_recorded(id, reference)]);
         }
         known.cancelled = true;
         if invoice.live().is_some() {
@@ -569,34 +517,16 @@ impl Model {
         if rests || self.stands(id, settle.token) {
             self.end_lease(id, End::Ended);
         }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     /// An operator's decision. "Not charged" is refused while a request may be in flight, by
     /// cluster time alone.
     pub fn resolve(&mut self, resolve: &ResolveCharge) -> Expected {
         let id = &resolve.invoice;
-        let mut reasons = Vec::new();
-        let ledger_id = self.ledger_id.clone().expect("bootstrapped");
-        let wrong_key = || Rejection::WrongKey {
-            invoice: id.clone(),
-            presented: resolve.key.clone(),
-        };
-        if resolve.key.ledger != ledger_id {
-            reasons.push(Rejection::ForeignKey {
-                presented: resolve.key.clone(),
-                ledger_id,
-            });
-        }
-        if resolve.key.invoice != *id {
-            reasons.push(wrong_key());
-            reasons.push(invalid());
-        }
+        let mut reasons = self.key_reasons(id, &resolve.key);
         if let Verdict::Charged(charged) = &resolve.verdict {
-            if !reasons.is_empty() {
-                return Err(reasons);
-            }
+            refuse_for(reasons)?;
             return self.confirmed(resolve, charged);
         }
         let Some(invoice) = self.invoices.get(id) else {
@@ -604,39 +534,9 @@ impl Model {
             return Err(reasons);
         };
         reasons.extend(self.held(id, invoice));
-        match invoice.live() {
-            None => {
-                reasons.push(Rejection::NoOpenAttempt {
-                    invoice: id.clone(),
-                });
-                if !invoice
-                    .attempts
-                    .iter()
-                    .any(|attempt| attempt.number == resolve.key.number)
-                {
-                    reasons.push(wrong_key());
-                }
-            }
-            Some(attempt) => {
-                if attempt.number != resolve.key.number {
-                    reasons.push(wrong_key());
-                }
-                // It is also refused until the provider's expected date.
-                let quiet = self
-                    .nothing_in_flight_at(attempt)
-                    .max(invoice.pending_until);
-                let in_ms = quiet.saturating_sub(self.now);
-                if in_ms > 0 {
-                    reasons.push(Rejection::TooEarly {
-                        invoice: id.clone(),
-                        in_ms,
-                    });
-                }
-            }
-        }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        reasons.extend(attempt_reasons(id, invoice, &resolve.key));
+        reasons.extend(self.too_early(id, invoice));
+        refuse_for(reasons)?;
         let charged_before = !invoice.charges.is_empty();
         let review = invoice.rest.clone();
         let withdrawn = invoice.is_withdrawn();
@@ -649,8 +549,7 @@ impl Model {
         } else {
             invoice.rest = Some(Rest::Failed);
         }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     /// If the operator names the only recorded payment of an invoice in review, it pays the
@@ -670,6 +569,14 @@ impl Model {
             return self.status_reply(id);
         }
         self.charged(id, resolve.key.number, charged, FencingToken::NONE)
+    }
+
+    /// The refusal while a request may be in flight, and until the provider's expected date.
+    pub fn too_early(&self, id: &InvoiceId, invoice: &Invoice) -> Option<Rejection> {
+        let quiet = self.nothing_in_flight_at(invoice.live()?);
+        let in_ms = quiet.max(invoice.pending_until).saturating_sub(self.now);
+        let invoice = id.clone();
+        (in_ms > 0).then_some(Rejection::TooEarly { invoice, in_ms })
     }
 
     pub fn nothing_in_flight_at(&self, attempt: &Attempt) -> u64 {
@@ -721,34 +628,4 @@ impl Invoice {
             Finality::NoObject => !object && attempt.state != AttemptState::Closing,
         }
     }
-}
-
-fn wrong_key(settle: &SettleCharge) -> Rejection {
-    Rejection::WrongKey {
-        invoice: settle.invoice.clone(),
-        presented: settle.key.clone(),
-    }
-}
-
-fn wrong_terms(id: &InvoiceId, field: &'static str) -> Rejection {
-    Rejection::WrongTerms {
-        invoice: id.clone(),
-        field: field.into(),
-        recorded: "".into(),
-        presented: "".into(),
-    }
-}
-
-fn other_account(id: &InvoiceId, recorded: &Terms, presented: &Terms) -> Vec<Rejection> {
-    let mut reasons = Vec::new();
-    if recorded.provider != presented.provider {
-        reasons.push(wrong_terms(id, "provider"));
-    }
-    if recorded.account != presented.account {
-        reasons.push(wrong_terms(id, "account"));
-    }
-    if recorded.live != presented.live {
-        reasons.push(wrong_terms(id, "mode"));
-    }
-    reasons
 }

@@ -1,5 +1,7 @@
 //! Which invoices a claim leases.
 
+use std::cmp::Reverse;
+
 use billing_core::*;
 
 use super::{Asked, Expected, Fate, Invoice, Model, Told};
@@ -18,11 +20,8 @@ impl Model {
         {
             return before;
         }
-        if self.grants_from > self.now {
-            let reasons = vec![Rejection::GrantsNotYet {
-                in_ms: self.grants_from - self.now,
-            }];
-            return self.refused(claim.session, claim.seq, asked, reasons, told);
+        if let Some(reason) = self.grants_not_yet() {
+            return self.refused(claim.session, claim.seq, asked, vec![reason], told);
         }
         let room = self.config.leases_per_session_max - self.leases_of(claim.session);
         if room == 0 {
@@ -37,13 +36,7 @@ impl Model {
                 && invoice.next_try <= self.now
         };
         let half = (max / 2).max(1);
-        let doubtful = |strict: bool| -> Vec<InvoiceId> {
-            self.invoices
-                .iter()
-                .filter(|(_, invoice)| free(invoice) && self.doubt_is_due(invoice, strict))
-                .map(|(id, _)| id.clone())
-                .collect()
-        };
+        let doubtful = |strict| self.ids_of(|it| free(it) && self.doubt_is_due(it, strict));
         let (must, may) = (doubtful(true), doubtful(false));
         // The ledger may choose among several invoices in doubt.
         let mut chosen: Vec<InvoiceId> = match told {
@@ -60,35 +53,23 @@ impl Model {
             chosen = must;
             chosen.truncate(half);
         }
-        let mut due: Vec<(WallTime, std::cmp::Reverse<Priority>, u64, InvoiceId)> = self
-            .invoices
-            .iter()
-            .filter(|(_, invoice)| free(invoice) && invoice.live().is_none())
-            .filter_map(|(id, invoice)| {
-                let bill = invoice.bill.as_ref()?;
-                let at = (
-                    bill.due_at,
-                    std::cmp::Reverse(bill.priority),
-                    invoice.order,
-                    id.clone(),
-                );
-                (bill.due_at.0 <= self.wall_low).then_some(at)
-            })
-            .collect();
-        due.sort();
-        chosen.extend(due.into_iter().map(|(_, _, _, id)| id));
+        let bill = |invoice: &Invoice| invoice.bill.clone().expect("it is free");
+        let mut due =
+            self.ids_of(|it| free(it) && it.live().is_none() && bill(it).due_at.0 <= self.wall_low);
+        due.sort_by_key(|id| {
+            let invoice = &self.invoices[id];
+            let bill = bill(invoice);
+            (bill.due_at, Reverse(bill.priority), invoice.order)
+        });
+        chosen.extend(due);
         chosen.truncate(max);
         let mut leases = Vec::new();
         for id in chosen {
             self.grant(&id, claim.session, None);
             leases.push((id, FencingToken(self.token_last)));
         }
-        self.remember(
-            claim.session,
-            claim.seq,
-            Some(asked),
-            Fate::Claimed(leases.clone()),
-        );
+        let fate = Fate::Claimed(leases.clone());
+        self.remember(claim.session, claim.seq, Some(asked), fate);
         Ok(self.claimed(&leases))
     }
 
@@ -111,22 +92,13 @@ impl Model {
     }
 
     pub fn claimed(&self, leases: &[(InvoiceId, FencingToken)]) -> Reply {
-        let leased = leases
-            .iter()
-            .map(|(id, _)| {
-                let invoice = &self.invoices[id];
-                ClaimedInvoice {
-                    lease: self.lease_view(id, invoice.lease.as_ref().expect("held")),
-                    bill: invoice
-                        .bill
-                        .clone()
-                        .expect("only what was submitted is claimed"),
-                    open_attempt: self.open_attempt(id, invoice),
-                }
-            })
-            .collect();
+        let leased = leases.iter().map(|(id, _)| ClaimedInvoice {
+            lease: self.lease_view(id).expect("held"),
+            bill: self.invoices[id].bill.clone().expect("submitted"),
+            open_attempt: self.open_attempt(id, &self.invoices[id]),
+        });
         Reply::Claimed(Claimed {
-            leased,
+            leased: leased.collect(),
             next_due_in_ms: None,
         })
     }

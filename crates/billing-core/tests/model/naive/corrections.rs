@@ -2,7 +2,7 @@
 
 use billing_core::*;
 
-use super::leases::{already_paid, invalid, not_found};
+use super::refusals::*;
 use super::{Attempt, End, Expected, Invoice, Model, Report, Rest, Told, owed_otherwise};
 
 impl Model {
@@ -51,10 +51,8 @@ impl Model {
                     presented: bill.due_at.0.to_string().into(),
                 });
             }
-            if reasons.is_empty() {
-                return Ok(Reply::Submitted { unchanged: true });
-            }
-            return Err(reasons);
+            refuse_for(reasons)?;
+            return Ok(Reply::Submitted { unchanged: true });
         }
         let ranked = Bill {
             priority: recorded.priority,
@@ -81,12 +79,7 @@ impl Model {
                 number: attempt.number,
             });
         }
-        if let Some(reference) = invoice.charges.first().cloned() {
-            reasons.push(Rejection::ChargeRecorded {
-                invoice: id.clone(),
-                reference,
-            });
-        }
+        reasons.extend(invoice.charges.first().map(|it| charge_recorded(id, it)));
         if invoice.rest == Some(Rest::Paid) {
             reasons.push(already_paid(id, invoice));
         }
@@ -101,9 +94,7 @@ impl Model {
             Ok(invoice) => reasons.extend(self.charge_reasons(id, invoice)),
             Err(unknown) => reasons.extend(unknown),
         }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        refuse_for(reasons)?;
         let until = self.now + postpone.retry_in.get();
         let invoice = self.invoices.get_mut(id).expect("leased");
         invoice.next_try = until;
@@ -148,14 +139,8 @@ impl Model {
             return self.status_reply(id);
         }
         let mut reasons = self.charge_reasons(id, invoice);
-        if invoice.highest >= limits::ATTEMPT_NUMBER_MAX {
-            reasons.push(Rejection::AttemptsUsedUp {
-                invoice: id.clone(),
-            });
-        }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        reasons.extend(attempts_used_up(id, invoice));
+        refuse_for(reasons)?;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         let number = invoice.next_number();
         invoice.attempts.push(Attempt::reported(number));
@@ -168,29 +153,21 @@ impl Model {
         invoice.charges.push(mark.reference.clone());
         invoice.unstrike(&mark.reference);
         invoice.paid();
-        if invoice.lease.is_some() {
-            self.end_lease(id, End::Ended);
-        }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.closed(id)
     }
 
     /// Cancels the invoice. If an attempt is open, its key is not sent again, and the invoice is
     /// cancelled when the attempt has ended.
     pub fn withdraw_invoice(&mut self, withdraw: &CancelInvoice) -> Expected {
         let id = &withdraw.invoice;
-        let state = match self.invoices.get(id) {
-            Some(invoice) if invoice.rest.is_none() => invoice.live().map(|attempt| attempt.state),
-            _ => None,
+        let open = self.invoices.get(id).filter(|it| it.rest.is_none());
+        let Some(attempt) = open.and_then(Invoice::live) else {
+            return self.withdraw_unattempted(withdraw);
         };
-        match state {
-            None => return self.withdraw_unattempted(withdraw),
-            Some(AttemptState::Closing) => {
-                let attempt = self.invoices[id].live().expect("it is closing");
-                return Err(vec![self.closing(id, attempt)]);
-            }
-            Some(AttemptState::Withdrawn) => return self.status_reply(id),
-            Some(_) => {}
+        match attempt.state {
+            AttemptState::Closing => return Err(vec![self.closing(id, attempt)]),
+            AttemptState::Withdrawn => return self.status_reply(id),
+            _ => {}
         }
         let now = self.now;
         let invoice = self.invoices.get_mut(id).expect("looked up");
@@ -198,8 +175,7 @@ impl Model {
         invoice.pending_until = 0;
         invoice.doubts = 0;
         invoice.next_try = now;
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     /// The customer can still pay through the object of a declined attempt, so a worker must cancel
@@ -218,11 +194,7 @@ impl Model {
         if !unpaid || invoice.standing_object().is_none() || terms.is_none() {
             return self.cancel(withdraw);
         }
-        if invoice.highest >= limits::ATTEMPT_NUMBER_MAX {
-            return Err(vec![Rejection::AttemptsUsedUp {
-                invoice: id.clone(),
-            }]);
-        }
+        refuse_for(Vec::from_iter(attempts_used_up(id, invoice)))?;
         let number = invoice.next_number();
         invoice.attempts.push(Attempt {
             state: AttemptState::Withdrawn,
@@ -236,8 +208,7 @@ impl Model {
         invoice.pending_until = 0;
         invoice.doubts = 0;
         invoice.next_try = now;
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     /// The remaining payments decide the status. A later report of the struck one changes nothing.
@@ -282,47 +253,21 @@ impl Model {
             ([only], Some(bill)) if pays(bill, &invoice.reports[only]) => invoice.paid(),
             _ => {}
         }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 
     /// Refused while a request through the object may still succeed.
     pub fn forget_object(&mut self, forget: &ForgetObject) -> Expected {
         let id = &forget.invoice;
         let invoice = self.known(id)?;
-        let recorded = invoice.object.as_ref();
-        let mut reasons = Vec::new();
-        match recorded.filter(|object| object.id == forget.object) {
-            Some(object) if object.cancelled => return self.status_reply(id),
-            Some(_) => {}
-            None => reasons.push(Rejection::OtherObject {
-                invoice: id.clone(),
-                presented: forget.object.clone(),
-                recorded: recorded.map(|object| object.id.clone()),
-            }),
+        let mut reasons = Vec::from_iter(other_object(id, invoice, &forget.object));
+        if reasons.is_empty() && invoice.standing_object().is_none() {
+            return self.status_reply(id); // A repeat.
         }
         reasons.extend(self.held(id, invoice));
-        if let Some(reference) = invoice.charges.first().cloned() {
-            reasons.push(Rejection::ChargeRecorded {
-                invoice: id.clone(),
-                reference,
-            });
-        }
-        if let Some(attempt) = invoice.live() {
-            let quiet = self
-                .nothing_in_flight_at(attempt)
-                .max(invoice.pending_until);
-            let in_ms = quiet.saturating_sub(self.now);
-            if in_ms > 0 {
-                reasons.push(Rejection::TooEarly {
-                    invoice: id.clone(),
-                    in_ms,
-                });
-            }
-        }
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        reasons.extend(invoice.charges.first().map(|it| charge_recorded(id, it)));
+        reasons.extend(self.too_early(id, invoice));
+        refuse_for(reasons)?;
         let now = self.now;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         let withdrawn = invoice.is_withdrawn();
@@ -336,8 +281,7 @@ impl Model {
         if withdrawn {
             invoice.cancelled();
         }
-        self.freed.insert(id.clone());
-        self.status_reply(id)
+        self.changed(id)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use billing_core::*;
 
+use super::refusals::*;
 use super::{
     Answer, Asked, End, Ended, Expected, Fate, Invoice, Lease, Model, Rest, Session, Told, Waiter,
 };
@@ -23,21 +24,18 @@ impl Model {
     }
 
     pub fn leases_of(&self, session: SessionId) -> usize {
-        let leases = self
-            .invoices
-            .values()
-            .filter_map(|invoice| invoice.lease.as_ref());
+        let leases = self.invoices.values().flat_map(|invoice| &invoice.lease);
         leases.filter(|lease| lease.session == session).count()
+    }
+
+    pub fn grants_not_yet(&self) -> Option<Rejection> {
+        let in_ms = self.grants_from.saturating_sub(self.now);
+        (in_ms > 0).then_some(Rejection::GrantsNotYet { in_ms })
     }
 
     /// All reasons why this invoice cannot be leased now. Empty: it can.
     pub fn cannot_lease(&self, id: &InvoiceId) -> Vec<Rejection> {
-        let mut reasons = Vec::new();
-        if self.grants_from > self.now {
-            reasons.push(Rejection::GrantsNotYet {
-                in_ms: self.grants_from - self.now,
-            });
-        }
+        let mut reasons = Vec::from_iter(self.grants_not_yet());
         let Some(invoice) = self.invoices.get(id) else {
             return reasons;
         };
@@ -62,18 +60,21 @@ impl Model {
             }
             Ok(_) => Fate::Withdrawn,
             Err(reasons) => {
-                let told = self
-                    .told
-                    .iter()
-                    .find(|told| told.session == id && told.seq == seq);
+                let mut answers = self.told.iter();
+                let told = answers.find(|told| told.session == id && told.seq == seq);
                 match told.map(|told| &told.result) {
                     Some(Err(told)) => Fate::Refused(told.clone()),
                     _ => Fate::Refused(reasons[0].clone()),
                 }
             }
         };
+        self.end_wait(id, seq, expected, fate);
+    }
+
+    /// An implicit session ends with a wait that has brought no lease.
+    fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, fate: Fate) {
+        let refused = expected.is_err();
         self.answers.push((id, seq, expected));
-        let refused = matches!(fate, Fate::Refused(_));
         if let Some(session) = self.sessions.get_mut(&id) {
             if let Some(answer) = session.answers.get_mut(&u64::from(seq)) {
                 answer.fate = fate;
@@ -170,9 +171,8 @@ impl Model {
 
     pub fn leased(&self, id: &InvoiceId) -> Reply {
         let invoice = &self.invoices[id];
-        let lease = invoice.lease.as_ref().expect("granted");
         Reply::Leased(Leased {
-            lease: self.lease_view(id, lease),
+            lease: self.lease_view(id).expect("granted"),
             open_attempt: self.open_attempt(id, invoice).map(Box::new),
         })
     }
@@ -197,21 +197,11 @@ impl Model {
 
     /// Drops the oldest answers beyond the bound. Requests that still wait are not counted.
     pub fn drop_oldest(session: &mut Session, kept_max: usize) {
-        while session
-            .answers
-            .values()
-            .filter(|kept| !kept.is_queued())
-            .count()
-            > kept_max
-        {
-            let oldest = session
-                .answers
-                .iter()
-                .find(|(_, kept)| !kept.is_queued())
-                .map(|(seq, _)| *seq);
-            let oldest = oldest.expect("there are too many");
-            session.answers.remove(&oldest);
-            session.floor = session.floor.max(oldest + 1);
+        let answered = session.answers.iter().filter(|(_, kept)| !kept.is_queued());
+        let dropped: Vec<u64> = answered.rev().skip(kept_max).map(|(seq, _)| *seq).collect();
+        for seq in dropped {
+            session.answers.remove(&seq);
+            session.floor = session.floor.max(seq + 1);
         }
     }
 
@@ -260,13 +250,8 @@ impl Model {
         };
         match &answer.fate {
             Fate::Queued => Ok(Reply::Queued),
-            Fate::Granted(id, token) => {
-                if self.stands(id, *token) {
-                    Ok(self.leased(id))
-                } else {
-                    Err(vec![lease_ended(id, *token)])
-                }
-            }
+            Fate::Granted(id, token) if self.stands(id, *token) => Ok(self.leased(id)),
+            Fate::Granted(id, token) => Err(vec![lease_ended(id, *token)]),
             Fate::Claimed(leases) => {
                 let held: Vec<_> = leases
                     .iter()
@@ -341,7 +326,7 @@ impl Model {
             }
             if over.is_empty() {
                 if let Some(holder) = start {
-                    self.start_session(id, holder, ttl.unwrap_or(0), None, true);
+                    self.start_session(id, holder, ttl.unwrap_or(0), true);
                 }
                 self.remember(id, seq, Some(asked), Fate::Queued);
                 let deadline = self.now + wait;
@@ -351,11 +336,8 @@ impl Model {
                     deadline,
                     ttl: own_ttl,
                 };
-                self.invoices
-                    .get_mut(&acquire.invoice)
-                    .expect("held")
-                    .waiters
-                    .push(waiter);
+                let invoice = self.invoices.get_mut(&acquire.invoice).expect("held");
+                invoice.waiters.push(waiter);
                 return Ok(Reply::Queued);
             }
             return self.refused(id, seq, asked, over, told);
@@ -368,7 +350,7 @@ impl Model {
             return self.refused(id, seq, asked, reasons, told);
         }
         if let Some(holder) = start {
-            self.start_session(id, holder, ttl.unwrap_or(0), None, true);
+            self.start_session(id, holder, ttl.unwrap_or(0), true);
         }
         let leased = self.grant(&acquire.invoice, id, own_ttl);
         let fate = Fate::Granted(acquire.invoice.clone(), FencingToken(self.token_last));
@@ -414,11 +396,8 @@ impl Model {
     }
 
     pub fn waiters_of(&self, session: SessionId) -> usize {
-        self.invoices
-            .values()
-            .flat_map(|invoice| &invoice.waiters)
-            .filter(|waiter| waiter.session == session)
-            .count()
+        let waiters = self.invoices.values().flat_map(|invoice| &invoice.waiters);
+        waiters.filter(|waiter| waiter.session == session).count()
     }
 
     /// Keeps the refusal for a repeat of the request. An implicit session ends with it.
@@ -442,14 +421,7 @@ impl Model {
                 asked: Some(asked),
                 fate: Fate::Refused(kept),
             });
-            self.ended.insert(
-                id,
-                Ended {
-                    implicit: true,
-                    at: self.now,
-                    answer,
-                },
-            );
+            self.remember_ended(id, true, answer);
         }
         Err(reasons)
     }
@@ -461,78 +433,48 @@ impl Model {
 
     /// Removes a waiter whose request has ended without a lease.
     pub fn take_waiter(&mut self, session: SessionId, seq: Seq) -> bool {
-        let ids: Vec<InvoiceId> = self.invoices.keys().cloned().collect();
-        for id in ids {
-            let invoice = self.invoices.get_mut(&id).expect("listed");
-            let before = invoice.waiters.len();
-            invoice
-                .waiters
-                .retain(|waiter| waiter.session != session || waiter.seq != seq);
-            if invoice.waiters.len() < before {
-                let ended = lease_ended(&id, FencingToken::NONE);
-                if let Some(answer) = self
-                    .sessions
-                    .get_mut(&session)
-                    .and_then(|s| s.answers.get_mut(&u64::from(seq)))
-                {
-                    answer.fate = Fate::Withdrawn;
-                }
-                if let Some(session) = self.sessions.get_mut(&session) {
-                    Self::drop_oldest(session, self.config.answers_kept_max);
-                }
-                self.answers.push((session, seq, Err(vec![ended])));
-                if self.sessions[&session].implicit {
-                    self.end_session(session, End::Ended);
-                }
-                return true;
-            }
+        let taken = self.take_waiters(|waiter| waiter.session == session && waiter.seq == seq);
+        let Some((id, _)) = taken.first() else {
+            return false;
+        };
+        let ended = lease_ended(id, FencingToken::NONE);
+        self.end_wait(session, seq, Err(vec![ended]), Fate::Withdrawn);
+        true
+    }
+
+    /// Removes these waiters from all queues.
+    pub fn take_waiters(&mut self, such: impl Fn(&Waiter) -> bool) -> Vec<(InvoiceId, Waiter)> {
+        let mut taken = Vec::new();
+        for (id, invoice) in &mut self.invoices {
+            let gone = invoice.waiters.extract_if(.., |waiter| such(waiter));
+            taken.extend(gone.map(|waiter| (id.clone(), waiter)));
         }
-        false
+        taken
     }
 
     /// All reasons why this token is refused. Empty: it is the current one.
     pub fn token_reasons(&self, id: &InvoiceId, token: FencingToken) -> Vec<Rejection> {
-        let ended = lease_ended(id, token);
-        let Some(invoice) = self.invoices.get(id) else {
-            let current = FencingToken::NONE;
-            let unknown = not_found(id);
-            return vec![
-                Rejection::StaleToken {
-                    presented: token,
-                    current,
-                },
-                ended,
-                unknown,
-            ];
+        let stale = |current| Rejection::StaleToken {
+            presented: token,
+            current,
         };
-        let current = invoice.token_last;
-        if invoice
-            .lease
-            .as_ref()
-            .is_some_and(|lease| lease.token == token)
-        {
-            return Vec::new();
-        }
-        vec![if token != current || token == FencingToken::NONE {
-            Rejection::StaleToken {
-                presented: token,
-                current,
+        let ended = lease_ended(id, token);
+        match self.invoices.get(id) {
+            None => vec![stale(FencingToken::NONE), ended, not_found(id)],
+            Some(_) if self.stands(id, token) => Vec::new(),
+            Some(invoice) if token != invoice.token_last || token == FencingToken::NONE => {
+                vec![stale(invoice.token_last)]
             }
-        } else if invoice.last_expired {
-            Rejection::LeaseExpired {
+            Some(invoice) if invoice.last_expired => vec![Rejection::LeaseExpired {
                 invoice: id.clone(),
                 token,
-            }
-        } else {
-            ended
-        }]
+            }],
+            Some(_) => vec![ended],
+        }
     }
 
     pub fn renew(&mut self, renew: &RenewLease) -> Expected {
-        let reasons = self.token_reasons(&renew.invoice, renew.token);
-        if !reasons.is_empty() {
-            return Err(reasons);
-        }
+        refuse_for(self.token_reasons(&renew.invoice, renew.token))?;
         let now = self.now;
         let invoice = self.invoices.get_mut(&renew.invoice).expect("leased");
         let lease = invoice.lease.as_mut().expect("leased");
@@ -546,19 +488,21 @@ impl Model {
             lease.own_ttl = renew.ttl.map(TtlMs::get).or(lease.own_ttl);
             lease.own_deadline = lease.own_ttl.map(|ttl| now + ttl);
         }
-        let invoice = &self.invoices[&renew.invoice];
-        Ok(Reply::Renewed(self.lease_view(
-            &renew.invoice,
-            invoice.lease.as_ref().expect("leased"),
-        )))
+        Ok(Reply::Renewed(
+            self.lease_view(&renew.invoice).expect("leased"),
+        ))
     }
 
-    pub fn release_by_token(&mut self, id: &InvoiceId, token: FencingToken) -> Expected {
-        if self.stands(id, token) {
-            self.end_lease(id, End::Ended);
-            return Ok(Reply::Released { was_current: true });
+    /// Ends those of the leases that still stand.
+    pub fn release(&mut self, leases: &[(InvoiceId, FencingToken)]) -> Expected {
+        let mut was_current = false;
+        for (id, token) in leases {
+            if self.stands(id, *token) {
+                self.end_lease(id, End::Ended);
+                was_current = true;
+            }
         }
-        Ok(Reply::Released { was_current: false })
+        Ok(Reply::Released { was_current })
     }
 
     pub fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Expected {
@@ -571,72 +515,35 @@ impl Model {
                 asked: None,
                 fate: Fate::Withdrawn,
             });
-            let never = Ended {
-                implicit: true,
-                at: self.now,
-                answer,
-            };
-            self.ended.entry(id).or_insert(never);
+            self.remember_ended(id, true, answer);
             return Ok(Reply::Released { was_current: false });
         };
-        if u64::from(seq) < session.floor && !session.answers.contains_key(&u64::from(seq)) {
-            return Ok(Reply::Released { was_current: false }); // The answer is no longer kept.
-        }
         let answer = session.answers.get(&u64::from(seq)).cloned();
-        let fate = answer.as_ref().map(|answer| answer.fate.clone());
-        let was_current = match fate {
-            Some(Fate::Queued) => {
+        match answer.as_ref().map(|answer| answer.fate.clone()) {
+            Some(Fate::Granted(invoice, token)) => return self.release(&[(invoice, token)]),
+            Some(Fate::Claimed(leases)) => return self.release(&leases),
+            Some(Fate::Refused(_)) => {}
+            None if u64::from(seq) < session.floor => {} // The answer is no longer kept.
+            Some(Fate::Queued | Fate::Withdrawn) | None => {
                 self.take_waiter(id, seq);
-                false
-            }
-            Some(Fate::Granted(invoice, token)) => {
-                let stands = self.stands(&invoice, token);
-                if stands {
-                    self.end_lease(&invoice, End::Ended);
+                if self.is_alive(id) {
+                    let asked = answer.and_then(|answer| answer.asked);
+                    self.remember(id, seq, asked, Fate::Withdrawn);
                 }
-                return Ok(Reply::Released {
-                    was_current: stands,
-                });
             }
-            Some(Fate::Claimed(leases)) => {
-                let mut any = false;
-                for (invoice, token) in &leases {
-                    if self.stands(invoice, *token) {
-                        self.end_lease(invoice, End::Ended);
-                        any = true;
-                    }
-                }
-                return Ok(Reply::Released { was_current: any });
-            }
-            Some(Fate::Refused(_)) => return Ok(Reply::Released { was_current: false }),
-            Some(Fate::Withdrawn) | None => false,
-        };
-        if self.is_alive(id) {
-            self.remember(
-                id,
-                seq,
-                answer.and_then(|answer| answer.asked),
-                Fate::Withdrawn,
-            );
         }
-        Ok(Reply::Released { was_current })
+        Ok(Reply::Released { was_current: false })
     }
 
     pub fn force_release(&mut self, force: &ForceRelease) -> Expected {
         let Some(invoice) = self.invoices.get(&force.invoice) else {
-            return Err(vec![Rejection::NotFound {
-                invoice: force.invoice.clone(),
-            }]);
+            return Err(vec![not_found(&force.invoice)]);
         };
         let was_leased = invoice.lease.is_some();
         if was_leased {
             self.end_lease(&force.invoice, End::Ended);
         }
-        self.review_unanswered(&force.invoice);
-        let status = self
-            .invoices
-            .get(&force.invoice)
-            .map_or(InvoiceStatus::Pending, |invoice| self.status(invoice));
+        let status = self.status_after(&force.invoice);
         Ok(Reply::ForceReleased { was_leased, status })
     }
 }
@@ -645,35 +552,6 @@ fn asked_for<'a>(asked: &'a Asked, otherwise: &'a InvoiceId) -> &'a InvoiceId {
     match asked {
         Asked::Acquire { invoice, .. } => invoice,
         Asked::Claim { .. } => otherwise,
-    }
-}
-
-pub fn not_found(id: &InvoiceId) -> Rejection {
-    let invoice = id.clone();
-    Rejection::NotFound { invoice }
-}
-
-pub fn not_submitted(id: &InvoiceId) -> Rejection {
-    let invoice = id.clone();
-    Rejection::NotSubmitted { invoice }
-}
-
-fn lease_ended(id: &InvoiceId, token: FencingToken) -> Rejection {
-    let invoice = id.clone();
-    Rejection::LeaseEnded { invoice, token }
-}
-
-pub fn already_paid(id: &InvoiceId, invoice: &Invoice) -> Rejection {
-    Rejection::AlreadyPaid {
-        invoice: id.clone(),
-        reference: invoice.charges[0].clone(),
-    }
-}
-
-pub fn invalid() -> Rejection {
-    Rejection::InvalidArgument {
-        field: "".into(),
-        bound: "".into(),
     }
 }
 

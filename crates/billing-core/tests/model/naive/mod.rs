@@ -9,6 +9,7 @@ mod charges;
 mod claims;
 mod corrections;
 mod leases;
+mod refusals;
 mod sessions;
 mod view;
 
@@ -16,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use billing_core::*;
+
+use refusals::refuse_for;
 
 pub type Batch = Vec<(Actor, Command)>;
 /// The correct answers: exactly this reply, or any one of these refusals.
@@ -231,6 +234,7 @@ pub enum End {
     Ended,
 }
 
+#[derive(Default)]
 pub struct Model {
     pub config: Config,
     pub ledger_id: Option<LedgerId>,
@@ -259,25 +263,7 @@ impl Model {
     pub fn new(config: Config) -> Self {
         Self {
             config,
-            ledger_id: None,
-            now: 0,
-            wall: 0,
-            wall_low: 0,
-            wall_high: 0,
-            token_last: 0,
-            charges_allowed: false,
-            grants_from: 0,
-            old_keys_until: 0,
-            sessions: BTreeMap::new(),
-            ended: BTreeMap::new(),
-            invoices: BTreeMap::new(),
-            paused: BTreeMap::new(),
-            charges_paused: None,
-            submitted: 0,
-            freed: BTreeSet::new(),
-            answers: Vec::new(),
-            alarms: Vec::new(),
-            told: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -294,42 +280,28 @@ impl Model {
             ));
         }
 
-        // Keep-alives are checked before the time advances, unless the same session is opened or
-        // closed earlier in the batch.
-        let mut moved: BTreeSet<SessionId> = BTreeSet::new();
-        let mut kept: Vec<Option<Result<SessionId, Vec<Rejection>>>> = Vec::new();
-        for (_, command) in batch {
-            kept.push(match command {
-                Command::OpenSession(open) => {
-                    moved.insert(open.session);
-                    None
-                }
-                Command::CloseSession(close) => {
-                    moved.insert(close.session);
-                    None
-                }
-                Command::KeepAlive(keep) if moved.contains(&keep.session) => None,
-                Command::KeepAlive(keep) if self.is_alive(keep.session) => Some(Ok(keep.session)),
-                Command::KeepAlive(_) if self.ledger_id.is_none() => {
-                    Some(Err(vec![Rejection::NotBootstrapped]))
-                }
-                Command::KeepAlive(keep) => Some(Err(self.session_reasons(keep.session))),
-                _ => None,
-            });
-        }
         self.now = self.now.max(stamp.proposed().0);
         self.wall = stamp.wall.0;
         let jumped = self.wall.saturating_add_signed(-stamp.wall_jumped_ms);
         (self.wall_low, self.wall_high) = (self.wall.min(jumped), self.wall.max(jumped));
-        for session in kept.iter().flatten().flatten() {
-            self.keep(*session);
+
+        // Keep-alives are applied before any session expires, unless the same session is opened or
+        // closed earlier in the batch.
+        let mut moved: BTreeSet<SessionId> = BTreeSet::new();
+        let mut kept: Vec<Option<Expected>> = Vec::new();
+        for ((_, command), told) in batch.iter().zip(&applied.results) {
+            kept.push(match command {
+                Command::OpenSession(OpenSession { session, .. })
+                | Command::CloseSession(CloseSession { session }) => {
+                    moved.insert(*session);
+                    None
+                }
+                Command::KeepAlive(keep) if !moved.contains(&keep.session) => {
+                    Some(self.one(command, told))
+                }
+                _ => None,
+            });
         }
-        let kept: Vec<Option<Expected>> = kept
-            .into_iter()
-            .map(|kept| {
-                kept.map(|kept| kept.map(|session| Reply::Session(self.session_view(session))))
-            })
-            .collect();
         self.expire();
 
         for (at, (_, command)) in batch.iter().enumerate() {
@@ -431,7 +403,7 @@ impl Model {
             Command::WithdrawWaiter(withdraw) => self.withdraw(withdraw),
             Command::RenewLease(renew) => self.renew(renew),
             Command::ReleaseLease(ReleaseLease::ByToken { invoice, token }) => {
-                self.release_by_token(invoice, *token)
+                self.release(&[(invoice.clone(), *token)])
             }
             Command::ReleaseLease(ReleaseLease::BySeq { session, seq }) => {
                 self.release_by_seq(*session, *seq)
@@ -493,10 +465,7 @@ impl Model {
             self.end_session(session, End::Ended);
         }
         self.jump_tokens();
-        let ledger_id = self
-            .ledger_id
-            .clone()
-            .ok_or(vec![Rejection::NotBootstrapped])?;
+        let ledger_id = self.ledger_id.clone().expect("bootstrapped");
         Ok(Reply::Restored { ledger_id })
     }
 
@@ -510,10 +479,7 @@ impl Model {
             if !self.paused.contains_key(&pause.provider)
                 && self.paused.len() >= limits::PROVIDERS_PAUSED_MAX
             {
-                return Err(vec![Rejection::Overloaded {
-                    bound: Bound::ProvidersPaused,
-                    max: limits::PROVIDERS_PAUSED_MAX as u64,
-                }]);
+                return Err(vec![self.overloaded(Bound::ProvidersPaused)]);
             }
             self.paused
                 .insert(pause.provider.clone(), pause.reason.clone());
@@ -545,21 +511,14 @@ impl Model {
             invoice.order = order;
             return Ok(Reply::Submitted { unchanged: false });
         };
-        let reasons = owed_otherwise(recorded, &bill);
-        if reasons.is_empty() {
-            return Ok(Reply::Submitted { unchanged: true });
-        }
-        Err(reasons)
+        refuse_for(owed_otherwise(recorded, &bill))?;
+        Ok(Reply::Submitted { unchanged: true })
     }
 
     /// Invariants of the model that the comparison with the ledger does not cover.
     pub fn check_invariants(&self) -> Result<(), String> {
         for (id, invoice) in &self.invoices {
-            let live = invoice
-                .attempts
-                .iter()
-                .filter(|attempt| attempt.is_live())
-                .count();
+            let live = invoice.attempts.iter().filter(|it| it.is_live()).count();
             if live > 1 {
                 return Err(format!("I1: {id} has {live} unresolved attempts"));
             }

@@ -2,8 +2,9 @@
 
 use billing_core::*;
 
-use super::leases::{doubt_backoff, invalid};
-use super::{End, Ended, Expected, Model, Session, Waiter};
+use super::leases::doubt_backoff;
+use super::refusals::invalid;
+use super::{Answer, End, Ended, Expected, Lease, Model, Session};
 
 impl Model {
     pub fn is_alive(&self, session: SessionId) -> bool {
@@ -44,37 +45,30 @@ impl Model {
         if self.sessions.len() >= self.config.sessions_open_max {
             return Err(vec![self.overloaded(Bound::SessionsOpen)]);
         }
-        let deadline = Some(self.now + open.ttl.get());
-        self.start_session(
-            open.session,
-            open.holder.clone(),
-            open.ttl.get(),
-            deadline,
-            false,
-        );
+        self.start_session(open.session, open.holder.clone(), open.ttl.get(), false);
         Ok(Reply::Session(self.session_view(open.session)))
     }
 
-    pub fn start_session(
-        &mut self,
-        id: SessionId,
-        holder: HolderId,
-        ttl: u64,
-        deadline: Option<u64>,
-        implicit: bool,
-    ) {
-        let answers = std::collections::BTreeMap::new();
-        self.sessions.insert(
-            id,
-            Session {
-                holder,
-                ttl,
-                deadline,
-                implicit,
-                floor: 1,
-                answers,
-            },
-        );
+    /// The deadline of an implicit session starts with its lease.
+    pub fn start_session(&mut self, id: SessionId, holder: HolderId, ttl: u64, implicit: bool) {
+        let session = Session {
+            holder,
+            ttl,
+            deadline: (!implicit).then_some(self.now + ttl),
+            implicit,
+            floor: 1,
+            answers: Default::default(),
+        };
+        self.sessions.insert(id, session);
+    }
+
+    /// Keeps the id from being used again. An earlier end of the session stays.
+    pub fn remember_ended(&mut self, id: SessionId, implicit: bool, answer: Option<Answer>) {
+        self.ended.entry(id).or_insert(Ended {
+            implicit,
+            at: self.now,
+            answer,
+        });
     }
 
     pub fn keep_alive(&mut self, keep: &KeepAlive) -> Expected {
@@ -91,56 +85,27 @@ impl Model {
             self.end_session(close.session, End::Ended);
         }
         // The session was closed before it was opened. Its id cannot be used any more.
-        let never = Ended {
-            implicit: false,
-            at: self.now,
-            answer: None,
-        };
-        self.ended.entry(close.session).or_insert(never);
+        self.remember_ended(close.session, false, None);
         Ok(Reply::SessionClosed { was_open })
     }
 
     /// Ends the session with its leases, and refuses its waiting requests.
     pub fn end_session(&mut self, id: SessionId, how: End) {
-        let invoices: Vec<InvoiceId> = self.invoices.keys().cloned().collect();
-        for invoice in &invoices {
-            let waiting =
-                std::mem::take(&mut self.invoices.get_mut(invoice).expect("listed").waiters);
-            let (gone, stay): (Vec<Waiter>, Vec<Waiter>) =
-                waiting.into_iter().partition(|waiter| waiter.session == id);
-            self.invoices.get_mut(invoice).expect("listed").waiters = stay;
-            for waiter in gone {
-                self.answer(
-                    waiter.session,
-                    waiter.seq,
-                    Err(vec![Rejection::SessionEnded { session: id }]),
-                );
-                self.freed.insert(invoice.clone());
-            }
+        for (invoice, waiter) in self.take_waiters(|waiter| waiter.session == id) {
+            let ended = Rejection::SessionEnded { session: id };
+            self.answer(id, waiter.seq, Err(vec![ended]));
+            self.freed.insert(invoice);
         }
-        for invoice in &invoices {
-            let held = self.invoices[invoice]
-                .lease
-                .as_ref()
-                .is_some_and(|lease| lease.session == id);
-            if held {
-                self.end_lease(invoice, how);
-            }
+        self.end_leases(|lease| lease.session == id, how);
+        if let Some(mut session) = self.sessions.remove(&id) {
+            let answer = session.answers.remove(&1).filter(|_| session.implicit);
+            self.remember_ended(id, session.implicit, answer);
         }
-        if let Some(session) = self.sessions.remove(&id) {
-            let answer = session
-                .answers
-                .get(&1)
-                .cloned()
-                .filter(|_| session.implicit);
-            self.ended.insert(
-                id,
-                Ended {
-                    implicit: session.implicit,
-                    at: self.now,
-                    answer,
-                },
-            );
+    }
+
+    fn end_leases(&mut self, such: impl Fn(&Lease) -> bool, how: End) {
+        for id in self.ids_of(|invoice| invoice.lease.as_ref().is_some_and(&such)) {
+            self.end_lease(&id, how);
         }
     }
 
@@ -176,21 +141,8 @@ impl Model {
         for session in due {
             self.end_session(session, End::Expired);
         }
-        let due: Vec<InvoiceId> = self
-            .invoices
-            .iter()
-            .filter(|(_, invoice)| {
-                invoice
-                    .lease
-                    .as_ref()
-                    .and_then(|lease| lease.own_deadline)
-                    .is_some_and(|at| at <= now)
-            })
-            .map(|(id, _)| id.clone())
-            .collect();
-        for invoice in due {
-            self.end_lease(&invoice, End::Expired);
-        }
+        let is_due = |lease: &Lease| lease.own_deadline.is_some_and(|at| at <= now);
+        self.end_leases(is_due, End::Expired);
         for invoice in self.invoices.values_mut() {
             // No back-off, because the provider has named this time.
             let waited = 0 < invoice.pending_until && invoice.pending_until <= now;
@@ -200,11 +152,8 @@ impl Model {
             }
         }
         // Time can change any invoice that is not closed, so all of them are checked.
-        let open = self
-            .invoices
-            .iter()
-            .filter(|(_, invoice)| invoice.rest.is_none());
-        self.freed.extend(open.map(|(id, _)| id.clone()));
+        let open = self.ids_of(|invoice| invoice.rest.is_none());
+        self.freed.extend(open);
         self.serve_freed();
     }
 
@@ -212,25 +161,13 @@ impl Model {
     /// everything else that ends at the same time.
     pub fn time_out_waiters(&mut self) {
         let now = self.now;
-        let mut due: Vec<(InvoiceId, Waiter)> = Vec::new();
-        for (id, invoice) in &mut self.invoices {
-            let (gone, stay): (Vec<Waiter>, Vec<Waiter>) = std::mem::take(&mut invoice.waiters)
-                .into_iter()
-                .partition(|waiter| waiter.deadline <= now);
-            invoice.waiters = stay;
-            due.extend(gone.into_iter().map(|waiter| (id.clone(), waiter)));
-        }
-        for (id, waiter) in due {
+        for (id, waiter) in self.take_waiters(|waiter| waiter.deadline <= now) {
             let mut reasons = self.cannot_lease(&id);
-            if self.sessions[&waiter.session]
-                .deadline
-                .is_some_and(|deadline| deadline <= now)
-            {
-                reasons.push(Rejection::SessionEnded {
-                    session: waiter.session,
-                });
+            let session = waiter.session;
+            if self.sessions[&session].deadline.is_some_and(|at| at <= now) {
+                reasons.push(Rejection::SessionEnded { session });
             }
-            self.answer(waiter.session, waiter.seq, Err(reasons));
+            self.answer(session, waiter.seq, Err(reasons));
         }
     }
 }

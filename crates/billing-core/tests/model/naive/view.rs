@@ -21,6 +21,12 @@ impl Model {
         }
     }
 
+    /// The ids of these invoices, in order.
+    pub fn ids_of(&self, such: impl Fn(&Invoice) -> bool) -> Vec<InvoiceId> {
+        let found = self.invoices.iter().filter(|(_, invoice)| such(invoice));
+        found.map(|(id, _)| id.clone()).collect()
+    }
+
     pub fn session_view(&self, id: SessionId) -> SessionView {
         let session = &self.sessions[&id];
         SessionView {
@@ -28,16 +34,7 @@ impl Model {
             holder: session.holder.clone(),
             ttl_ms: session.ttl,
             expires_in_ms: session.deadline.map(|deadline| deadline - self.now),
-            leases: self
-                .invoices
-                .values()
-                .filter(|invoice| {
-                    invoice
-                        .lease
-                        .as_ref()
-                        .is_some_and(|lease| lease.session == id)
-                })
-                .count() as u64,
+            leases: self.leases_of(id) as u64,
         }
     }
 
@@ -48,14 +45,15 @@ impl Model {
             .saturating_sub(self.now)
     }
 
-    pub fn lease_view(&self, id: &InvoiceId, lease: &Lease) -> LeaseView {
-        LeaseView {
+    pub fn lease_view(&self, id: &InvoiceId) -> Option<LeaseView> {
+        let lease = self.invoices[id].lease.as_ref()?;
+        Some(LeaseView {
             invoice: id.clone(),
             token: lease.token,
             holder: self.sessions[&lease.session].holder.clone(),
             session: lease.session,
             expires_in_ms: self.expires_in(lease),
-        }
+        })
     }
 
     /// How long until a new lease makes a look-up count that finds no payment. Both clocks must
@@ -73,16 +71,16 @@ impl Model {
         by_cluster.min(attempt.not_after_wall.saturating_sub(self.wall_high))
     }
 
-    pub fn attempt_view(
-        &self,
-        id: &InvoiceId,
-        invoice: &Invoice,
-        attempt: &Attempt,
-    ) -> ChargeAttempt {
+    pub fn open_attempt(&self, id: &InvoiceId, invoice: &Invoice) -> Option<ChargeAttempt> {
+        let attempt = invoice.live()?;
         let open = attempt.state == AttemptState::Open;
-        ChargeAttempt {
+        Some(ChargeAttempt {
             number: attempt.number,
-            idempotency_key: self.key(id, attempt.number),
+            idempotency_key: IdempotencyKey {
+                ledger: self.ledger_id.clone().expect("bootstrapped"),
+                number: attempt.number,
+                invoice: id.clone(),
+            },
             token: attempt.token,
             state: attempt.state,
             send_within_ms: if open { self.send_within(attempt) } else { 0 },
@@ -90,24 +88,7 @@ impl Model {
             taken_over: attempt.taken_over,
             terms: attempt.terms.clone(),
             look_up_in_ms: self.look_up_in(attempt),
-        }
-    }
-
-    pub fn key(&self, id: &InvoiceId, number: AttemptNumber) -> IdempotencyKey {
-        IdempotencyKey {
-            ledger: self
-                .ledger_id
-                .clone()
-                .expect("attempts only after the bootstrap"),
-            number,
-            invoice: id.clone(),
-        }
-    }
-
-    pub fn open_attempt(&self, id: &InvoiceId, invoice: &Invoice) -> Option<ChargeAttempt> {
-        invoice
-            .live()
-            .map(|attempt| self.attempt_view(id, invoice, attempt))
+        })
     }
 
     /// Compares the ledger's view of an invoice with the model. The reason of a review may be any
@@ -117,10 +98,7 @@ impl Model {
             invoice: id.clone(),
             bill: invoice.bill.clone(),
             status: self.status(invoice),
-            lease: invoice
-                .lease
-                .as_ref()
-                .map(|lease| self.lease_view(id, lease)),
+            lease: self.lease_view(id),
             open_attempt: self.open_attempt(id, invoice),
             last_terms: invoice.last_terms(),
             charge_reference: invoice.charges.first().cloned(),
