@@ -75,7 +75,7 @@ impl Clock {
 
     /// The stamp of an entry that is proposed now. `applied`: the cluster time so far.
     pub fn stamp(&mut self, dice: &mut Dice, applied: u64) -> Stamp {
-        if dice.below(100) < self.elections {
+        if dice.percent(self.elections) {
             // A new leader takes the cluster time as its base, perhaps long after the last leader
             // failed.
             if dice.percent(30) {

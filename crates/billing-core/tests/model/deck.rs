@@ -10,7 +10,7 @@ use billing_core::*;
 use crate::dice::Dice;
 use crate::naive::{Model, Rest};
 
-pub const LEDGER: &str = "model";
+const LEDGER: &str = "model";
 const HISTORY: usize = 64;
 
 const KINDS: usize = 29;
@@ -18,7 +18,7 @@ const KINDS: usize = 29;
 pub struct Deck {
     weights: [u64; KINDS],
     honest: bool,
-    invoices: Vec<InvoiceId>,
+    pub invoices: Vec<InvoiceId>,
     sessions: Vec<SessionId>,
     gone: Vec<SessionId>,
     next_id: u64,
@@ -195,7 +195,7 @@ impl Deck {
 
     fn fresh(&mut self, dice: &mut Dice, model: &Model) -> Command {
         let invoice = dice.pick(&self.invoices).clone();
-        if dice.below(100) < self.sense {
+        if dice.percent(self.sense) {
             return self.step(dice, model, invoice);
         }
         match dice.weighted(&self.weights) {
@@ -234,14 +234,8 @@ impl Deck {
             }
             10 | 11 => self.submit(dice, model, invoice),
             12 => self.begin(dice, model, invoice),
-            13 => Command::CancelInvoice(CancelInvoice {
-                invoice,
-                reason: None,
-            }),
-            14 | 22 => Command::RequeueInvoice(RequeueInvoice {
-                invoice,
-                reason: None,
-            }),
+            13 => Command::CancelInvoice(cancel(invoice)),
+            14 | 22 => requeue(invoice),
             15 => self.attach(dice, model, invoice),
             16 => self.settle(dice, model, invoice),
             17 => self.resolve(dice, model, invoice),
@@ -252,10 +246,7 @@ impl Deck {
             23 => self.postpone(dice, model, invoice),
             24 => retry(dice, invoice),
             25 => self.mark_paid(dice, invoice),
-            26 => Command::WithdrawInvoice(CancelInvoice {
-                invoice,
-                reason: None,
-            }),
+            26 => Command::WithdrawInvoice(cancel(invoice)),
             27 => self.strike(dice, model, invoice),
             28 => self.forget(dice, model, invoice),
             19 if dice.percent(25) => Command::PauseCharges(PauseProvider {
@@ -270,16 +261,11 @@ impl Deck {
             }),
             20 => Command::Tick,
             _ => match dice.below(3) {
-                0 => Command::Bootstrap(Bootstrap {
-                    ledger_id: LedgerId::new(LEDGER).expect("short"),
-                    no_prior_charges: dice.percent(50),
-                }),
+                0 => bootstrap(dice.percent(50)),
                 1 => Command::Restore(Restore {
                     reason: evidence("disk lost"),
                 }),
-                _ => Command::AllowCharges(AllowCharges {
-                    evidence: evidence("compared"),
-                }),
+                _ => allow_charges(),
             },
         }
     }
@@ -288,17 +274,10 @@ impl Deck {
     /// gates.
     fn step(&mut self, dice: &mut Dice, model: &Model, id: InvoiceId) -> Command {
         if model.ledger_id.is_none() && dice.percent(20) {
-            let ledger_id = LedgerId::new(LEDGER).expect("short");
-            let no_prior_charges = dice.percent(50);
-            return Command::Bootstrap(Bootstrap {
-                ledger_id,
-                no_prior_charges,
-            });
+            return bootstrap(dice.percent(50));
         }
         if !model.charges_allowed && dice.percent(2) {
-            return Command::AllowCharges(AllowCharges {
-                evidence: evidence("compared"),
-            });
+            return allow_charges();
         }
         let known = model.invoices.get(&id);
         let Some(invoice) = known.filter(|invoice| invoice.bill.is_some()) else {
@@ -309,15 +288,8 @@ impl Deck {
             Some(Rest::Paid) => return self.keep_alive(dice, model),
             Some(_) if dice.percent(20) => return self.resolve(dice, model, id),
             Some(_) if dice.percent(20) => return self.strike(dice, model, id),
-            Some(_) => {
-                return match dice.below(3) {
-                    0 => retry(dice, id),
-                    _ => Command::RequeueInvoice(RequeueInvoice {
-                        invoice: id,
-                        reason: None,
-                    }),
-                };
-            }
+            Some(_) if dice.below(3) == 0 => return retry(dice, id),
+            Some(_) => return requeue(id),
             None => {}
         }
         let live = invoice.live().map(|attempt| attempt.state);
@@ -335,10 +307,7 @@ impl Deck {
             (_, 0..=3) => self.keep_alive(dice, model),
             (_, 4) => Command::AcquireLease(self.acquire(dice, model, id)), // Joins the queue.
             (Some(AttemptState::Open), 10) if dice.percent(20) => {
-                Command::WithdrawInvoice(CancelInvoice {
-                    invoice: id,
-                    reason: None,
-                })
+                Command::WithdrawInvoice(cancel(id))
             }
             (None, 10) => self.postpone(dice, model, id),
             (Some(_), _) if self.honest => self.settle(dice, model, id),
@@ -372,11 +341,6 @@ impl Deck {
         };
         self.terms = vec![Arc::clone(terms); 9];
         self.terms.push(Arc::new(other));
-    }
-
-    /// Uses a new invoice in the place of a closed one.
-    pub fn replace(&mut self, at: usize, invoice: &InvoiceId) {
-        self.invoices[at] = invoice.clone();
     }
 
     fn session(&mut self, dice: &mut Dice, model: &Model) -> SessionId {
@@ -682,7 +646,11 @@ impl Deck {
     fn settle(&mut self, dice: &mut Dice, model: &Model, invoice: InvoiceId) -> Command {
         let mut token = self.token(dice, model, &invoice);
         let key = self.key(dice, model, &invoice);
-        let code = DeclineCode::new("card_declined").expect("short");
+        let declined = |retryable, finality| Outcome::Declined {
+            code: DeclineCode::new("card_declined").expect("short"),
+            retryable,
+            finality,
+        };
         let finality = *dice.pick(&[
             Finality::None,
             Finality::Sticky,
@@ -694,35 +662,19 @@ impl Deck {
             match dice.below(4) {
                 0 => Outcome::Unknown { detail: None },
                 3 => not_charged(dice, "card_declined", Finality::None),
-                1 => Outcome::Declined {
-                    code,
-                    retryable: true,
-                    finality: Finality::None,
-                },
+                1 => declined(true, Finality::None),
                 _ => {
                     // False, but the ledger must refuse it because the token was never granted.
                     token = FencingToken::NONE;
-                    Outcome::Declined {
-                        code,
-                        retryable: true,
-                        finality,
-                    }
+                    declined(true, finality)
                 }
             }
         } else {
             match dice.below(20) {
                 0 => Outcome::Charged(self.charged(dice)),
-                1 => Outcome::Declined {
-                    code,
-                    retryable: false,
-                    finality: Finality::None,
-                },
+                1 => declined(false, Finality::None),
                 2..=5 => not_charged(dice, "card_declined", finality),
-                6..=9 => Outcome::Declined {
-                    code,
-                    retryable: dice.percent(85),
-                    finality,
-                },
+                6..=9 => declined(dice.percent(85), finality),
                 10 if dice.percent(30) => Outcome::LookedUp(Some(self.charged(dice))),
                 10..=13 => Outcome::LookedUp(None),
                 14..=15 => Outcome::Cancelled {
@@ -806,4 +758,26 @@ fn retry(dice: &mut Dice, invoice: InvoiceId) -> Command {
         reason: None,
         only_waiting: dice.percent(30),
     })
+}
+
+pub fn bootstrap(no_prior_charges: bool) -> Command {
+    Command::Bootstrap(Bootstrap {
+        ledger_id: LedgerId::new(LEDGER).expect("short"),
+        no_prior_charges,
+    })
+}
+
+pub fn allow_charges() -> Command {
+    let evidence = evidence("compared");
+    Command::AllowCharges(AllowCharges { evidence })
+}
+
+fn cancel(invoice: InvoiceId) -> CancelInvoice {
+    let reason = None;
+    CancelInvoice { invoice, reason }
+}
+
+fn requeue(invoice: InvoiceId) -> Command {
+    let reason = None;
+    Command::RequeueInvoice(RequeueInvoice { invoice, reason })
 }

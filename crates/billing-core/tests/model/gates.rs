@@ -12,8 +12,16 @@ use crate::provider::{Caller, Profile, Provider, Reply as Heard};
 #[derive(Clone, Debug)]
 enum Phase {
     Idle,
-    /// A command was sent to the ledger. The inner phase follows if it succeeds.
-    Asking(Box<Phase>),
+    /// A command was sent to the ledger.
+    Asking,
+    /// That command is BeginCharge, sent at the true time `since`.
+    Beginning {
+        invoice: InvoiceId,
+        token: FencingToken,
+        since: u64,
+    },
+    /// That command is AttachProviderObject.
+    Attaching(Charge),
     Queued,
     Leased {
         invoice: InvoiceId,
@@ -49,6 +57,9 @@ struct Charge {
     waits: bool,
 }
 
+/// The invoices in use, as the ledger showed them after the last log entry.
+pub type Views = [(InvoiceId, Option<InvoiceView>)];
+
 struct Gate {
     run: u64,
     session: SessionId,
@@ -66,7 +77,6 @@ pub struct Gates {
     gates: Vec<Gate>,
     pub provider: Provider,
     mail: Vec<Mail>,
-    invoices: Vec<InvoiceId>,
     next_session: u64,
     stalls: u64,
     restarts: u64,
@@ -74,13 +84,12 @@ pub struct Gates {
 }
 
 impl Gates {
-    pub fn new(dice: &mut Dice, provider: Provider, invoices: Vec<InvoiceId>) -> Self {
+    pub fn new(dice: &mut Dice, provider: Provider) -> Self {
         let many = dice.between(2, 5);
         let mut this = Self {
             gates: Vec::new(),
             provider,
             mail: Vec::new(),
-            invoices,
             next_session: 1 << 32,
             stalls: dice.between(5, 50),
             restarts: dice.between(0, 8),
@@ -105,18 +114,15 @@ impl Gates {
 
     /// One step of each gate, the provider and the operator. Their commands are sent to the ledger,
     /// and may arrive later.
-    pub fn step(&mut self, dice: &mut Dice, now: u64, views: &[(InvoiceId, Option<InvoiceView>)]) {
+    pub fn step(&mut self, dice: &mut Dice, now: u64, views: &Views) {
         for reply in self.provider.deliver(dice, now) {
             if let Some(movement) = &reply.moved {
                 let times = *dice.pick(&[0, 0, 1, 1, 2]);
                 for _ in 0..times {
                     let outcome = Outcome::Charged(charged(movement.reference.clone()));
                     let late = dice.between(0, 60_000);
-                    self.post(
-                        now + late,
-                        None,
-                        settle(FencingToken::NONE, &movement.key, outcome),
-                    );
+                    let command = settle(FencingToken::NONE, &movement.key, outcome);
+                    self.post(now + late, None, command);
                 }
             }
             self.hear(dice, &reply);
@@ -125,7 +131,7 @@ impl Gates {
             self.person(dice, now, views);
         }
         for at in 0..self.gates.len() {
-            if dice.below(100) < self.stalls {
+            if dice.percent(self.stalls) {
                 continue;
             }
             if dice.below(1_000) < self.restarts * 5 {
@@ -136,20 +142,10 @@ impl Gates {
         }
     }
 
-    /// Uses a new invoice in the place of a closed one. A gate that works on the old one continues.
-    pub fn replace(&mut self, at: usize, invoice: &InvoiceId) {
-        self.invoices[at] = invoice.clone();
-    }
-
     /// The commands that have arrived at the ledger by now.
     pub fn arrived(&mut self, now: u64) -> Vec<(Option<Caller>, Command)> {
-        let (due, waiting): (Vec<Mail>, Vec<Mail>) = std::mem::take(&mut self.mail)
-            .into_iter()
-            .partition(|mail| mail.arrives_at <= now);
-        self.mail = waiting;
-        due.into_iter()
-            .map(|mail| (mail.caller, mail.command))
-            .collect()
+        let due = self.mail.extract_if(.., |mail| mail.arrives_at <= now);
+        due.map(|mail| (mail.caller, mail.command)).collect()
     }
 
     fn post(&mut self, arrives_at: u64, caller: Option<Caller>, command: Command) {
@@ -160,11 +156,11 @@ impl Gates {
         });
     }
 
-    fn ask(&mut self, dice: &mut Dice, now: u64, at: usize, command: Command, then: Phase) {
+    fn ask(&mut self, dice: &mut Dice, now: u64, at: usize, command: Command) {
         let gate = &mut self.gates[at];
-        gate.phase = Phase::Asking(Box::new(then));
+        gate.phase = Phase::Asking;
         let caller = Some((at, gate.run));
-        let delay = if dice.below(100) < self.late {
+        let delay = if dice.percent(self.late) {
             dice.between(1, 20_000)
         } else {
             0
@@ -181,17 +177,13 @@ impl Gates {
     /// token.
     fn restart(&mut self, dice: &mut Dice, at: usize) {
         let held = match &self.gates[at].phase {
-            Phase::Leased { invoice, token, .. } | Phase::Looked { invoice, token, .. } => {
-                Some((invoice.clone(), *token))
-            }
-            Phase::Begun(charge) | Phase::Heard { charge, .. } => {
+            Phase::Leased { invoice, token, .. }
+            | Phase::Beginning { invoice, token, .. }
+            | Phase::Looked { invoice, token, .. } => Some((invoice.clone(), *token)),
+            Phase::Begun(charge) | Phase::Attaching(charge) | Phase::Heard { charge, .. } => {
                 Some((charge.invoice.clone(), charge.token))
             }
-            Phase::Asking(then) => match &**then {
-                Phase::Begun(charge) => Some((charge.invoice.clone(), charge.token)),
-                _ => None,
-            },
-            Phase::Idle | Phase::Queued => None,
+            Phase::Idle | Phase::Asking | Phase::Queued => None,
         };
         let again = match held {
             Some((invoice, token)) if dice.percent(70) => Phase::Leased {
@@ -210,41 +202,23 @@ impl Gates {
         self.gates[at].phase = again;
     }
 
-    fn act(
-        &mut self,
-        dice: &mut Dice,
-        now: u64,
-        at: usize,
-        views: &[(InvoiceId, Option<InvoiceView>)],
-    ) {
+    fn act(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
         let (session, seq) = (self.gates[at].session, self.gates[at].seq);
         match self.gates[at].phase.clone() {
-            Phase::Idle => self.look_for_work(dice, now, at),
-            Phase::Asking(_) => {
+            Phase::Idle => self.look_for_work(dice, now, at, views),
+            waits @ (Phase::Asking
+            | Phase::Beginning { .. }
+            | Phase::Attaching(_)
+            | Phase::Queued) => {
                 if dice.percent(5) {
                     self.gates[at].run += 1; // Ignores a later answer.
                     self.gates[at].phase = Phase::Idle;
-                    if dice.percent(50) && seq > 0 {
-                        let by_seq = ReleaseLease::BySeq {
-                            session,
-                            seq: Seq::new(seq).expect("from 1"),
-                        };
+                    if (matches!(waits, Phase::Queued) || dice.percent(50))
+                        && let Ok(seq) = Seq::new(seq)
+                    {
+                        let by_seq = ReleaseLease::BySeq { session, seq };
                         self.post(now, None, Command::ReleaseLease(by_seq));
                     }
-                } else if dice.percent(20) {
-                    self.post(now, None, Command::KeepAlive(KeepAlive { session }));
-                }
-            }
-            Phase::Queued => {
-                if dice.percent(5) {
-                    let seq = Seq::new(seq).expect("asked");
-                    self.gates[at].phase = Phase::Idle;
-                    self.gates[at].run += 1;
-                    self.post(
-                        now,
-                        None,
-                        Command::ReleaseLease(ReleaseLease::BySeq { session, seq }),
-                    );
                 } else if dice.percent(20) {
                     self.post(now, None, Command::KeepAlive(KeepAlive { session }));
                 }
@@ -272,7 +246,7 @@ impl Gates {
                     }
                 };
                 let command = settle(charge.token, &charge.attempt.idempotency_key, outcome);
-                self.ask(dice, now, at, command, Phase::Idle);
+                self.ask(dice, now, at, command);
             }
             Phase::Looked {
                 token, key, found, ..
@@ -282,7 +256,7 @@ impl Gates {
                     None if dice.percent(5) => Outcome::Undecided { detail: None },
                     found => Outcome::LookedUp(found.map(charged)),
                 };
-                self.ask(dice, now, at, settle(token, &key, outcome), Phase::Idle);
+                self.ask(dice, now, at, settle(token, &key, outcome));
             }
         }
     }
@@ -299,7 +273,7 @@ impl Gates {
         }
     }
 
-    fn look_for_work(&mut self, dice: &mut Dice, now: u64, at: usize) {
+    fn look_for_work(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
         if self.gates[at].seq == 0 {
             let open = OpenSession {
                 session: self.gates[at].session,
@@ -307,7 +281,7 @@ impl Gates {
                 ttl: TtlMs::new(*dice.pick(&[1_000, 4_000, 20_000])).expect("in bounds"),
             };
             self.gates[at].seq = 1;
-            self.ask(dice, now, at, Command::OpenSession(open), Phase::Idle);
+            self.ask(dice, now, at, Command::OpenSession(open));
             return;
         }
         self.gates[at].seq += 1;
@@ -335,14 +309,14 @@ impl Gates {
                 done_below,
                 ttl,
             };
-            let invoice = dice.pick(&self.invoices).clone();
+            let invoice = dice.pick(views).0.clone();
             Command::AcquireLease(AcquireLease {
                 invoice,
                 requester,
                 wait,
             })
         };
-        self.ask(dice, now, at, command, Phase::Idle);
+        self.ask(dice, now, at, command);
     }
 
     fn work(
@@ -352,11 +326,11 @@ impl Gates {
         at: usize,
         (invoice, token): (InvoiceId, FencingToken),
         open: Option<ChargeAttempt>,
-        views: &[(InvoiceId, Option<InvoiceView>)],
+        views: &Views,
     ) {
         if dice.percent(5) {
             let release = ReleaseLease::ByToken { invoice, token };
-            self.ask(dice, now, at, Command::ReleaseLease(release), Phase::Idle);
+            self.ask(dice, now, at, Command::ReleaseLease(release));
             return;
         }
         // A restarted gate reads the open attempt from the cluster.
@@ -371,44 +345,30 @@ impl Gates {
                 reason: Detail::new("no payment method").expect("short"),
                 retry_in: RetryInMs::new(*dice.pick(&[1_000, 20_000])).expect("in bounds"),
             };
-            self.ask(
-                dice,
-                now,
-                at,
-                Command::PostponeInvoice(postpone),
-                Phase::Idle,
-            );
+            self.ask(dice, now, at, Command::PostponeInvoice(postpone));
             return;
         }
         if let Some(attempt) = &open {
+            let (key, object) = (&attempt.idempotency_key, attempt.provider_object.as_ref());
             // An operator has cancelled the invoice, so the gate cancels the payment.
             if attempt.state == AttemptState::Withdrawn
-                && let Some(object) = &attempt.provider_object
+                && let Some(object) = object
                 && self.provider.cancel(object)
             {
                 let object = object.clone();
-                let command = settle(
-                    token,
-                    &attempt.idempotency_key,
-                    Outcome::Cancelled { object },
-                );
-                self.ask(dice, now, at, command, Phase::Idle);
+                let command = settle(token, key, Outcome::Cancelled { object });
+                self.ask(dice, now, at, command);
                 return;
             }
             let over = attempt.state != AttemptState::Open || attempt.send_within_ms == 0;
             let asked =
                 self.provider.terms.can_look_up && (over && dice.percent(80) || dice.percent(15));
             if asked {
-                let key = attempt.idempotency_key.clone();
-                let found = self
-                    .provider
-                    .look_up(&key, attempt.provider_object.as_ref(), now)
-                    .map(|movement| movement.reference);
                 self.gates[at].phase = Phase::Looked {
                     invoice,
                     token,
-                    key,
-                    found,
+                    key: key.clone(),
+                    found: self.provider.look_up(key, object, now),
                 };
                 return;
             }
@@ -419,15 +379,12 @@ impl Gates {
             token,
             terms,
         };
-        let then = Phase::Begun(Charge {
+        self.ask(dice, now, at, Command::BeginCharge(begin));
+        self.gates[at].phase = Phase::Beginning {
             invoice,
             token,
-            attempt: Box::new(nothing_begun(open)),
-            since: now, // Read before the command is sent.
-            sends: 0,
-            waits: false,
-        });
-        self.ask(dice, now, at, Command::BeginCharge(begin), then);
+            since: now,
+        };
     }
 
     fn charge(&mut self, dice: &mut Dice, now: u64, at: usize, mut charge: Charge) {
@@ -439,7 +396,7 @@ impl Gates {
                 // The provider refuses to create an object, for example because the amount is too
                 // small.
                 let outcome = not_charged(dice, "amount_too_small", Finality::NoObject);
-                self.ask(dice, now, at, settle(token, &key, outcome), Phase::Idle);
+                self.ask(dice, now, at, settle(token, &key, outcome));
                 return;
             }
             let attach = Command::AttachProviderObject(AttachProviderObject {
@@ -448,16 +405,16 @@ impl Gates {
                 object: self.provider.create(),
             });
             charge.waits = false;
-            self.ask(dice, now, at, attach, Phase::Begun(charge));
+            self.ask(dice, now, at, attach);
+            self.gates[at].phase = Phase::Attaching(charge);
             return;
         }
         if charge.waits && !dice.percent(15) {
             return;
         }
-        if let Some(object) = attempt
-            .provider_object
-            .as_ref()
-            .filter(|_| objects && dice.percent(6))
+        if let Some(object) = &attempt.provider_object
+            && objects
+            && dice.percent(6)
         {
             if self.provider.cancel(object) {
                 let outcome = Outcome::Cancelled {
@@ -468,7 +425,7 @@ impl Gates {
                 } else {
                     FencingToken::NONE
                 };
-                self.ask(dice, now, at, settle(token, &key, outcome), Phase::Idle);
+                self.ask(dice, now, at, settle(token, &key, outcome));
             }
             return;
         }
@@ -487,7 +444,7 @@ impl Gates {
             self.gates[at].phase = Phase::Begun(charge);
         } else {
             let command = settle(token, &key, Outcome::Unknown { detail: None });
-            self.ask(dice, now, at, command, Phase::Idle);
+            self.ask(dice, now, at, command);
         }
     }
 
@@ -508,7 +465,7 @@ impl Gates {
             Some(_) if !charge.waits || charge.attempt.idempotency_key != *key => return,
             Some(false) => None,
             Some(true) => match self.provider.look_up(key, object, u64::MAX) {
-                Some(movement) => Some(movement.reference),
+                Some(reference) => Some(reference),
                 None => return,
             },
         };
@@ -520,23 +477,36 @@ impl Gates {
         if self.gates[at].run != run || dice.percent(4) {
             return;
         }
-        let Phase::Asking(then) = self.gates[at].phase.clone() else {
+        let asked = self.gates[at].phase.clone();
+        if !matches!(
+            asked,
+            Phase::Asking | Phase::Beginning { .. } | Phase::Attaching(_)
+        ) {
             return;
-        };
-        self.gates[at].phase = match (told, *then) {
-            (Ok(Reply::Leased(leased)), _) => {
-                self.leased(&leased.lease, leased.open_attempt.as_deref().cloned())
-            }
+        }
+        self.gates[at].phase = match (told, asked) {
+            (Ok(Reply::Leased(it)), _) => leased(&it.lease, it.open_attempt.as_deref()),
             (Ok(Reply::Claimed(claimed)), _) => match claimed.leased.last() {
-                Some(one) => self.leased(&one.lease, one.open_attempt.clone()),
+                Some(one) => leased(&one.lease, one.open_attempt.as_ref()),
                 None => Phase::Idle,
             },
             (Ok(Reply::Queued), _) => Phase::Queued,
-            (Ok(Reply::Begun(attempt)), Phase::Begun(mut charge)) => {
-                charge.attempt = attempt.clone();
-                Phase::Begun(charge)
-            }
-            (Ok(Reply::Attached { object }), Phase::Begun(mut charge)) => {
+            (
+                Ok(Reply::Begun(attempt)),
+                Phase::Beginning {
+                    invoice,
+                    token,
+                    since,
+                },
+            ) => Phase::Begun(Charge {
+                invoice,
+                token,
+                attempt: attempt.clone(),
+                since,
+                sends: 0,
+                waits: false,
+            }),
+            (Ok(Reply::Attached { object }), Phase::Attaching(mut charge)) => {
                 charge.attempt.provider_object = Some(object.clone());
                 Phase::Begun(charge)
             }
@@ -557,19 +527,9 @@ impl Gates {
         });
         if let Some(at) = found {
             self.gates[at].phase = match &answer.result {
-                Ok(Reply::Leased(leased)) => {
-                    self.leased(&leased.lease, leased.open_attempt.as_deref().cloned())
-                }
+                Ok(Reply::Leased(it)) => leased(&it.lease, it.open_attempt.as_deref()),
                 _ => Phase::Idle,
             };
-        }
-    }
-
-    fn leased(&self, lease: &LeaseView, open: Option<ChargeAttempt>) -> Phase {
-        Phase::Leased {
-            invoice: lease.invoice.clone(),
-            token: lease.token,
-            open,
         }
     }
 
@@ -613,7 +573,7 @@ impl Gates {
     }
 
     /// The operator resolves an open attempt by the provider's books, or requeues the invoice.
-    fn person(&mut self, dice: &mut Dice, now: u64, views: &[(InvoiceId, Option<InvoiceView>)]) {
+    fn person(&mut self, dice: &mut Dice, now: u64, views: &Views) {
         let (id, Some(view)) = dice.pick(views) else {
             return;
         };
@@ -632,44 +592,27 @@ impl Gates {
             return;
         };
         let key = attempt.idempotency_key.clone();
-        let verdict = match self
-            .provider
-            .look_up(&key, attempt.provider_object.as_ref(), now)
-        {
-            Some(movement) => Verdict::Charged(charged(movement.reference)),
+        let object = attempt.provider_object.as_ref();
+        let verdict = match self.provider.look_up(&key, object, now) {
+            Some(reference) => Verdict::Charged(charged(reference)),
             None => Verdict::NotCharged,
         };
-        let evidence = evidence("read the books");
-        self.post(
-            now,
-            None,
-            Command::ResolveCharge(Box::new(ResolveCharge {
-                invoice: id.clone(),
-                key,
-                verdict,
-                evidence,
-            })),
-        );
+        let resolve = ResolveCharge {
+            invoice: id.clone(),
+            key,
+            verdict,
+            evidence: evidence("read the books"),
+        };
+        self.post(now, None, Command::ResolveCharge(Box::new(resolve)));
     }
 }
 
-/// A placeholder until the ledger has answered BeginCharge.
-fn nothing_begun(open: Option<ChargeAttempt>) -> ChargeAttempt {
-    open.unwrap_or_else(|| ChargeAttempt {
-        number: AttemptNumber::new(1).expect("in bounds"),
-        idempotency_key: IdempotencyKey {
-            ledger: LedgerId::new(crate::deck::LEDGER).expect("short"),
-            number: AttemptNumber::new(1).expect("in bounds"),
-            invoice: InvoiceId::new("none").expect("short"),
-        },
-        token: FencingToken::NONE,
-        state: AttemptState::Open,
-        send_within_ms: 0,
-        provider_object: None,
-        taken_over: true,
-        terms: None,
-        look_up_in_ms: 0,
-    })
+fn leased(lease: &LeaseView, open: Option<&ChargeAttempt>) -> Phase {
+    Phase::Leased {
+        invoice: lease.invoice.clone(),
+        token: lease.token,
+        open: open.cloned(),
+    }
 }
 
 fn charged(reference: Reference) -> Charged {

@@ -65,12 +65,13 @@ pub struct Provider {
     keeps_ms: Option<u64>,
     lag_max: u64,
     declines: u64,
-    stored: BTreeMap<String, (bool, u64)>,
+    stored: BTreeMap<IdempotencyKey, (bool, u64)>,
     objects: BTreeMap<ObjectId, ObjectState>,
     made: u64,
     pub flight: Vec<Send>,
     pub moved: Vec<Movement>,
-    twice: Option<InvoiceId>,
+    /// An invoice that was charged twice although the first payment was not refunded.
+    pub charged_twice: Option<InvoiceId>,
 }
 
 impl Provider {
@@ -97,7 +98,7 @@ impl Provider {
             made: 0,
             flight: Vec::new(),
             moved: Vec::new(),
-            twice: None,
+            charged_twice: None,
         }
     }
 
@@ -130,87 +131,72 @@ impl Provider {
 
     /// Processes the requests that have arrived, and returns the answers.
     pub fn deliver(&mut self, dice: &mut Dice, now: u64) -> Vec<Reply> {
-        let (mut due, flying): (Vec<Send>, Vec<Send>) = std::mem::take(&mut self.flight)
-            .into_iter()
-            .partition(|send| send.arrives_at <= now);
-        self.flight = flying;
+        let due = self.flight.extract_if(.., |send| send.arrives_at <= now);
+        let mut due: Vec<Send> = due.collect();
         due.sort_by_key(|send| send.arrives_at);
-        due.into_iter()
-            .map(|send| {
-                let (charged, moved) = self.process(dice, &send);
-                Reply {
-                    caller: send.caller,
-                    key: send.key,
-                    charged,
-                    moved,
-                }
-            })
-            .collect()
+        let answer = |send: Send| {
+            let charged_before = self.moved.len();
+            Reply {
+                charged: self.process(dice, &send),
+                moved: self.moved.get(charged_before).cloned(),
+                caller: send.caller,
+                key: send.key,
+            }
+        };
+        due.into_iter().map(answer).collect()
     }
 
-    fn process(&mut self, dice: &mut Dice, send: &Send) -> (Option<bool>, Option<Movement>) {
-        let at = send.arrives_at;
+    /// Whether the answer says that the customer was charged. None: it does not tell.
+    fn process(&mut self, dice: &mut Dice, send: &Send) -> Option<bool> {
         if self.profile == Profile::Objects {
-            let Some(state) = send
-                .object
-                .as_ref()
-                .and_then(|object| self.objects.get_mut(object))
-            else {
-                return (None, None);
-            };
+            let state = self.objects.get_mut(send.object.as_ref()?)?;
             return match *state {
-                ObjectState::Cancelled => (None, None),
-                ObjectState::Succeeded => (Some(true), None),
-                ObjectState::Ready if dice.below(100) < self.declines => (Some(false), None),
+                ObjectState::Cancelled => None,
+                ObjectState::Succeeded => Some(true),
+                ObjectState::Ready if dice.percent(self.declines) => Some(false),
                 ObjectState::Ready => {
                     *state = ObjectState::Succeeded;
-                    let movement = self.book(dice, send, at);
-                    (Some(true), Some(movement))
+                    self.book(dice, send);
+                    Some(true)
                 }
             };
         }
-        let text = send.key.to_string();
-        let stored = self
-            .stored
-            .get(&text)
-            .filter(|(_, first)| self.keeps_ms.is_none_or(|keeps| first + keeps > at))
-            .map(|(charged, _)| *charged);
-        if let Some(charged) = stored {
-            return (Some(charged), None);
+        let at = send.arrives_at;
+        if let Some((charged, first)) = self.stored.get(&send.key)
+            && self.keeps_ms.is_none_or(|keeps| first + keeps > at)
+        {
+            return Some(*charged);
         }
-        let charged = dice.below(100) >= self.declines;
+        let charged = !dice.percent(self.declines);
         let kept = match self.profile {
             Profile::Sticky => true,
             Profile::Loose => charged,
             Profile::Keyless | Profile::Objects => false,
         };
         if kept {
-            self.stored.insert(text, (charged, at));
+            self.stored.insert(send.key.clone(), (charged, at));
         }
-        let movement = charged.then(|| self.book(dice, send, at));
-        (Some(charged), movement)
+        if charged {
+            self.book(dice, send);
+        }
+        Some(charged)
     }
 
-    fn book(&mut self, dice: &mut Dice, send: &Send, at: u64) -> Movement {
+    fn book(&mut self, dice: &mut Dice, send: &Send) {
         let name = match &send.object {
             Some(object) => object.to_string(),
             None => format!("ch-{}", self.moved.len()),
         };
-        let movement = Movement {
+        let mut kept = self.moved.iter().filter(|moved| !moved.refunded);
+        if kept.any(|moved| moved.key.invoice == send.key.invoice) {
+            self.charged_twice = Some(send.key.invoice.clone());
+        }
+        self.moved.push(Movement {
             key: send.key.clone(),
             reference: Reference::new(&name).expect("short"),
-            visible_at: at + dice.between(0, self.lag_max),
+            visible_at: send.arrives_at + dice.between(0, self.lag_max),
             refunded: false,
-        };
-        if self
-            .moved
-            .iter()
-            .any(|moved| moved.key.invoice == send.key.invoice && !moved.refunded)
-        {
-            self.twice = Some(send.key.invoice.clone());
-        }
-        self.moved.push(movement.clone());
-        movement
+        });
     }
 
     /// Refunds a payment. False: the provider does not know it.
@@ -249,19 +235,12 @@ impl Provider {
         key: &IdempotencyKey,
         object: Option<&ObjectId>,
         now: u64,
-    ) -> Option<Movement> {
-        self.moved
-            .iter()
-            .find(|moved| {
-                let same = moved.key == *key
-                    || object.is_some_and(|object| object.as_str() == moved.reference.as_str());
-                same && moved.visible_at <= now
-            })
-            .cloned()
-    }
-
-    /// An invoice that was charged twice although the first payment was not refunded.
-    pub fn charged_twice(&self) -> Option<&InvoiceId> {
-        self.twice.as_ref()
+    ) -> Option<Reference> {
+        let found = self.moved.iter().find(|moved| {
+            let same = moved.key == *key
+                || object.is_some_and(|object| object.as_str() == moved.reference.as_str());
+            same && moved.visible_at <= now
+        });
+        found.map(|moved| moved.reference.clone())
     }
 }

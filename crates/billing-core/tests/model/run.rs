@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use billing_core::*;
 
 use crate::clock::Clock;
-use crate::deck::{Deck, LEDGER, evidence};
+use crate::deck::{Deck, allow_charges, bootstrap};
 use crate::dice::Dice;
 use crate::gates::Gates;
 use crate::naive::{Batch, Model};
@@ -50,9 +50,9 @@ struct Run {
     replica: Ledger,
     model: Model,
     watch: Watch,
-    invoices: Vec<InvoiceId>,
     /// How many invoice ids were used so far.
-    named: usize,
+    named: u64,
+    /// The invoices in use.
     views: Vec<(InvoiceId, Option<InvoiceView>)>,
     log: VecDeque<(Stamp, Batch, Applied)>,
     commands: u64,
@@ -89,9 +89,7 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Broke
     };
     let far = *dice.pick(&[40_000, 400_000, 90_000_000]);
     let clock = Clock::new(&mut dice, wild_wall, scene == Scene::Nonsense, far);
-    let invoices: Vec<InvoiceId> = (1..=dice.between(1, 5))
-        .map(|n| InvoiceId::new(&format!("inv-{n}")).expect("short"))
-        .collect();
+    let named = dice.between(1, 5);
     let config = Config {
         answers_kept_max: *dice.pick(&[4, 16, 1_024]),
         waiters_per_invoice_max: *dice.pick(&[2, 5, 1_024]),
@@ -109,9 +107,8 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Broke
         replica: Ledger::new(config.clone()),
         model: Model::new(config),
         watch,
-        views: invoices.iter().map(|id| (id.clone(), None)).collect(),
-        named: invoices.len(),
-        invoices,
+        views: (1..=named).map(|nth| (invoice(nth), None)).collect(),
+        named,
         log: VecDeque::new(),
         commands: 0,
         entries: 0,
@@ -142,36 +139,36 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Broke
     }
 }
 
-fn actor(command: &Command) -> Actor {
+fn invoice(nth: u64) -> InvoiceId {
+    InvoiceId::new(&format!("inv-{nth}")).expect("short")
+}
+
+fn with_actor(command: Command) -> (Actor, Command) {
     let name = match command {
         Command::ResolveCharge(_) | Command::ForceRelease(_) | Command::AllowCharges(_) => {
             "operator"
         }
         _ => "worker",
     };
-    Actor::new(name).expect("short")
+    (Actor::new(name).expect("short"), command)
 }
 
 impl Run {
     fn nonsense(&mut self, commands: u64) -> Result<(), String> {
         let first = self.dice.below(1 << 20) << 8;
-        let mut deck = Deck::new(&mut self.dice, false, self.invoices.clone(), first);
+        let invoices = self.invoices();
+        let mut deck = Deck::new(&mut self.dice, false, invoices, first);
         if self.dice.percent(90) {
             self.bootstrap()?; // Otherwise the deck does it later.
         }
         let most = self.dice.between(1, 6);
         while self.commands < commands {
-            for (at, invoice) in self.replace_what_is_over() {
-                deck.replace(at, &invoice);
-            }
+            self.replace_what_is_over(&mut deck);
             self.clock.step(&mut self.dice);
             let many = self.dice.between(1, most);
-            let mut batch = Batch::new();
-            for _ in 0..many {
-                let command = deck.draw(&mut self.dice, &self.model);
-                batch.push((actor(&command), command));
-            }
-            self.apply(batch)?;
+            let drawn = (0..many).map(|_| deck.draw(&mut self.dice, &self.model));
+            let commands = drawn.collect();
+            self.apply(commands)?;
         }
         self.finish()
     }
@@ -183,8 +180,9 @@ impl Run {
         commands: u64,
     ) -> Result<(), String> {
         let provider = Provider::new(&mut self.dice, profile, keeps_forever);
-        let mut gates = Gates::new(&mut self.dice, provider, self.invoices.clone());
-        let mut deck = Deck::new(&mut self.dice, true, self.invoices.clone(), 1 << 40);
+        let mut gates = Gates::new(&mut self.dice, provider);
+        let invoices = self.invoices();
+        let mut deck = Deck::new(&mut self.dice, true, invoices, 1 << 40);
         deck.use_terms(&gates.provider.terms);
         let nonsense = match self.watch {
             Watch::Everything => self.dice.between(0, 40),
@@ -193,15 +191,12 @@ impl Run {
         self.bootstrap()?;
         let mut next = 0;
         while self.commands < commands {
-            for (at, invoice) in self.replace_what_is_over() {
-                deck.replace(at, &invoice);
-                gates.replace(at, &invoice);
-            }
+            self.replace_what_is_over(&mut deck);
             self.clock.step(&mut self.dice);
             let now = self.clock.truth;
             gates.step(&mut self.dice, now, &self.views);
             let mut asked: Vec<(Option<Caller>, Command)> = gates.arrived(now);
-            if self.dice.below(100) < nonsense {
+            if self.dice.percent(nonsense) {
                 asked.push((None, deck.draw(&mut self.dice, &self.model)));
             }
             if self.dice.percent(10) {
@@ -209,12 +204,7 @@ impl Run {
                 asked.push((None, self.submit(next)));
             }
             if self.dice.below(200) == 0 {
-                asked.push((
-                    None,
-                    Command::AllowCharges(AllowCharges {
-                        evidence: evidence("compared"),
-                    }),
-                ));
+                asked.push((None, allow_charges()));
             }
             if asked.is_empty() {
                 if self.dice.percent(70) {
@@ -222,12 +212,8 @@ impl Run {
                 }
                 asked.push((None, Command::Tick));
             }
-            let callers: Vec<Option<Caller>> = asked.iter().map(|(caller, _)| *caller).collect();
-            let batch = asked
-                .into_iter()
-                .map(|(_, command)| (actor(&command), command))
-                .collect();
-            let applied = self.apply(batch)?;
+            let (callers, commands): (Vec<_>, _) = asked.into_iter().unzip();
+            let applied = self.apply(commands)?;
             for (caller, told) in callers.into_iter().zip(&applied.results) {
                 if let Some(caller) = caller {
                     gates.answer(&mut self.dice, caller, told);
@@ -250,36 +236,32 @@ impl Run {
 
     /// Replaces paid invoices, and some others that are closed, by new ones. Otherwise all invoices
     /// would soon be closed.
-    fn replace_what_is_over(&mut self) -> Vec<(usize, InvoiceId)> {
-        let mut replaced = Vec::new();
+    fn replace_what_is_over(&mut self, deck: &mut Deck) {
+        use InvoiceStatus::{Cancelled, Failed, Paid, Review};
         for at in 0..self.views.len() {
-            let chance = match self.views[at]
-                .1
-                .as_ref()
-                .map(|view| (view.status, view.charge_reference.is_some()))
-            {
-                Some((InvoiceStatus::Paid, _)) => 100,
-                Some((InvoiceStatus::Review, true)) => 20,
-                Some((
-                    InvoiceStatus::Failed | InvoiceStatus::Cancelled | InvoiceStatus::Review,
-                    _,
-                )) => 5,
+            let view = self.views[at].1.as_ref();
+            let chance = match view.map(|view| (view.status, view.charge_reference.is_some())) {
+                Some((Paid, _)) => 100,
+                Some((Review, true)) => 20,
+                Some((Failed | Cancelled | Review, _)) => 5,
                 _ => 0,
             };
             if self.dice.below(1_000) < chance {
                 self.named += 1;
-                let invoice = InvoiceId::new(&format!("inv-{}", self.named)).expect("short");
-                self.invoices[at] = invoice.clone();
-                self.views[at] = (invoice.clone(), self.view(&invoice));
-                replaced.push((at, invoice));
+                let id = invoice(self.named);
+                self.views[at] = (id.clone(), self.view(&id));
+                deck.invoices[at] = id;
             }
         }
-        replaced
+    }
+
+    fn invoices(&self) -> Vec<InvoiceId> {
+        self.views.iter().map(|(id, _)| id.clone()).collect()
     }
 
     /// Submits the invoices in turn. A repeated submission changes nothing.
     fn submit(&mut self, next: usize) -> Command {
-        let invoice = self.invoices[next % self.invoices.len()].clone();
+        let invoice = self.views[next % self.views.len()].0.clone();
         Command::SubmitInvoice(SubmitInvoice {
             invoice,
             customer: CustomerId::new("cus-1").expect("short"),
@@ -291,13 +273,8 @@ impl Run {
     }
 
     fn bootstrap(&mut self) -> Result<(), String> {
-        let ledger_id = LedgerId::new(LEDGER).expect("short");
-        let no_prior_charges = self.dice.percent(80);
-        let command = Command::Bootstrap(Bootstrap {
-            ledger_id,
-            no_prior_charges,
-        });
-        self.apply(vec![(actor(&command), command)])?;
+        let command = bootstrap(self.dice.percent(80));
+        self.apply(vec![command])?;
         if self.dice.percent(60) || self.watch == Watch::BooksAlone {
             let upgrade = |release, dice: &mut Dice| FinishUpgrade {
                 release,
@@ -310,7 +287,7 @@ impl Run {
                     Command::StartRelease(upgrade(limits::RELEASE, &mut self.dice))
                 }
             };
-            self.apply(vec![(actor(&command), command)])?;
+            self.apply(vec![command])?;
         }
         Ok(())
     }
@@ -325,7 +302,8 @@ impl Run {
     }
 
     /// Applies a batch. Then repeats the commands that need archived records, as the leader does.
-    fn apply(&mut self, batch: Batch) -> Result<Applied, String> {
+    fn apply(&mut self, commands: Vec<Command>) -> Result<Applied, String> {
+        let batch: Batch = commands.into_iter().map(with_actor).collect();
         let mut applied = self.apply_entry(batch.clone())?;
         loop {
             let needed = |told: &Result<Reply, Rejection>| *told == Ok(Reply::RecordNeeded);
@@ -357,26 +335,19 @@ impl Run {
     }
 
     fn watch_books(&self, provider: &Provider) -> Result<(), String> {
-        if let Some(invoice) = provider.charged_twice() {
+        if let Some(invoice) = &provider.charged_twice {
             return Err(format!("the provider's books: {invoice} was charged twice"));
         }
         if provider.profile == Profile::Objects || self.watch == Watch::BooksAlone {
             return Ok(()); // The object of a declined attempt can still be confirmed.
         }
         for moved in provider.moved.iter().filter(|moved| !moved.refunded) {
-            let dead = self
-                .model
-                .invoices
-                .get(&moved.key.invoice)
-                .is_some_and(|invoice| {
-                    invoice.attempts.iter().any(|attempt| {
-                        attempt.number == moved.key.number
-                            && matches!(
-                                attempt.state,
-                                AttemptState::Declined | AttemptState::Cancelled
-                            )
-                    })
-                });
+            let invoice = self.model.invoices.get(&moved.key.invoice);
+            let mut attempts = invoice.iter().flat_map(|invoice| &invoice.attempts);
+            let dead = attempts.any(|it| {
+                it.number == moved.key.number
+                    && matches!(it.state, AttemptState::Declined | AttemptState::Cancelled)
+            });
             if dead {
                 return Err(format!(
                     "I5: {} is dead to the ledger, and charged",
@@ -423,11 +394,9 @@ impl Run {
             }
             self.compare(before, &applied)?;
         }
-        let ids: Vec<InvoiceId> = self.views.iter().map(|(id, _)| id.clone()).collect();
-        self.views = ids
-            .into_iter()
-            .map(|id| (id.clone(), self.view(&id)))
-            .collect();
+        for at in 0..self.views.len() {
+            self.views[at].1 = self.view(&self.views[at].0);
+        }
         if self.watch == Watch::Everything {
             for (id, view) in &self.views {
                 self.model.check_view(id, view.as_ref())?;
@@ -501,17 +470,14 @@ impl Run {
             let heard = self.ledger.lease_events(self.watch_next, page);
             let heard = heard.map_err(|refused| format!("watch: {refused}"))?;
             for event in heard.events {
-                let before = match event.kind {
-                    LeaseEventKind::Granted => self
-                        .watched
-                        .insert(event.invoice.clone(), (event.token, event.holder.clone())),
-                    LeaseEventKind::Ended => self.watched.remove(&event.invoice),
+                let lease = (event.token, event.holder.clone());
+                let (before, expected) = match event.kind {
+                    LeaseEventKind::Granted => {
+                        (self.watched.insert(event.invoice.clone(), lease), None)
+                    }
+                    LeaseEventKind::Ended => (self.watched.remove(&event.invoice), Some(lease)),
                 };
-                let fits = match event.kind {
-                    LeaseEventKind::Granted => before.is_none(),
-                    LeaseEventKind::Ended => before == Some((event.token, event.holder.clone())),
-                };
-                if !fits {
+                if before != expected {
                     return Err(format!("watch: {event:?} after {before:?}"));
                 }
             }
@@ -556,7 +522,8 @@ impl Run {
 
     /// The last log entries about the invoice that the failure names, or all of the last entries.
     fn timeline(&self, what: &str) -> String {
-        let named = self.invoices.iter().find(|id| what.contains(id.as_str()));
+        let invoices = self.invoices();
+        let named = invoices.iter().find(|id| what.contains(id.as_str()));
         let mut lines = Vec::new();
         for (stamp, batch, applied) in self.log.iter().rev() {
             let mut entry = Vec::new();
