@@ -21,11 +21,10 @@ mod run;
 mod tally;
 mod today;
 
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
 use std::time::Instant;
 
-use run::{Broken, Watch, run};
+use run::{Watch, run};
 use tally::Tally;
 
 const COMMANDS: u64 = 1_000_000;
@@ -63,63 +62,37 @@ fn run_seeds(watch: Watch, commands: u64) {
         None => 1..=commands.div_ceil(COMMANDS_PER_SEED),
     };
     let began = Instant::now();
-    let (next, done) = (AtomicU64::new(*seeds.start()), AtomicU64::new(0));
-    let failed: Mutex<Option<(u64, Broken)>> = Mutex::new(None);
-    let tallies = Mutex::new(Tally::default());
+    let (mut done, mut tally) = (0, Tally::default());
     let threads = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(THREADS_MAX);
+    let test = match watch {
+        Watch::Everything => "naive",
+        Watch::BooksAlone => "books",
+    };
     std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed > *seeds.end() {
-                        return;
-                    }
-                    match run(seed, COMMANDS_PER_SEED, watch) {
-                        Ok((many, tally)) => {
-                            tallies
-                                .lock()
-                                .expect("no thread panics while it holds this")
-                                .merge(&tally);
-                            let before = done.fetch_add(many, Ordering::Relaxed);
-                            if before / PROGRESS_EVERY != (before + many) / PROGRESS_EVERY {
-                                let seconds = began.elapsed().as_secs_f64();
-                                println!("model: {} commands, {seconds:.1} s", before + many);
-                            }
-                        }
-                        Err(broken) => {
-                            next.store(u64::MAX / 2, Ordering::Relaxed); // Stops the other threads.
-                            let mut first =
-                                failed.lock().expect("no thread panics while it holds this");
-                            if first.as_ref().is_none_or(|(other, _)| seed < *other) {
-                                *first = Some((seed, broken));
-                            }
-                        }
-                    }
-                }
+        let (sender, results) = mpsc::channel();
+        for first in 0..threads {
+            let (sender, mut seeds) = (sender.clone(), seeds.clone().skip(first).step_by(threads));
+            // A failure drops the receiver, and so stops the threads.
+            let play = move |seed| sender.send((seed, run(seed, COMMANDS_PER_SEED, watch)));
+            scope.spawn(move || seeds.all(|seed| play(seed).is_ok()));
+        }
+        drop(sender);
+        for (seed, result) in results {
+            let (many, counted) = result.unwrap_or_else(|failure| {
+                let repeat = format!("MODEL_SEED={seed} cargo test -p billing-core --test model");
+                panic!("{failure}\n\nrepeat with: {repeat} {test}")
             });
+            tally.merge(&counted);
+            done += many;
+            if (done - many) / PROGRESS_EVERY != done / PROGRESS_EVERY {
+                let seconds = began.elapsed().as_secs_f64();
+                println!("model: {done} commands, {seconds:.1} s");
+            }
         }
     });
-    let failed = failed.into_inner().expect("no thread panicked");
-    if let Some((seed, broken)) = failed {
-        let test = match watch {
-            Watch::Everything => "naive",
-            Watch::BooksAlone => "books",
-        };
-        panic!(
-            "after {} commands of seed {seed}, {} of other seeds: {}\n\nthe last log entries:\n{}\n\nrepeat with: MODEL_SEED={seed} \
-             cargo test -p billing-core --test model {test}",
-            broken.commands,
-            done.load(Ordering::Relaxed),
-            broken.what,
-            broken.timeline
-        );
-    }
-    let tally = tallies.into_inner().expect("no thread panicked");
     tally.print();
-    let done = done.into_inner();
     println!(
         "model: {done} commands agree, {:.1} s",
         began.elapsed().as_secs_f64()

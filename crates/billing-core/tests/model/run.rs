@@ -31,12 +31,6 @@ pub enum Watch {
     BooksAlone,
 }
 
-pub struct Broken {
-    pub what: String,
-    pub commands: u64,
-    pub timeline: String,
-}
-
 const FULL_CHECK_EVERY: u64 = 400; // Entries between two full checks and comparisons of the state hash.
 const SNAPSHOT_EVERY: u64 = 2_500; // Commands between two snapshots of the second ledger.
 const REMEMBERED: usize = 4_000; // Entries of the log that a timeline can show.
@@ -68,7 +62,7 @@ struct Run {
 }
 
 /// Runs one seed for this many commands. Returns their number and the counts by kind.
-pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Broken> {
+pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), String> {
     let mut dice = Dice::new(seed);
     let worlds = [
         Scene::World(Profile::Sticky),
@@ -127,15 +121,11 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Broke
     };
     match outcome {
         Ok(()) => Ok((run.commands, run.tally)),
-        Err(what) => {
-            let timeline = run.timeline(&what);
-            let what = format!("{scene:?}: {what}");
-            Err(Broken {
-                what,
-                commands: run.commands,
-                timeline,
-            })
-        }
+        Err(what) => Err(format!(
+            "after {} commands of seed {seed}: {scene:?}: {what}\n\nthe last log entries:\n{}",
+            run.commands,
+            run.timeline(&what)
+        )),
     }
 }
 
