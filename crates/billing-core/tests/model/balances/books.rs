@@ -36,6 +36,7 @@ pub struct Payment {
     pub disputed: u64,
 }
 
+#[derive(Default)]
 pub struct Books {
     /// The invoice less its credit notes, or less what the table has written off.
     pub debt: u64,

@@ -24,10 +24,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
     let mut shop = Shop {
         books: Books {
             debt: 80,
-            cancelled_at: None,
-            row_is_closed: false,
-            payments: Vec::new(),
-            refund_is_unclear: false,
+            ..Books::default()
         },
         story,
         dice,
@@ -37,7 +34,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
     };
     match table {
         Some(_) => shop.report_row(0),
-        None => assert!(shop.story.say("op submits inv of 80")),
+        None => shop.story.tell("op submits inv of 80"),
     }
     for _ in 0..shop.dice.between(5, 80) {
         shop.step();
@@ -136,7 +133,7 @@ impl Shop<'_> {
             (Way::Transfer, _) => format!("op records transfer {id} of {amount} on inv"),
             _ => format!("hook records payment {id} of {amount} on inv"),
         };
-        assert!(self.story.say(&line), "a true payment is refused");
+        self.story.tell(&line);
     }
 
     /// The next step of the lease holder.
@@ -197,9 +194,9 @@ impl Shop<'_> {
                 self.story
                     .say(&format!("{settle} declined no object waits {waits}"));
             }
-            Money::Moving => assert!(self.story.say(&format!("{settle} pending 1h"))),
+            Money::Moving => self.story.tell(&format!("{settle} pending 1h")),
             Money::Paid => self.report(nth, &held),
-            Money::Cancelled => assert!(self.story.say(&format!("{settle} cancelled {object}"))),
+            Money::Cancelled => self.story.tell(&format!("{settle} cancelled {object}")),
         }
     }
 
@@ -212,10 +209,9 @@ impl Shop<'_> {
         let nth = self.index_of(&object);
         match self.books.payments[nth].money {
             Money::Payable => self.books.payments[nth].money = Money::Cancelled,
-            Money::Cancelled => assert!(
-                self.story
-                    .say(&format!("ben settles inv/1 cancelled {object}"))
-            ),
+            Money::Cancelled => self
+                .story
+                .tell(&format!("ben settles inv/1 cancelled {object}")),
             Money::Moving | Money::Paid => self.report(nth, ""),
         }
     }
@@ -238,9 +234,8 @@ impl Shop<'_> {
         payment.refunded += amount;
         payment.refunded_excess += amount.min(excess);
         let from = &payment.id;
-        assert!(self.story.say(&format!(
-            "hook records refund {id} of {amount} from {from} on inv"
-        )));
+        let line = format!("hook records refund {id} of {amount} from {from} on inv");
+        self.story.tell(&line);
     }
 
     /// The bank takes money back, or an operator strikes a payment of which nothing is left.
@@ -251,16 +246,15 @@ impl Shop<'_> {
         let from = &payment.id;
         if amount > 0 {
             payment.disputed += amount;
-            assert!(self.story.say(&format!(
-                "hook records dispute {id} of {amount} from {from} on inv"
-            )));
+            let line = format!("hook records dispute {id} of {amount} from {from} on inv");
+            self.story.tell(&line);
             // Without a list of payments, only the row's amount can tell what the dispute changes.
             if self.table == Some(false) {
                 self.report_row(0);
             }
         } else if payment.reported {
             payment.struck = true;
-            assert!(self.story.say(&format!("op strikes {from} of inv")));
+            self.story.tell(&format!("op strikes {from} of inv"));
             if self.table.is_some() {
                 self.report_row(0);
             }
@@ -370,12 +364,8 @@ impl Shop<'_> {
                         self.report_row(0);
                         // The row may have counted a dispute before the ledger did.
                         let is_dispute = |it: &EntryView| it.kind.payment().is_some();
-                        if self
-                            .view()
-                            .entries
-                            .iter()
-                            .any(|it| it.in_question && is_dispute(it))
-                        {
+                        let entries = self.view().entries;
+                        if entries.iter().any(|it| it.in_question && is_dispute(it)) {
                             return;
                         }
                     }

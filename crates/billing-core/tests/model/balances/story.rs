@@ -102,6 +102,11 @@ impl Story {
         accepted
     }
 
+    /// Applies a command that the ledger must accept.
+    pub fn tell(&mut self, line: &str) {
+        assert!(self.say(line), "a true report is refused");
+    }
+
     fn check(&self, view: &InvoiceView) {
         for play in &self.plays {
             let listed = play.ledger.objects_to_close(None, None, 10).rows;
