@@ -82,23 +82,6 @@ fn kept_in_split(full: usize, last: bool) -> usize {
 }
 
 impl<K: Ord + Clone, V: Clone> Tree<K, V> {
-    fn from_few(few: Vec<(K, V)>) -> Option<Self> {
-        let floor = few.first()?.0.clone();
-        let len = few.len();
-        let leaf = Leaf {
-            floor: floor.clone(),
-            entries: Arc::new(few),
-        };
-        Some(Self {
-            branches: vec![Branch {
-                floor,
-                leaves: Arc::new(vec![leaf]),
-            }],
-            len,
-            hint: AtomicU64::new(0),
-        })
-    }
-
     fn entries(&self, branch: usize, leaf: usize) -> Option<&[(K, V)]> {
         let leaf = self.branches.get(branch)?.leaves.get(leaf)?;
         Some(&leaf.entries)
@@ -117,10 +100,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         let branch = part_for(&self.branches, key, |branch| &branch.floor);
         let leaves = &self.branches[branch].leaves;
         let leaf = part_for(leaves, key, |leaf| &leaf.floor);
-        match leaves[leaf]
-            .entries
-            .binary_search_by(|(known, _)| known.cmp(key))
-        {
+        match find_slot(&leaves[leaf].entries, key) {
             Ok(slot) => {
                 self.set_hint((branch, leaf, slot));
                 Ok((branch, leaf, slot))
@@ -216,8 +196,8 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 }
 
-fn find_slot<K: Ord, V>(few: &[(K, V)], key: &K) -> Result<usize, usize> {
-    few.binary_search_by(|(known, _)| known.cmp(key))
+fn find_slot<K: Ord, V>(entries: &[(K, V)], key: &K) -> Result<usize, usize> {
+    entries.binary_search_by(|(known, _)| known.cmp(key))
 }
 
 impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
@@ -226,7 +206,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         let mut entries = entries.into_iter().peekable();
         let (mut branches, mut len) = (Vec::new(), 0);
         while entries.peek().is_some() {
-            let mut leaves = Vec::with_capacity(BRANCH_MAX + 1);
+            let mut leaves = Vec::new();
             while leaves.len() < BRANCH_MAX * 3 / 4 && entries.peek().is_some() {
                 let mut leaf = Vec::with_capacity(LEAF_MAX + 1);
                 leaf.extend(entries.by_ref().take(LEAF_MAX * 3 / 4));
@@ -303,10 +283,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
                         few.insert(slot, (key, value));
                     }
                 }
-                if few.len() > FEW_MAX
-                    && let Some(tree) = Tree::from_few(std::mem::take(few))
-                {
-                    *self = Self::Many(Box::new(tree));
+                if few.len() > FEW_MAX {
+                    *self = Self::from_sorted(std::mem::take(few));
                 }
                 None
             }
@@ -421,45 +399,31 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand::rngs::Xoshiro256PlusPlus;
+    use rand::{RngExt, SeedableRng};
     use std::collections::BTreeMap;
-
-    /// A fixed pseudo-random sequence.
-    struct Steps(u64);
-
-    impl Steps {
-        fn next(&mut self, below: u64) -> u64 {
-            self.0 = self
-                .0
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (self.0 >> 33) % below
-        }
-    }
 
     #[test]
     fn a_map_matches_a_btree_map_and_its_clones_never_change() {
         let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
-        let mut steps = Steps(7);
+        let mut random = Xoshiro256PlusPlus::seed_from_u64(7);
+        let mut draw = |below: u64| random.random_range(0..below);
         let mut clones: Vec<(CowMap<u64, u64>, BTreeMap<u64, u64>)> = Vec::new();
         for step in 0..60_000_u64 {
-            let key = if step % 3 == 0 {
-                step
-            } else {
-                steps.next(3_000)
-            };
-            if steps.next(5) < 3 {
+            let key = if step % 3 == 0 { step } else { draw(3_000) };
+            if draw(5) < 3 {
                 assert_eq!(map.insert(key, step), model.insert(key, step));
             } else {
                 assert_eq!(map.remove(&key), model.remove(&key));
             }
-            let changed = steps.next(3_000);
+            let changed = draw(3_000);
             if let Some(value) = map.get_mut(&changed) {
                 *value += 1;
             }
             model.entry(changed).and_modify(|value| *value += 1);
             assert_eq!(map.get(&changed), model.get(&changed));
             if step % 97 == 0 {
-                let start = steps.next(3_000);
+                let start = draw(3_000);
                 assert!(map.iter_after(Some(&start)).eq(model.range(start + 1..)));
                 assert!(map.iter_after(None).eq(model.iter()));
                 assert_eq!(map.first(), model.first_key_value());
