@@ -47,16 +47,9 @@ impl Canonical<'_> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Unhashable(String);
-
-impl fmt::Display for Unhashable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Unhashable {}
 
 impl ser::Error for Unhashable {
     fn custom<T: fmt::Display>(message: T) -> Self {

@@ -23,6 +23,7 @@ impl<T: Keyed> Keyed for Arc<T> {
 
 /// Linear hashing: the table grows by one bucket at a time, so no single insertion has to move all
 /// records.
+#[derive(Clone)]
 pub(crate) struct Table<T> {
     pages: Vec<Arc<Page<T>>>,
     buckets: usize,
@@ -40,16 +41,6 @@ struct Entry<T> {
 
 const PAGE_BUCKETS: usize = 16;
 const BUCKET_RECORDS: usize = 4; // On average. Above it, one more bucket is added.
-
-impl<T> Clone for Table<T> {
-    fn clone(&self) -> Self {
-        Self {
-            pages: self.pages.clone(),
-            buckets: self.buckets,
-            len: self.len,
-        }
-    }
-}
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
