@@ -10,9 +10,9 @@ use billing_core::{
 };
 
 use crate::convert::{
-    amount_from_wire, in_field, invoice_to_wire, text_or_empty, timestamp, value_or_none, wall_time,
+    WireEnum, amount_from_wire, amount_or_none, in_field, invoice_to_wire, text_or_empty,
+    timestamp, value_or_none, wall_time,
 };
-use crate::debt::{owner_to_wire, stop_reason_to_wire};
 use crate::{request::ITEMS_MAX, v1};
 
 /// Invoices of one GetBalances.
@@ -73,12 +73,11 @@ impl TryFrom<&v1::RecordEntryRequest> for RecordEntry {
                 "false for a transfer or credit note",
             ));
         }
-        let amount = Some(request.amount_minor).filter(|amount| *amount != 0);
         Ok(RecordEntry {
             invoice: InvoiceId::new(&request.invoice_id)?,
             id: Reference::new(&request.entry_id).map_err(in_field("entry_id"))?,
             kind,
-            amount: amount.map(amount_from_wire).transpose()?,
+            amount: amount_or_none(request.amount_minor)?,
             currency: value_or_none(&request.currency, Currency::new)?,
             at: request.at.map(|at| wall_time(&at, "at")).transpose()?,
             test: request.test,
@@ -277,7 +276,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         customer_wait_ms: view.customer_wait_ms.unwrap_or(0),
         attempt_was_pending: view.attempt_extension.was_pending.is_some(),
         debit_running: view.attempt_extension.debit_running.is_some(),
-        owner: owner_to_wire(view.stated.map(|it| it.owner)).into(),
+        owner: view.stated.map_or(0, |it| it.owner.number()),
         revision: view.stated.map_or(0, |it| it.revision),
         has_due_date: view.stated.and_then(|it| it.has_due_date),
         awaits_debt: view.awaits_debt,
@@ -287,7 +286,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
             .as_deref()
             .filter(|_| view.awaits_debt)
             .map(Into::into),
-        stop_reason: stop_reason_to_wire(view.stop_reason).into(),
+        stop_reason: view.stop_reason.map_or(0, WireEnum::number),
         row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
         next_step: view.next_step.as_ref().map(Into::into),
         former_payers: former_payers.map(Into::into).collect(),
@@ -302,12 +301,12 @@ fn sum_to_wire(minor: u64) -> i64 {
 
 impl From<&EntryView> for v1::Entry {
     fn from(entry: &EntryView) -> v1::Entry {
-        let (kind, payment) = match &entry.kind {
-            EntryKind::Payment => (v1::EntryKind::Payment, None),
-            EntryKind::Transfer => (v1::EntryKind::Transfer, None),
-            EntryKind::CreditNote => (v1::EntryKind::CreditNote, None),
-            EntryKind::Refund { payment } => (v1::EntryKind::Refund, Some(payment)),
-            EntryKind::Dispute { payment } => (v1::EntryKind::Dispute, Some(payment)),
+        let kind = match entry.kind {
+            EntryKind::Payment => v1::EntryKind::Payment,
+            EntryKind::Transfer => v1::EntryKind::Transfer,
+            EntryKind::CreditNote => v1::EntryKind::CreditNote,
+            EntryKind::Refund { .. } => v1::EntryKind::Refund,
+            EntryKind::Dispute { .. } => v1::EntryKind::Dispute,
         };
         v1::Entry {
             entry_id: entry.id.to_string(),
@@ -315,7 +314,7 @@ impl From<&EntryView> for v1::Entry {
             amount_minor: sum_to_wire(entry.amount),
             currency: text_or_empty(entry.currency.as_ref()),
             at: entry.at.map(timestamp),
-            payment_id: text_or_empty(payment),
+            payment_id: text_or_empty(entry.kind.payment()),
             test: entry.test,
             own: entry.own,
             struck: entry.struck,

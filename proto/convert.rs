@@ -6,9 +6,9 @@ use std::sync::Arc;
 use billing_core::{
     AccountId, AmountMinor, AttemptState, Bill, Bound, ChargeAttempt, Charged, Claimed,
     ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality, Fingerprint, InFlightMs,
-    InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased, MembershipReason, NotCharged,
-    ObjectId, OutOfBounds, Outcome, Priority, ProviderId, Reference, Retry, RetryInMs, RetryWaits,
-    SessionView, SubmitInvoice, Terms, ValidForMs, WallTime,
+    InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased, MembershipReason, NextStepKind,
+    NotCharged, ObjectId, OutOfBounds, Outcome, Owner, Priority, ProviderId, Reference, Retry,
+    RetryInMs, RetryWaits, SessionView, StopReason, SubmitInvoice, Terms, ValidForMs, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -54,6 +54,13 @@ pub(crate) trait WireEnum: Sized {
     fn number(self) -> i32;
     /// `None` for `Unspecified`, and for a value that this build does not know.
     fn from_number(number: i32) -> Option<Self>;
+
+    /// `None` for `Unspecified`. A value that this build does not know is refused.
+    fn or_none(number: i32, unknown: OutOfBounds) -> Result<Option<Self>, OutOfBounds> {
+        (number != 0)
+            .then(|| Self::from_number(number).ok_or(unknown))
+            .transpose()
+    }
 }
 
 macro_rules! wire_enums {
@@ -93,6 +100,12 @@ wire_enums! {
     MembershipReason = v1::rejection::MembershipReason {
         IdUsed NotAMember WrongRole Lags EvenVoters NoMajority InProgress
     }
+    Owner = v1::Owner { Operator Api Source }
+    StopReason = v1::StopReason { RowClosed PaymentRunning RowRepeated }
+    NextStepKind = v1::NextStepKind {
+        ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
+        SplitPayment TakeShare
+    }
 }
 
 /// Reads the status that a list is filtered by. Unspecified means every status.
@@ -110,11 +123,8 @@ pub fn status_from_wire(status: i32) -> Result<InvoiceStatus, OutOfBounds> {
 
 /// Reads why a decline is final. Unspecified means that it is not.
 pub fn finality_from_wire(finality: i32) -> Result<Finality, OutOfBounds> {
-    match finality {
-        0 => Ok(Finality::None),
-        _ => Finality::from_number(finality)
-            .ok_or(OutOfBounds::new("declined.finality", "one of Finality")),
-    }
+    let unknown = OutOfBounds::new("declined.finality", "one of Finality");
+    Ok(Finality::or_none(finality, unknown)?.unwrap_or(Finality::None))
 }
 
 impl From<AttemptState> for v1::AttemptState {
@@ -303,6 +313,11 @@ pub(crate) fn amount_from_wire(amount: i64) -> Result<AmountMinor, OutOfBounds> 
     AmountMinor::new(u64::try_from(amount).unwrap_or(0))
 }
 
+/// Zero stands for no amount.
+pub(crate) fn amount_or_none(amount: i64) -> Result<Option<AmountMinor>, OutOfBounds> {
+    (amount != 0).then(|| amount_from_wire(amount)).transpose()
+}
+
 /// Reads a payment. A zero amount and an empty currency mean those of the invoice.
 pub(crate) fn charged_from_wire(
     reference: &str,
@@ -311,10 +326,7 @@ pub(crate) fn charged_from_wire(
 ) -> Result<Charged, OutOfBounds> {
     Ok(Charged {
         reference: Reference::new(reference)?,
-        amount: match amount_minor {
-            0 => None,
-            amount => Some(amount_from_wire(amount)?),
-        },
+        amount: amount_or_none(amount_minor)?,
         currency: value_or_none(currency, Currency::new)?,
     })
 }

@@ -4,11 +4,11 @@
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
     Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, FormerPayer, HoldInvoice,
-    InvoiceId, NextStep, NextStepKind, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
+    InvoiceId, NextStep, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
     RegisteredSource, RetryInvoice, SourceId, SplitPayment, StateDebt, StopReason,
 };
 
-use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
+use crate::convert::{WireEnum, amount_or_none, in_field, text_or_empty, value_or_none};
 use crate::{request::ITEMS_MAX, v1};
 
 impl v1::DebtStatement {
@@ -129,41 +129,11 @@ fn awaited(awaited: &v1::Awaited) -> Result<Awaited, OutOfBounds> {
 }
 
 fn owner(number: i32) -> Result<Option<Owner>, OutOfBounds> {
-    match number.try_into() {
-        Ok(v1::Owner::Unspecified) => Ok(None),
-        Ok(v1::Owner::Operator) => Ok(Some(Owner::Operator)),
-        Ok(v1::Owner::Api) => Ok(Some(Owner::Api)),
-        Ok(v1::Owner::Source) => Ok(Some(Owner::Source)),
-        Err(_) => Err(OutOfBounds::new("owner", "one of Owner")),
-    }
-}
-
-pub(crate) fn owner_to_wire(owner: Option<Owner>) -> v1::Owner {
-    match owner {
-        None => v1::Owner::Unspecified,
-        Some(Owner::Operator) => v1::Owner::Operator,
-        Some(Owner::Api) => v1::Owner::Api,
-        Some(Owner::Source) => v1::Owner::Source,
-    }
+    Owner::or_none(number, OutOfBounds::new("owner", "one of Owner"))
 }
 
 fn stop_reason(number: i32) -> Result<Option<StopReason>, OutOfBounds> {
-    match number.try_into() {
-        Ok(v1::StopReason::Unspecified) => Ok(None),
-        Ok(v1::StopReason::RowClosed) => Ok(Some(StopReason::RowClosed)),
-        Ok(v1::StopReason::PaymentRunning) => Ok(Some(StopReason::PaymentRunning)),
-        Ok(v1::StopReason::RowRepeated) => Ok(Some(StopReason::RowRepeated)),
-        Err(_) => Err(OutOfBounds::new("stop_reason", "one of StopReason")),
-    }
-}
-
-pub(crate) fn stop_reason_to_wire(reason: Option<StopReason>) -> v1::StopReason {
-    match reason {
-        None => v1::StopReason::Unspecified,
-        Some(StopReason::RowClosed) => v1::StopReason::RowClosed,
-        Some(StopReason::PaymentRunning) => v1::StopReason::PaymentRunning,
-        Some(StopReason::RowRepeated) => v1::StopReason::RowRepeated,
-    }
+    StopReason::or_none(number, OutOfBounds::new("stop_reason", "one of StopReason"))
 }
 
 impl TryFrom<v1::CancelDebtRequest> for CancelDebt {
@@ -194,12 +164,11 @@ impl TryFrom<v1::HoldInvoiceRequest> for HoldInvoice {
 impl TryFrom<v1::SplitPaymentRequest> for SplitPayment {
     type Error = OutOfBounds;
     fn try_from(request: v1::SplitPaymentRequest) -> Result<SplitPayment, OutOfBounds> {
-        let amount = Some(request.amount_minor).filter(|amount| *amount != 0);
         Ok(SplitPayment {
             invoice: InvoiceId::new(&request.invoice_id)?,
             payment: Reference::new(&request.entry_id).map_err(in_field("entry_id"))?,
             to: InvoiceId::new(&request.to_invoice_id).map_err(in_field("to_invoice_id"))?,
-            amount: amount.map(amount_from_wire).transpose()?,
+            amount: amount_or_none(request.amount_minor)?,
         })
     }
 }
@@ -240,10 +209,10 @@ impl From<&RegisteredSource> for v1::RegisteredSource {
 
 impl From<&Awaited> for v1::Awaited {
     fn from(awaited: &Awaited) -> Self {
-        let customer = text_or_empty(awaited.customer.as_ref());
         Self {
+            owner: awaited.owner.map_or(0, WireEnum::number),
+            customer_id: text_or_empty(awaited.customer.as_ref()),
             provider_customer_id: text_or_empty(awaited.provider_customer.as_ref()),
-            ..Self::new(owner_to_wire(awaited.owner), &customer)
         }
     }
 }
@@ -252,26 +221,15 @@ impl From<&FormerPayer> for v1::FormerPayer {
     fn from(payer: &FormerPayer) -> Self {
         Self {
             customer_id: payer.customer.to_string(),
-            owner: owner_to_wire(Some(payer.owner)).into(),
+            owner: payer.owner.number(),
         }
     }
 }
 
 impl From<&NextStep> for v1::NextStep {
     fn from(step: &NextStep) -> Self {
-        let kind = match step.kind {
-            NextStepKind::ResolveAttempt => v1::NextStepKind::ResolveAttempt,
-            NextStepKind::Refund => v1::NextStepKind::Refund,
-            NextStepKind::ConfirmOrStrike => v1::NextStepKind::ConfirmOrStrike,
-            NextStepKind::ListPayment => v1::NextStepKind::ListPayment,
-            NextStepKind::CheckDispute => v1::NextStepKind::CheckDispute,
-            NextStepKind::RecordLostEntries => v1::NextStepKind::RecordLostEntries,
-            NextStepKind::StateDebt => v1::NextStepKind::StateDebt,
-            NextStepKind::SplitPayment => v1::NextStepKind::SplitPayment,
-            NextStepKind::TakeShare => v1::NextStepKind::TakeShare,
-        };
         Self {
-            kind: kind.into(),
+            kind: step.kind.number(),
             entry_id: text_or_empty(step.entry.as_ref()),
             amount_minor: step.amount.cast_signed(),
             other_invoice_id: text_or_empty(step.other_invoice.as_ref()),
