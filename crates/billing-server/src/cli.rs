@@ -4,11 +4,10 @@
 use std::path::PathBuf;
 
 use billing_proto::restore::RestoreId;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use crate::config::NodeArgs;
 use crate::join::JoinArgs;
-use crate::settings::{self, Setting};
 
 const AFTER_HELP: &str = "\
 Three nodes on one machine. Only the id and the folder differ; each node finds its own addresses
@@ -70,12 +69,6 @@ Three machines, a new folder on each; the first command prints a restore id:
 
 When a restored node has started and then loses its folder, do not restore that node again. If the
 others have a leader, replace it with `billingd join --replaces`; if not, restore all nodes anew.";
-
-/// The command line of `billingd`, and all of its settings, for generated reference pages.
-#[must_use]
-pub fn reference() -> (clap::Command, Vec<Setting>) {
-    (Cli::command(), settings::list())
-}
 
 /// A node of a cluster that makes sure an invoice is charged once.
 #[derive(Debug, Parser)]

@@ -180,47 +180,6 @@ pub(crate) fn command() -> Command {
     billing_settings::command::<Settings>()
 }
 
-/// One setting, for a reference page.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Setting {
-    /// Its key in the TOML file.
-    pub key: String,
-    /// With the two dashes.
-    pub flag: String,
-    pub variable: String,
-    /// What the flag takes, such as `TIME`. `None`: the flag takes no value.
-    pub value_name: Option<String>,
-    /// `None`: the setting is required, or its help says what happens without it.
-    pub default: Option<String>,
-    pub help: String,
-}
-
-/// Every setting that the flags, the environment and the TOML file can give, in the order of
-/// `--help`.
-#[must_use]
-pub fn list() -> Vec<Setting> {
-    let text = |value: &clap::builder::OsStr| value.to_string_lossy().into_owned();
-    let setting = |arg: &clap::Arg| Setting {
-        key: arg.get_id().to_string(),
-        flag: format!("--{}", arg.get_long().unwrap_or_default()),
-        variable: arg
-            .get_env()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned(),
-        value_name: arg.get_action().takes_values().then(|| {
-            let names = arg.get_value_names().unwrap_or_default();
-            names.first().map(ToString::to_string).unwrap_or_default()
-        }),
-        default: match arg.get_action().takes_values() {
-            true => arg.get_default_values().first().map(text),
-            false => Some("false".to_owned()),
-        },
-        help: arg.get_help().map(ToString::to_string).unwrap_or_default(),
-    };
-    command().get_arguments().map(setting).collect()
-}
-
 fn node_id(text: &str) -> Result<u64, String> {
     match text.parse() {
         Ok(0) => Err("node ids start at 1".to_owned()),

@@ -1,13 +1,15 @@
 //! The settings of `billingd`: which source wins, and that each error names the setting, the source
 //! of its value, and a remedy.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use billing_server::cli::{self, Cli};
+use billing_server::cli::Cli;
 use billing_server::config::Config;
 use billing_server::raft::Peer;
-use clap::Parser;
+use billing_server::settings::Settings;
+use clap::{CommandFactory, Parser};
 
 const PEERS: &str = "1=127.0.0.1:7101/127.0.0.1:7201,2=127.0.0.1:7102/127.0.0.1:7202";
 
@@ -156,19 +158,17 @@ fn a_single_node_needs_no_ledger_id() -> Result<()> {
 }
 
 #[test]
-fn the_reference_has_every_setting_with_its_names_and_default() {
-    let (command, settings) = cli::reference();
-    for setting in &settings {
-        let key = &setting.key;
-        assert_eq!(setting.flag, format!("--{}", key.replace('_', "-")));
-        assert_eq!(setting.variable, format!("BILLINGD_{}", key.to_uppercase()));
-        assert!(!setting.help.is_empty(), "{key}");
-        let arg = command.get_arguments().find(|arg| *arg.get_id() == **key);
-        assert!(arg.is_some(), "billingd has no argument {key}");
+fn every_setting_has_a_flag_and_a_variable_of_its_name_and_a_help() {
+    let billingd = Cli::command();
+    for setting in billing_settings::command::<Settings>().get_arguments() {
+        let key = setting.get_id().as_str();
+        let variable = format!("BILLINGD_{}", key.to_uppercase());
+        assert_eq!(setting.get_long(), Some(key.replace('_', "-").as_str()));
+        assert_eq!(setting.get_env(), Some(OsStr::new(&variable)));
+        assert!(setting.get_help().is_some(), "{key}");
+        let is_argument = billingd.get_arguments().any(|it| it.get_id() == key);
+        assert!(is_argument, "billingd has no argument {key}");
     }
-    let heartbeat = settings.iter().find(|setting| setting.key == "heartbeat");
-    let default = heartbeat.and_then(|setting| setting.default.as_deref());
-    assert_eq!(default, Some("250ms"));
 }
 
 #[test]
