@@ -47,16 +47,6 @@ pub type LeaseHandler = Arc<
         >,
 >;
 
-pub type InvoiceHandler = Arc<dyn invoice::InvoiceService>;
-
-pub type ChargeHandler = Arc<dyn charge::ChargeService>;
-
-pub type BalanceHandler = Arc<dyn balance::BalanceService>;
-
-pub type DebtHandler = Arc<dyn debt::DebtService>;
-
-pub type ReportHandler = Arc<dyn report::ReportService>;
-
 pub type ClusterHandler = Arc<
     dyn cluster::ClusterService<
             ReadAuditLogStream = BoxStream<v1::ReadAuditLogResponse>,
@@ -76,11 +66,11 @@ pub type RaftHandler = Arc<
 /// The routes of the services of `billing.v1`.
 pub fn client_routes(
     leases: LeaseHandler,
-    invoices: InvoiceHandler,
-    charges: ChargeHandler,
-    balances: BalanceHandler,
-    debts: DebtHandler,
-    reports: ReportHandler,
+    invoices: Arc<dyn invoice::InvoiceService>,
+    charges: Arc<dyn charge::ChargeService>,
+    balances: Arc<dyn balance::BalanceService>,
+    debts: Arc<dyn debt::DebtService>,
+    reports: Arc<dyn report::ReportService>,
     cluster: ClusterHandler,
 ) -> RoutesBuilder {
     let mut routes = RoutesBuilder::default();

@@ -7,15 +7,13 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::IntoResponse;
-use billing_env::{BoxIo, Env};
-use billing_observe::{Connections, HttpServer, probes};
+use billing_env::Env;
+use billing_observe::{HttpServer, probes};
 use billing_rpc::Acceptor;
 use billing_tls::{Port, Tls};
-use futures::StreamExt;
 use http::StatusCode;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tonic::transport::server::Connected;
 use tower::ServiceExt;
 
 use crate::address::{HttpListen, port_of};
@@ -66,7 +64,8 @@ impl Http {
             let max = open_files::http_connections_that_fit(settings.connections_max);
             let (clock, tls) = (env.clock.clone(), tls.cloned());
             let accept = move |listener| {
-                connections(Acceptor::new(listener, clock, "HTTP", max).tls(tls, Port::Http))
+                let acceptor = Acceptor::new(listener, clock, "HTTP", max);
+                acceptor.tls(tls, Port::Http).with_origins()
             };
             let server = HttpServer::start(address, max, accept, router(&started)).await;
             server.map_err(|error| Fatal::address("http-listen", address, &error))
@@ -141,14 +140,6 @@ fn page_options(settings: &Settings) -> billing_page::Options {
         tls: settings.tls.is_on(),
         addresses,
     }
-}
-
-fn connections(acceptor: Acceptor) -> Connections {
-    Box::pin(acceptor.incoming().filter_map(|connection| async {
-        let connection = connection.ok()?;
-        let origin = connection.connect_info();
-        Some((Box::new(connection) as BoxIo, origin))
-    }))
 }
 
 fn router(started: &Arc<OnceLock<StartedNode>>) -> Router {
