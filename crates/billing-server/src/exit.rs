@@ -5,6 +5,7 @@
 use billing_store::StoreError;
 
 use crate::node::StartError;
+use crate::raft::codec::CodecError;
 use crate::raft::folders::FoldersError;
 
 /// The node stopped as it was asked to.
@@ -64,11 +65,17 @@ pub enum Fatal {
     Hurried,
 }
 
+impl From<CodecError> for Fatal {
+    fn from(error: CodecError) -> Fatal {
+        Fatal::Unreadable(error.to_string())
+    }
+}
+
 impl From<StartError> for Fatal {
     fn from(error: StartError) -> Fatal {
         match error {
             StartError::Folder(FoldersError::Disk(error)) => Fatal::Store(error),
-            StartError::Folder(FoldersError::Codec(error)) => Fatal::Unreadable(error.to_string()),
+            StartError::Folder(FoldersError::Codec(error)) => error.into(),
             StartError::NotAMember { .. } | StartError::Settings(_) => {
                 Fatal::Settings(error.to_string())
             }

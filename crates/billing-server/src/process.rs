@@ -25,7 +25,7 @@ use crate::memory;
 use crate::node::{EndReason, FailStop, Founding, Node, NodeConfig};
 use crate::open_files;
 use crate::raft::Peer;
-use crate::recorded_address::{RecordedAddressError, recorded_address};
+use crate::recorded_address::recorded_address;
 use crate::server::{ClientLimits, Serving};
 use crate::systemd;
 use crate::telemetry;
@@ -212,12 +212,7 @@ async fn open_for_address(config: &mut Config, env: &Env) -> Result<Disk, Fatal>
             Fatal::Store(error @ StoreError::Locked { .. }) => Fatal::Address(error.to_string()),
             other => other,
         })?;
-    let known = recorded_address(&disk, config.settings.node_id).await;
-    let known = known.map_err(|error| match error {
-        RecordedAddressError::Disk(error) => Fatal::Store(error),
-        RecordedAddressError::Codec(error) => Fatal::Unreadable(error.to_string()),
-    })?;
-    if let Some(known) = known {
+    if let Some(known) = recorded_address(&disk, config.settings.node_id).await? {
         let listens = config.listen_as_member(known);
         listens.map_err(|error| Fatal::Settings(error.to_string()))?;
     }

@@ -1,28 +1,18 @@
 //! Finds where the other members of the cluster reach this node: in the membership that its data
 //! folder holds, in the log or else in the newest snapshot.
 
-use billing_store::{Disk, StoreError};
+use billing_store::Disk;
 use openraft::{EntryPayload, Membership};
 
+use crate::exit::Fatal;
 use crate::raft::Peer;
-use crate::raft::codec::{self, CodecError};
+use crate::raft::codec;
 use crate::raft::log::APPEND_BYTES_MAX;
 use crate::raft::snapshot::Description;
 use crate::raft::types::Entry;
 
-#[derive(Debug, thiserror::Error)]
-pub enum RecordedAddressError {
-    #[error(transparent)]
-    Disk(#[from] StoreError),
-    #[error(transparent)]
-    Codec(#[from] CodecError),
-}
-
 /// `None`: the folder knows no other member, so no node has to find this one.
-pub async fn recorded_address(
-    disk: &Disk,
-    node: u64,
-) -> Result<Option<Peer>, RecordedAddressError> {
+pub async fn recorded_address(disk: &Disk, node: u64) -> Result<Option<Peer>, Fatal> {
     let snapshot = disk.snapshots.latest();
     let snapshot_index = snapshot.as_ref().map_or(0, |info| info.id.index);
     let mut address = match snapshot {
