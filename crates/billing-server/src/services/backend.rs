@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
-use super::failures::{call_failed, call_status, out_of_bounds, reply_to};
+use super::failures::{call_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, time_left, tokens};
 use crate::node::{Consistency, Node, acquire_waiting, token_check::TokenCheck};
@@ -76,7 +76,7 @@ impl Backend {
             caller.permit(name)?;
         }
         let reply = self.propose_for(&caller, actor, command, drawn).await;
-        Ok(Response::new(R::response(reply.map_err(call_status)?)?))
+        Ok(Response::new(R::response(reply?)?))
     }
 
     /// Translates a request to its command. Also returns the id that this node drew for it.
@@ -226,11 +226,8 @@ impl Backend {
         } else {
             Consistency::Linearizable
         };
-        let (value, applied_index) = self
-            .node
-            .read(consistency, read)
-            .await
-            .map_err(|error| call_status(call_failed(error)))?;
+        let read = self.node.read(consistency, read).await;
+        let (value, applied_index) = read.map_err(call_failed)?;
         Ok(Read {
             value,
             applied_index,

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::archived::disk_failed;
 use super::backend::Backend;
-use super::failures::{call_failed, call_status};
+use super::failures::call_failed;
 use crate::raft::pieces::Pieces;
 
 pub type Parts = BoxStream<v1::BackupResponse>;
@@ -19,8 +19,7 @@ pub async fn take_snapshot(
     backend: &Backend,
     _request: Request<v1::TakeSnapshotRequest>,
 ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
-    let taken = backend.node.take_snapshot().await;
-    let taken = taken.map_err(|error| call_status(call_failed(error)))?;
+    let taken = backend.node.take_snapshot().await.map_err(call_failed)?;
     Ok(Response::new(v1::TakeSnapshotResponse {
         index: taken.index,
         bytes: taken.bytes,
@@ -35,10 +34,7 @@ pub async fn stream(
     // The client asks another node.
     let has_all = archivist.check_has_all_records().await;
     has_all.map_err(disk_failed)?;
-    let copy = backend
-        .node
-        .copy()
-        .map_err(|error| call_status(call_failed(error)))?;
+    let copy = backend.node.copy().map_err(call_failed)?;
     archivist.written(archivist.queued()).await;
     let ledger_id = copy.ledger.ledger_id();
     // A follower may be behind. A rejection would be final, so the client would not ask again.

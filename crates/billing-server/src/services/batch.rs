@@ -6,7 +6,7 @@ use billing_core::{
     AcquireLease, Actor, Command, FencingToken, OutOfBounds, ReleaseLease, RenewLease, Reply,
     SessionId,
 };
-use billing_proto::{Failure, request, v1};
+use billing_proto::{Failure, request, status, v1};
 use futures::future::join_all;
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -15,7 +15,7 @@ use super::abandoned::DrawnIds;
 use super::backend::{Backend, merge, separate};
 use super::caller::{CLIENT, Caller};
 use super::commands::LedgerRequest;
-use super::failures::{call_status, item_error, out_of_bounds};
+use super::failures::out_of_bounds;
 use super::{time_left, tokens};
 use crate::node::BATCH_BYTES_MAX;
 
@@ -126,7 +126,7 @@ async fn tokens_granted(
     tokens: impl Iterator<Item = u64>,
 ) -> Result<FencingToken, Status> {
     let highest = FencingToken(tokens.max().unwrap_or(0));
-    backend.tokens_granted(highest).await.map_err(call_status)
+    backend.tokens_granted(highest).await.map_err(Status::from)
 }
 
 /// The audit log records one caller for a command: the holder if all items name the same one.
@@ -162,15 +162,12 @@ where
     let called_at = backend.node.now();
     let mut replies = Vec::from_iter(join_all(proposed).await.into_iter().flatten());
     time_left::check_grants(&backend.node, called_at, &mut replies).await;
-    let mut results = Vec::with_capacity(items.len());
-    for reply in merge(unreadable, replies.into_iter()) {
-        let response = match reply {
-            Ok(reply) => R::response(reply).map_err(Failure::Unknown),
-            Err(failure) => Err(failure),
-        };
-        results.push(response.map_err(item_error));
-    }
-    Ok(results.into_iter())
+    let replies = merge(unreadable, replies.into_iter()).into_iter();
+    let results = replies.map(|reply| {
+        let response = reply.and_then(|reply| R::response(reply).map_err(Failure::Unknown));
+        response.map_err(|failure| status::item_error(&failure))
+    });
+    Ok(Vec::from_iter(results).into_iter())
 }
 
 fn bytes_for_items(actor: &Actor) -> usize {

@@ -2,7 +2,7 @@
 //! happened.
 
 use billing_core::{OutOfBounds, Reply};
-use billing_proto::{Failure, status, v1};
+use billing_proto::{Failure, status};
 use tonic::Status;
 
 use crate::node::{Answer, CallError};
@@ -26,19 +26,6 @@ pub fn call_failed(error: CallError) -> Failure {
             usize::try_from(max).unwrap_or(usize::MAX),
         )),
     }
-}
-
-/// The error of a whole call.
-pub fn call_status(failure: Failure) -> Status {
-    match failure {
-        Failure::Rejected(rejection) => status::refused(&rejection),
-        Failure::NotApplied(status) | Failure::Unknown(status) => status,
-    }
-}
-
-/// The error of one item of a batch, or of one request on a Pipeline.
-pub fn item_error(failure: Failure) -> v1::ItemError {
-    status::item_error(&failure)
 }
 
 /// A value of the request is outside its bounds.

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use billing_core::HolderId;
 use billing_proto::convert::value_or_none;
 use billing_proto::v1::lease_service_server::LeaseService;
-use billing_proto::{Failure, v1};
+use billing_proto::{Failure, status::item_error, v1};
 use futures::{StreamExt, stream};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::backend::Backend;
 use super::caller::{CLIENT, Caller};
 use super::commands::{LedgerRequest, command_calls};
-use super::failures::{item_error, out_of_bounds};
+use super::failures::out_of_bounds;
 use super::page::PageRequest;
 use super::time_left::count_from_now;
 use super::{batch, page, pipeline, reads, watch};
@@ -165,7 +165,7 @@ async fn keep_alive(
             .and_then(|reply| v1::KeepAliveRequest::response(reply).map_err(Failure::Unknown));
         let result = match response {
             Ok(response) => response.result,
-            Err(failure) => Some(v1::keep_alive_response::Result::Error(item_error(failure))),
+            Err(failure) => Some(v1::keep_alive_response::Result::Error(item_error(&failure))),
         };
         Ok(v1::KeepAliveResponse { tag, result })
     });

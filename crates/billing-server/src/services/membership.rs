@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use billing_core::OutOfBounds;
-use billing_proto::{Failure, status, v1};
+use billing_proto::{status, v1};
 use tonic::{Request, Response, Status};
 
 use super::backend::Backend;
 use super::caller::{self, OPERATOR};
-use super::failures::{call_failed, call_status, out_of_bounds};
+use super::failures::{call_failed, out_of_bounds};
 use crate::address::{host_and_port, port_of};
 use crate::node::{Change, Changed, Member};
 use crate::raft::Peer;
@@ -72,14 +72,11 @@ async fn change<T>(
 ) -> Result<Changed, Status> {
     let actor = caller::actor(OPERATOR, request.extensions());
     tracing::info!(%actor, ?change, "a change of the membership is requested");
-    match backend.node.change(change).await {
-        Ok(Ok(changed)) => Ok(changed),
-        Ok(Err(rejection)) => {
-            tracing::info!(%rejection, "the change is refused");
-            Err(call_status(Failure::Rejected(rejection)))
-        }
-        Err(error) => Err(call_status(call_failed(error))),
-    }
+    let answer = backend.node.change(change).await.map_err(call_failed)?;
+    answer.map_err(|rejection| {
+        tracing::info!(%rejection, "the change is refused");
+        status::refused(&rejection)
+    })
 }
 
 /// The node sent an answer of the wrong kind. That is a bug, and proves nothing about the change.

@@ -25,7 +25,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::backend::Backend;
 use super::caller::Caller;
 use super::commands::LedgerRequest;
-use super::failures::{call_failed, call_status, item_error, reply_to};
+use super::failures::{call_failed, reply_to};
 use super::{batch, reads};
 use crate::node::proposals::PendingAnswer;
 
@@ -188,7 +188,7 @@ fn method_of(message: &Message) -> &'static str {
 }
 
 fn or_error(result: Result<TaggedResult, Failure>) -> TaggedResult {
-    result.unwrap_or_else(|failure| TaggedResult::Error(item_error(failure)))
+    result.unwrap_or_else(|failure| TaggedResult::Error(status::item_error(&failure)))
 }
 
 /// A request that is no longer in flight.
@@ -389,7 +389,7 @@ impl Pipeline {
             let (backend, caller) = (backend.clone(), self.caller.clone());
             return self.other(tag, 1, waits, async move {
                 let reply = backend.propose_for(&caller, actor, command, drawn).await;
-                R::response(reply.map_err(call_status)?)
+                R::response(reply?)
             });
         }
         if let Err(out) = self.caller.check_holder(&backend.node, &command) {
@@ -447,7 +447,7 @@ impl Pipeline {
     }
 
     fn refuse(&mut self, tag: u64, failure: Failure) {
-        let error = TaggedResult::Error(item_error(failure));
+        let error = TaggedResult::Error(status::item_error(&failure));
         self.results.push_back((tag, error));
     }
 
