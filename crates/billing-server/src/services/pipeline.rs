@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use billing_core::{Command, OutOfBounds, Reply};
 use billing_env::MonoTime;
@@ -88,10 +88,16 @@ struct Pipeline {
     broken: Option<Status>,
 }
 
-struct InFlight {
+/// What a request takes up on its stream until it is answered.
+#[derive(Clone, Copy)]
+struct Slot {
     tag: u64,
     items: usize,
     waits: bool,
+}
+
+struct InFlight {
+    slot: Slot,
     work: Work,
 }
 
@@ -191,38 +197,18 @@ fn or_error(result: Result<TaggedResult, Failure>) -> TaggedResult {
     result.unwrap_or_else(|failure| TaggedResult::Error(status::item_error(&failure)))
 }
 
-/// A request that is no longer in flight.
-struct Finished {
-    tag: u64,
-    items: usize,
-    waits: bool,
-    /// `None`: the client withdrew the request and expects no response.
-    result: Option<TaggedResult>,
-}
-
 impl Future for InFlight {
-    type Output = Finished;
+    /// No result: the client withdrew the request and expects no response.
+    type Output = (Slot, Option<TaggedResult>);
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Finished> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let result = match &mut self.work {
             Work::Command {
                 asked, responder, ..
-            } => match asked.poll_answer(cx) {
-                Poll::Ready(answer) => Some(responder.result(reply_to(answer))),
-                Poll::Pending => return Poll::Pending,
-            },
-            Work::Other(work) => match work.poll_unpin(cx) {
-                Poll::Ready(Ok(result)) => Some(or_error(result)),
-                Poll::Ready(Err(_aborted)) => None,
-                Poll::Pending => return Poll::Pending,
-            },
+            } => Some(responder.result(reply_to(ready!(asked.poll_answer(cx))))),
+            Work::Other(work) => ready!(work.poll_unpin(cx)).ok().map(or_error),
         };
-        Poll::Ready(Finished {
-            tag: self.tag,
-            items: self.items,
-            waits: self.waits,
-            result,
-        })
+        Poll::Ready((self.slot, result))
     }
 }
 
@@ -243,8 +229,12 @@ impl Stream for Pipeline {
             // `unconstrained`, because each answer would cost a unit of tokio's budget.
             // `ANSWERING_MAX` bounds this loop.
             match pin!(unconstrained(this.in_flight.next())).poll(cx) {
-                Poll::Ready(Some(finished)) => {
-                    this.finish(finished);
+                Poll::Ready(Some((slot, result))) => {
+                    // `withdraw` has freed the slot of a withdrawn request, and a new request may
+                    // use its tag by now.
+                    if let Some(result) = result {
+                        this.finish(slot, result);
+                    }
                     continue;
                 }
                 Poll::Ready(None) | Poll::Pending => {}
@@ -430,12 +420,8 @@ impl Pipeline {
     fn keep(&mut self, tag: u64, items: usize, waits: bool, work: Work) {
         *self.count(waits) += items;
         self.tags.insert(tag);
-        self.in_flight.push(InFlight {
-            tag,
-            items,
-            waits,
-            work,
-        });
+        let slot = Slot { tag, items, waits };
+        self.in_flight.push(InFlight { slot, work });
     }
 
     fn count(&mut self, waits: bool) -> &mut usize {
@@ -447,8 +433,7 @@ impl Pipeline {
     }
 
     fn refuse(&mut self, tag: u64, failure: Failure) {
-        let error = TaggedResult::Error(status::item_error(&failure));
-        self.results.push_back((tag, error));
+        self.results.push_back((tag, or_error(Err(failure))));
     }
 
     /// Withdraws a request that waits for a lease, as cancelling its call would. Other requests are
@@ -461,15 +446,7 @@ impl Pipeline {
         }
     }
 
-    fn finish(&mut self, finished: Finished) {
-        let Finished {
-            tag,
-            items,
-            waits,
-            result,
-        } = finished;
-        // `withdraw` has freed the tag of a withdrawn request, and a new request may use it by now.
-        let Some(result) = result else { return };
+    fn finish(&mut self, Slot { tag, items, waits }: Slot, result: TaggedResult) {
         if waits {
             self.withdrawals.remove(&tag);
         }
@@ -506,12 +483,7 @@ impl Pipeline {
                         asked, responder, ..
                     } if late(&in_flight) => {
                         let unanswered = reply_to(Err(asked.give_up("no answer in time")));
-                        self.finish(Finished {
-                            tag: in_flight.tag,
-                            items: in_flight.items,
-                            waits: in_flight.waits,
-                            result: Some(responder.result(unanswered)),
-                        });
+                        self.finish(in_flight.slot, responder.result(unanswered));
                     }
                     Work::Command { .. } | Work::Other(_) => self.in_flight.push(in_flight),
                 }
