@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use billing_core::{Command, Work};
 use billing_store::LogDisk;
-use openraft::async_runtime::WatchReceiver as _;
 
 use super::proposals::{QueuedCommand, refuse};
 use super::raft_node::{RaftNode, is_majority};
@@ -33,13 +32,7 @@ impl ClusterRoom {
         }
         let mut rooms = self.others.known();
         rooms.insert(node.config.node, Some(own));
-        let voters: Vec<BTreeSet<u64>> = {
-            let metrics = node.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            membership.get_joint_config().clone()
-        };
-        let room = room_of_majority(&rooms, &voters);
+        let room = room_of_majority(&rooms, node.membership().membership().get_joint_config());
         let (passed, refused): (Vec<_>, Vec<_>) = batch
             .into_iter()
             .partition(|queued| room >= room_needed(&queued.command));

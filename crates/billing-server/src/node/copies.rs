@@ -51,7 +51,7 @@ impl Copies {
         let mut missing = Vec::from_iter(numbers);
         missing.retain(|number| !found.contains_key(number));
         if !missing.is_empty() {
-            let mut others = self.others();
+            let mut others = self.peers.node.other_members();
             while let Some(rows) = self.fetch(&mut others, table, &mut missing).await {
                 found.extend(rows);
             }
@@ -61,12 +61,6 @@ impl Copies {
         }
         let record = |(number, record)| ArchivedRecord { number, record };
         Ok(found.into_iter().map(record).collect())
-    }
-
-    pub(super) fn others(&self) -> BTreeMap<u64, Peer> {
-        let mut members = self.peers.node.members();
-        members.remove(&self.peers.node.me.node);
-        members
     }
 
     /// Fetches some of the `missing` rows, and removes their numbers. Removes the nodes that do not

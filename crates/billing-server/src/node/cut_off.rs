@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::rule;
-use billing_env::within;
 use openraft::Instant as _;
 
 use super::raft_node::RaftNode;
@@ -41,6 +40,6 @@ async fn majority_heard_ago(node: &RaftNode) -> Option<Duration> {
         let follows = state.vote_ref().committed;
         state.vote_last_modified().filter(|_| follows)
     });
-    let heard = within(&*node.env.clock, node.config.heartbeat, heard).await?;
+    let heard = node.within(node.config.heartbeat, heard).await?;
     Some(heard.ok()??.elapsed())
 }

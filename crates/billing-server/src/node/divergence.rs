@@ -135,8 +135,7 @@ pub(crate) async fn run(peers: Arc<Peers>) {
 /// Asks every member for its hashes. Ignores refusals: `greetings.rs` handles them.
 async fn compare_states(peers: &Peers) -> Verdict {
     let node = &*peers.node;
-    let mut members = node.members();
-    members.remove(&node.config.node);
+    let members = node.other_members();
     let answers = peers.greet_each(&members).await.into_iter();
     let others = answers
         .filter_map(|(id, answer)| Some((id, answer.ok()?.0.hashes)))

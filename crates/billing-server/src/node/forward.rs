@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use billing_core::{Actor, Command};
-use billing_env::within;
 use billing_proto::raft::Payload;
 use futures::future::Either;
 use openraft::async_runtime::WatchReceiver as _;
@@ -178,13 +177,8 @@ impl Forwarder {
     /// Resolves with the reason when no answer of `leader` is to be expected any more.
     async fn given_up(&self, leader: u64) -> String {
         let node = &*self.peers.node;
-        match within(
-            &*node.env.clock,
-            node.config.call_timeout,
-            self.replaced(leader),
-        )
-        .await
-        {
+        let replaced = self.replaced(leader);
+        match node.within(node.config.call_timeout, replaced).await {
             Some(()) => format!("node {leader} did not answer, and leads no more"),
             None => format!("node {leader} did not answer in time"),
         }
@@ -240,8 +234,7 @@ pub(crate) async fn change(peers: &Peers, change: &Change) -> ChangeAnswer {
     };
     // The leader answers within one call time-out. This longer one is for a leader that is gone.
     let answered = link.client.change_membership(request);
-    let Some(answered) = within(&*node.env.clock, 2 * node.config.call_timeout, answered).await
-    else {
+    let Some(answered) = node.within(2 * node.config.call_timeout, answered).await else {
         let why = format!("node {leader} did not answer in time: look at the members");
         return ChangeAnswer::Failed(CallError::unknown(why));
     };

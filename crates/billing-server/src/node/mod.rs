@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::{AcquireLease, Actor, Command, FencingToken, Ledger, Rejection};
-use billing_env::{BoxFuture, Env, Listener, MonoTime, within};
+use billing_env::{BoxFuture, Env, Listener, MonoTime};
 use billing_store::{Disk, DiskFigures};
 use tokio::sync::watch;
 
@@ -201,9 +201,8 @@ impl Node {
         if consistency == Consistency::Linearizable {
             let index = self.running.reads.index().await?;
             let patience = node.config.election_timeout_max;
-            let applied =
-                within(&*node.env.clock, patience, node.replica.wait_applied(index)).await;
-            applied.ok_or_else(|| {
+            let applied = node.within(patience, node.replica.wait_applied(index));
+            applied.await.ok_or_else(|| {
                 CallError::not_applied(format!("this node has not applied index {index} in time"))
             })?;
         }

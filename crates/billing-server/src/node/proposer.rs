@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use billing_core::{Command, Reply};
-use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::impls::ProgressResponder;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
@@ -246,7 +245,7 @@ pub(crate) async fn ready_leadership(
         }
     };
     let late = || CallError::not_applied("this node was elected and could not begin to lead");
-    let leadership = within(&*node.env.clock, patience, ready).await;
+    let leadership = node.within(patience, ready).await;
     let leadership = leadership.ok_or_else(late)??;
     if node.heard_ago().is_some_and(|ago| ago > patience) {
         // After a stall the majority may be back, and the caller repeats its command before the next

@@ -18,7 +18,7 @@ use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
 use crate::raft::replica::Replica;
-use crate::raft::types::{LeaderId, Peer};
+use crate::raft::types::{LeaderId, Membership, Peer};
 use crate::raft::{Raft, error::CallError};
 
 /// Who leads, and where its clients' listener is.
@@ -49,6 +49,15 @@ impl RaftNode {
         *self.closing.borrow()
     }
 
+    /// The result of `future`, or `None` after `limit` on this node's clock.
+    pub fn within<F: Future>(
+        &self,
+        limit: Duration,
+        future: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        billing_env::within(&*self.env.clock, limit, future)
+    }
+
     /// This node's leadership, if it leads as far as it knows.
     pub fn leadership(&self) -> Option<LeaderId> {
         let metrics = self.raft.server_metrics();
@@ -69,21 +78,28 @@ impl RaftNode {
         metrics.last_quorum_acked.map(|acked| acked.elapsed())
     }
 
+    /// The membership in force, committed or not.
+    pub fn membership(&self) -> Arc<Membership> {
+        let metrics = self.raft.server_metrics();
+        metrics.borrow_watched().membership_config.clone()
+    }
+
     /// The members by the membership in force, or the configured ones before there is a membership.
     pub fn members(&self) -> BTreeMap<u64, Peer> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let members: BTreeMap<u64, Peer> = metrics
-            .membership_config
-            .membership()
-            .nodes()
-            .map(|(&node, peer)| (node, peer.clone()))
-            .collect();
+        let membership = self.membership();
+        let members = membership.membership().nodes();
+        let members = BTreeMap::from_iter(members.map(|(&node, peer)| (node, peer.clone())));
         if members.is_empty() {
             self.config.members.clone()
         } else {
             members
         }
+    }
+
+    pub fn other_members(&self) -> BTreeMap<u64, Peer> {
+        let mut members = self.members();
+        members.remove(&self.config.node);
+        members
     }
 
     pub fn leader(&self) -> Option<(u64, Peer)> {

@@ -36,8 +36,7 @@ async fn keep_greeting(peers: &Peers, reach: &watch::Sender<BTreeMap<u64, bool>>
     let node = &*peers.node;
     let mut failures = BTreeMap::<u64, u32>::new();
     loop {
-        let mut others = node.members();
-        others.remove(&node.config.node);
+        let others = node.other_members();
         let answers = peers.greet_each(&others).await;
         failures.retain(|id, _| others.contains_key(id));
         reach.send_modify(|reach| {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use billing_core::{ClusterTime, rule};
-use billing_env::{BootTime, within};
+use billing_env::BootTime;
 use billing_proto::raft::Payload;
 use openraft::ReadPolicy;
 use parking_lot::Mutex;
@@ -96,7 +96,7 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
         }
         let patience = node.config.election_timeout_max;
         let asked_at = node.env.clock.boottime();
-        let confirmed = within(&*node.env.clock, patience, round(&peers)).await;
+        let confirmed = node.within(patience, round(&peers)).await;
         let late = || CallError::not_applied("no majority confirmed the leader in time");
         let confirmed = confirmed.unwrap_or_else(|| Err(late()));
         if let Ok((_, Some(time))) = confirmed {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use billing_core::Ledger;
 use billing_core::limits::AUDIT_CHUNK_RECORDS;
-use billing_env::within;
 use billing_store::{
     AUDIT_KEPT_MAX, Archive, ArchivePosition, ArchiveStage, ArchiveTable, RepairObstacle,
     StoreError,
@@ -61,7 +60,7 @@ pub(super) async fn run(copies: Copies) {
             let damaged_again = async {
                 let _ = health.wait_for(|now| now.found != before.found).await;
             };
-            within(&*node.env.clock, rest, damaged_again).await;
+            node.within(rest, damaged_again).await;
         } else if obstacle.is_some()
             || (before.stage, stage) == (ArchiveStage::Fetching, before.stage)
         {
@@ -99,7 +98,7 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
         invoices: ledger.archive_last(),
         audit: ledger.audit_first_index().saturating_sub(1),
     };
-    let mut others = copies.others();
+    let mut others = node.other_members();
     let asked = others.len();
     let mut gained = 0;
     let invoices = fill(

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use billing_env::within;
 use billing_proto::raft::raft_service_server::RaftService;
 use billing_proto::raft::{Payload, Relayed};
 use billing_store::{ArchivePosition, LogDisk, SnapshotStore, SnapshotSum, StoreError};
@@ -378,7 +377,7 @@ impl PeerService {
         let mut link = links.to(node, address, Lane::Snapshots)?;
         let request = link.request(payload("position", &(after.invoices, after.audit))?);
         let page = link.client.read_archive(request);
-        let page = within(&*self.peers.node.env.clock, patience, page).await;
+        let page = self.peers.node.within(patience, page).await;
         let late = || Status::deadline_exceeded(format!("node {node} does not send its archive"));
         body("archive page", page.ok_or_else(late)??.get_ref())
     }

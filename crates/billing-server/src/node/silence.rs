@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::{MonoTime, within};
+use billing_env::MonoTime;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -104,18 +104,14 @@ async fn heard_again(peers: &Peers) {
 /// one heartbeat interval, the time that a heartbeat's answer may take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
-    let voters: Vec<u64> = {
-        let metrics = node.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.voter_ids().collect()
-    };
+    let voters: Vec<u64> = node.membership().voter_ids().collect();
     let members = node.members();
     let others = voters.iter().filter(|&&id| id != node.config.node);
     let answers = others.filter_map(|&id| Some((id, members.get(&id)?)));
     let answers = join_all(answers.map(async |(id, peer)| {
         let greeting = Greeting::default();
         let answer = peers.greet(id, peer, &greeting);
-        let answer = within(&*node.env.clock, node.config.heartbeat, answer).await;
+        let answer = node.within(node.config.heartbeat, answer).await;
         answer.is_some_and(|answer| answer.is_ok())
     }));
     let answered = answers.await.into_iter().filter(|answered| *answered);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use billing_env::{Env, Listener, within};
+use billing_env::{Env, Listener};
 use billing_rpc::{Acceptor, serve_nodes};
 use billing_store::{Disk, LogCheck, LogDisk, SnapshotStore};
 use billing_tls::Port;
@@ -327,10 +327,7 @@ impl RunningNode {
     async fn answer_queued(&self) {
         let mut queues = taken(&self.queues);
         let all = futures::future::join_all(&mut queues);
-        if within(&*self.node.env.clock, CLOSE_PATIENCE, all)
-            .await
-            .is_none()
-        {
+        if self.node.within(CLOSE_PATIENCE, all).await.is_none() {
             tracing::warn!("what was queued did not go out in time; what is left is refused");
         }
         for queue in queues {
@@ -349,10 +346,7 @@ async fn introduce_as_member(node: &RaftNode) -> Result<(), StartError> {
     // Answered once openraft has read the membership from disk.
     let read = node.raft.is_initialized().await;
     read.map_err(|fatal| StartError::Consensus(fatal.to_string()))?;
-    let metrics = node.raft.server_metrics();
-    let metrics = metrics.borrow_watched();
-    let membership = metrics.membership_config.membership();
-    if let Some(member) = membership.get_node(&node.config.node) {
+    if let Some(member) = node.membership().membership().get_node(&node.config.node) {
         node.me.known_at(&member.raft);
     }
     Ok(())

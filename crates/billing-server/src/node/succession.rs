@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::{BoxIo, doubled, within};
+use billing_env::{BoxIo, doubled};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Instant as _;
@@ -135,14 +135,14 @@ async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader
         node.env.clock.sleep(pause).await;
         pause = doubled(pause, 1, LOOK_AGAIN_MAX).max(LOOK_AGAIN);
         let connecting = node.env.net.connect(&followed.leader.raft);
-        let connected = within(&*node.env.clock, CONNECT_PATIENCE, connecting).await;
+        let connected = node.within(CONNECT_PATIENCE, connecting).await;
         let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
         match connected {
             Ok(io) => {
                 succession.saw(None);
                 gone = false;
                 let since = node.env.clock.monotonic();
-                within(&*node.env.clock, HELD_FOR, ended(io)).await;
+                node.within(HELD_FOR, ended(io)).await;
                 // A lost connection is replaced at once. But if the listener closes every
                 // connection, this loop must not spin.
                 if node.env.clock.monotonic().since(since) > LOOK_AGAIN_MAX {

@@ -70,9 +70,7 @@ pub(crate) async fn propose(commands: &Commands) -> Answer {
 /// Asks every member. One that does not answer may have been put back to an older release.
 async fn outdated_member(peers: &Peers) -> Option<String> {
     let node = &*peers.node;
-    let mut others = node.members();
-    others.remove(&node.config.node);
-    for (id, answer) in peers.greet_each(&others).await {
+    for (id, answer) in peers.greet_each(&node.other_members()).await {
         if let Err(status) = answer {
             let why = status.message();
             return Some(format!("node {id} does not answer: {why}"));

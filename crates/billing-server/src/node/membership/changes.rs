@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
-use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
@@ -88,7 +87,7 @@ impl MembershipChanges {
                 answer
             })
         };
-        let why = match within(&*node.env.clock, node.config.call_timeout, changing).await {
+        let why = match node.within(node.config.call_timeout, changing).await {
             Some(Ok(answer)) => return answer,
             Some(Err(_)) => "the node stopped in the middle of the change",
             None => "the change has not ended in time: look at the members",
@@ -159,12 +158,7 @@ impl MembershipChanges {
         let node = &*self.peers.node;
         let mut closing = node.closing.subscribe();
         let mut metrics = node.raft.server_metrics();
-        let joint = || {
-            let metrics = node.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let membership = metrics.membership_config.membership();
-            membership.get_joint_config().len() > 1
-        };
+        let joint = || node.membership().membership().get_joint_config().len() > 1;
         loop {
             if node.leadership().is_some() && joint() {
                 let finished = match self.changing.try_lock() {
@@ -258,11 +252,7 @@ async fn apply(
     else {
         return Ok(());
     };
-    let untouched = {
-        let metrics = node.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        *metrics.membership_config.log_id() == view.membership
-    };
+    let untouched = *node.membership().log_id() == view.membership;
     Err(match error {
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),

@@ -1,7 +1,6 @@
 //! Hands the leadership to another voter: when an operator asks, before this leader loses its vote,
 //! and when this node stops.
 
-use billing_env::within;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::rules::ClusterView;
@@ -45,13 +44,8 @@ pub(super) async fn hand_over(
     // applied. So the proposer waits, with its queue, until the transfer has ended.
     let _paused = in_flight.pause();
     let late = || CallError::not_applied("commands in flight did not finish in time");
-    let quiet = within(
-        &*node.env.clock,
-        patience,
-        in_flight.all_but_the_proposers(),
-    )
-    .await;
-    let quiet = quiet.ok_or_else(late)?;
+    let quiet = node.within(patience, in_flight.all_but_the_proposers());
+    let quiet = quiet.await.ok_or_else(late)?;
     if node
         .raft
         .trigger()
@@ -62,7 +56,8 @@ pub(super) async fn hand_over(
         return Err(CallError::not_applied("the consensus stopped"));
     }
     // If the successor is not elected in time, the voters hold an election by themselves.
-    let leads = within(&*node.env.clock, 2 * patience, another_leads(node))
+    let leads = node
+        .within(2 * patience, another_leads(node))
         .await
         .flatten();
     drop(quiet);
