@@ -75,7 +75,7 @@ impl Forwarder {
             return refuse(batch, &elected);
         }
         let mut batch = releases::as_leader_understands(node, leader, batch);
-        let relays = node.releases.of(leader) >= Some(relay::FIRST_RELEASE);
+        let relays = node.release_of(leader) >= Some(relay::FIRST_RELEASE);
         if !relays {
             let checked = batch.extract_if(.., |queued| queued.check.is_some());
             refuse(

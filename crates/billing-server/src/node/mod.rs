@@ -18,7 +18,6 @@ mod full_disk;
 mod greetings;
 mod log_growth;
 mod lost_snapshot;
-mod member_releases;
 pub(crate) mod membership;
 mod memory_room;
 pub(crate) mod peers;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use billing_env::Env;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::config::NodeConfig;
 use super::counters::NodeCounters;
-use super::member_releases::Releases;
 use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
@@ -36,7 +36,8 @@ pub(crate) struct RaftNode {
     pub replica: Arc<Replica>,
     pub fail_stop: FailStop,
     pub restore_meeting: RestoreMeeting,
-    pub releases: Releases,
+    /// The release that each other member named in its last call or answer to this node.
+    pub releases: Mutex<BTreeMap<u64, u32>>,
     pub counters: NodeCounters,
     /// True once the node stops: it takes no new commands.
     pub closing: watch::Sender<bool>,

@@ -2,14 +2,12 @@
 //! not have in memory. Only the leader does this: its disk has the records that every replica needs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use billing_core::{Actor, ArchivedRecord, Command, Reply, WithRecords};
 use tokio::sync::oneshot;
 
 use super::copies::Copies;
 use super::proposals::{Answer, PendingAnswer, ProposalQueue, await_answers};
-use super::raft_node::RaftNode;
 use crate::raft::bounds::BATCH_BYTES_MAX;
 use crate::raft::error::CallError;
 use crate::raft::runtime::spawn;
@@ -19,20 +17,11 @@ const PART_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
 
 #[derive(Clone)]
 pub(crate) struct Recall {
-    node: Arc<RaftNode>,
-    copies: Copies,
-    proposals: ProposalQueue,
+    pub copies: Copies,
+    pub proposals: ProposalQueue,
 }
 
 impl Recall {
-    pub fn new(node: Arc<RaftNode>, copies: Copies, proposals: ProposalQueue) -> Recall {
-        Recall {
-            node,
-            copies,
-            proposals,
-        }
-    }
-
     /// Repeats commands that were answered with [`Reply::RecordNeeded`], in their order, and passes
     /// their answers on.
     pub fn repeat(&self, commands: Vec<((Actor, Command), oneshot::Sender<Answer>)>) {
@@ -63,15 +52,16 @@ impl Recall {
             Command::WithRecords(with) => with.command,
             command => command,
         };
+        let node = &self.copies.peers.node;
         let numbers: BTreeSet<u64> = {
-            let state = self.node.replica.state();
+            let state = node.replica.state();
             state.ledger.records_needed(&command).collect()
         };
         let records = self.copies.records(numbers).await;
         let records = records.map_err(|error| {
             let refused = CallError::not_applied(error.to_string());
             if error.is_fatal() {
-                self.node.fail_stop.trip(error);
+                node.fail_stop.trip(error);
             }
             refused
         })?;
@@ -85,8 +75,8 @@ impl Recall {
         &self,
         pending: Result<Vec<Result<PendingAnswer, CallError>>, CallError>,
     ) -> Answer {
-        let patience = self.node.config.call_timeout;
-        let mut answers = await_answers(pending?, &self.node.env, patience).await;
+        let node = &self.copies.peers.node;
+        let mut answers = await_answers(pending?, &node.env, node.config.call_timeout).await;
         if answers.len() == 1
             && let Some(answer) = answers.pop()
         {

@@ -9,9 +9,18 @@ use super::raft_node::RaftNode;
 use crate::raft::error::CallError;
 
 impl RaftNode {
-    /// Records the release that a member has named.
+    /// Records the release that a member has named. Forgets nodes that are members no more, so the
+    /// map stays as small as the membership.
     pub fn record_release(&self, member: u64, release: u32) {
-        self.releases.record(member, release, || self.members());
+        let mut known = self.releases.lock();
+        if known.insert(member, release).is_none() {
+            let members = self.members();
+            known.retain(|id, _| *id == member || members.contains_key(id));
+        }
+    }
+
+    pub fn release_of(&self, member: u64) -> Option<u32> {
+        self.releases.lock().get(&member).copied()
     }
 
     /// Why the upgrade is not finished: names a member that is not known to understand this
@@ -19,7 +28,7 @@ impl RaftNode {
     pub fn outdated_member(&self) -> Option<String> {
         let members = self.members();
         let others = || members.keys().filter(|id| **id != self.config.node);
-        let release = |id: &u64| self.releases.of(*id);
+        let release = |id: &u64| self.release_of(*id);
         if let Some(older) = others().find(|id| release(id).is_some_and(|known| known < RELEASE)) {
             return Some(format!(
                 "node {older} runs an older release: upgrade it first"
@@ -62,7 +71,7 @@ pub(crate) fn as_leader_understands(
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
     let understood = || {
-        let named = node.releases.of(leader).unwrap_or(1);
+        let named = node.release_of(leader).unwrap_or(1);
         named.max(node.release_in_use())
     };
     in_release(node, batch, understood, |_| true)

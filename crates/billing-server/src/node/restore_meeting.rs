@@ -36,32 +36,26 @@ impl RestoreMeeting {
     }
 
     pub fn is_over(&self) -> bool {
-        self.with(|missing| missing.is_none())
+        self.missing.lock().is_none()
     }
 
     /// Why this node takes no part, if it does not.
     pub fn why_not_yet(&self) -> Option<String> {
-        self.with(|missing| missing.as_ref().map(|missing| why(self.node, missing)))
+        self.missing().map(|missing| why(self.node, &missing))
     }
 
     pub fn missing(&self) -> Option<BTreeSet<u64>> {
-        self.with(|missing| missing.clone())
+        self.missing.lock().clone()
     }
 
     pub fn met(&self, other: u64) {
-        self.with(|missing| {
-            if let Some(missing) = missing {
-                missing.remove(&other);
-            }
-        });
+        if let Some(missing) = &mut *self.missing.lock() {
+            missing.remove(&other);
+        }
     }
 
     pub fn end(&self) {
-        self.with(|missing| *missing = None);
-    }
-
-    fn with<T>(&self, see: impl FnOnce(&mut Option<BTreeSet<u64>>) -> T) -> T {
-        see(&mut self.missing.lock())
+        *self.missing.lock() = None;
     }
 }
 

@@ -21,7 +21,6 @@ use super::config::NodeConfig;
 use super::copies::Copies;
 use super::log_growth::{self, LogGrowth};
 use super::lost_snapshot::LostSnapshot;
-use super::member_releases::Releases;
 use super::membership::changes::MembershipChanges;
 use super::membership::hand_over;
 use super::membership::removal::RemovalWatch;
@@ -174,7 +173,7 @@ pub(super) async fn start(
         replica,
         fail_stop,
         restore_meeting,
-        releases: Releases::default(),
+        releases: Mutex::default(),
         counters: Default::default(),
         closing: watch::Sender::new(false),
         cut_off: Default::default(),
@@ -238,7 +237,10 @@ pub(super) async fn start(
             room,
             memory.clone(),
             proposed,
-            Recall::new(node.clone(), archive.clone(), proposals),
+            Recall {
+                copies: archive.clone(),
+                proposals,
+            },
         )),
         spawn(forward::run(peers.clone(), succession.clone(), forwarded)),
     ];
