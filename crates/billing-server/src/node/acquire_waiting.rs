@@ -3,15 +3,14 @@
 //! a caller without a session, the node repeats the request to show that the caller is still there.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use billing_core::{
-    AcquireLease, Actor, Command, Reply, Requester, Seq, SessionId, WithdrawWaiter,
-};
+use billing_core::{AcquireLease, Actor, Command, Reply, Requester, WithdrawWaiter};
 use billing_env::MonoTime;
 use futures::future::join_all;
 
+use super::Node;
 use super::commands::Commands;
 use super::cut_off::NO_MAJORITY;
 use super::proposals::Answer;
@@ -27,31 +26,20 @@ const REPEATS_PER_TTL: u32 = 3;
 /// The longest pause after a repeat that failed: the waiter may be absent from the queue.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
-/// The acquires of this node's callers.
-pub(crate) struct WaitingAcquires {
-    pub commands: Arc<Commands>,
-    /// True once callers are told to ask another node: waiters stay in the queue then.
-    pub leaving: AtomicBool,
-}
-
-impl WaitingAcquires {
-    /// Acquires, and waits in the queue for as long as the command says. Dropped before the answer,
-    /// it withdraws the waiter in the background. After `Unknown` the waiter may be in the queue,
-    /// or the lease may be granted: the caller releases it by its seq.
-    pub async fn acquire(self: &Arc<Self>, actor: Actor, acquire: AcquireLease) -> Answer {
+impl Node {
+    /// Acquires a lease, and waits in the queue for as long as the command says. Dropped before the
+    /// answer, it withdraws the waiter in the background. After `Unknown` the waiter may be in the
+    /// queue, or the lease may be granted: the caller releases it by its seq.
+    pub async fn acquire_waiting(&self, actor: Actor, acquire: AcquireLease) -> Answer {
         let waiting = WaitingAcquire::register(self, actor.clone(), acquire.clone())?;
         let command = Command::AcquireLease(acquire);
-        let first = self.commands.propose(actor, command).await;
+        let first = self.propose(actor, command).await;
         waiting.answer(first).await
     }
 
-    /// [`WaitingAcquires::acquire`] for many acquires in one command. Returns the answers in their
+    /// [`Node::acquire_waiting`] for many acquires in one command. Returns the answers in their
     /// order, all at once.
-    pub async fn acquire_each(
-        self: &Arc<Self>,
-        actor: Actor,
-        acquires: Vec<AcquireLease>,
-    ) -> Vec<Answer> {
+    pub async fn acquire_each(&self, actor: Actor, acquires: Vec<AcquireLease>) -> Vec<Answer> {
         let mut registered = Vec::with_capacity(acquires.len());
         let mut proposed = Vec::with_capacity(acquires.len());
         for acquire in acquires {
@@ -70,7 +58,7 @@ impl WaitingAcquires {
             Vec::new().into_iter()
         } else {
             let command = Command::AcquireLeases(proposed);
-            let answer = self.commands.propose(actor, command).await;
+            let answer = self.propose(actor, command).await;
             answer_per_item(answer, count).into_iter()
         };
         let settled = registered.into_iter().map(|waiting| {
@@ -114,35 +102,30 @@ fn missing_answer() -> Answer {
 
 /// One acquire that may have to wait, from before it is proposed until its answer.
 struct WaitingAcquire {
-    acquires: Arc<WaitingAcquires>,
+    commands: Arc<Commands>,
     actor: Actor,
     acquire: AcquireLease,
     place: WaiterPlace,
     give_up: MonoTime,
-    withdrawal: Withdrawal,
+    /// The waiter may be in the ledger's queue, so a drop withdraws it.
+    needs_withdrawal: bool,
 }
 
 impl WaitingAcquire {
     /// Call this before the acquire is proposed: the answer may be applied before the proposer
     /// knows that the acquire was queued.
     fn register(
-        acquires: &Arc<WaitingAcquires>,
+        node: &Node,
         actor: Actor,
         acquire: AcquireLease,
     ) -> Result<WaitingAcquire, CallError> {
-        let node = &acquires.commands.node;
-        let slot = acquire.requester.slot();
+        let (commands, node) = (node.running.commands.clone(), &node.running.node);
         let wait = Duration::from_millis(acquire.wait.get());
         Ok(WaitingAcquire {
-            place: node.replica.waiters.register(slot)?,
+            place: node.replica.waiters.register(acquire.requester.slot())?,
             give_up: node.env.clock.monotonic() + wait + node.config.call_timeout,
-            withdrawal: Withdrawal {
-                acquires: acquires.clone(),
-                actor: actor.clone(),
-                slot,
-                armed: true,
-            },
-            acquires: acquires.clone(),
+            needs_withdrawal: true,
+            commands,
             actor,
             acquire,
         })
@@ -150,7 +133,7 @@ impl WaitingAcquire {
 
     /// The final answer. `first` is the ledger's answer to the acquire itself.
     async fn answer(mut self, first: Answer) -> Answer {
-        let commands = self.acquires.commands.clone();
+        let commands = self.commands.clone();
         let node = &commands.node;
         let mut patience = Duration::from_millis(self.acquire.wait.get()) + ASK_AGAIN_AFTER;
         if let Requester::Implicit { ttl, .. } = &self.acquire.requester {
@@ -165,13 +148,13 @@ impl WaitingAcquire {
                 Err(_) if queued => patience.min(PAUSE_AFTER_FAILURE),
                 answered => {
                     // After `Unknown` the waiter may be in the queue, so it is withdrawn.
-                    self.withdrawal.armed = matches!(answered, Err(CallError::Unknown { .. }));
+                    self.needs_withdrawal = matches!(answered, Err(CallError::Unknown { .. }));
                     return answered;
                 }
             };
             queued = true;
             if let Some(answer) = self.next_answer(pause).await {
-                self.withdrawal.armed = false;
+                self.needs_withdrawal = false;
                 return answer;
             }
             // The waiter may be absent, a snapshot may have skipped its answer, or no node led. The
@@ -183,7 +166,7 @@ impl WaitingAcquire {
             }
             // The waiter is in the queue or has its lease, so from here on every failure is
             // Unknown.
-            let place = node.replica.waiters.register(self.withdrawal.slot);
+            let place = node.replica.waiters.register(self.acquire.requester.slot());
             self.place = place.map_err(|full| CallError::unknown(full.to_string()))?;
             let again = Command::AcquireLease(self.acquire.clone());
             answer = commands.propose(self.actor.clone(), again).await;
@@ -192,7 +175,7 @@ impl WaitingAcquire {
 
     /// `None`: the request must be repeated.
     async fn next_answer(&mut self, patience: Duration) -> Option<Answer> {
-        let node = &self.acquires.commands.node;
+        let node = &self.commands.node;
         let mut closing = node.closing.subscribe();
         tokio::select! {
             biased;
@@ -208,25 +191,18 @@ impl WaitingAcquire {
 }
 
 /// Takes the waiter out of the ledger's queue when its caller goes away.
-struct Withdrawal {
-    acquires: Arc<WaitingAcquires>,
-    actor: Actor,
-    slot: (SessionId, Seq),
-    armed: bool,
-}
-
-impl Drop for Withdrawal {
+impl Drop for WaitingAcquire {
     fn drop(&mut self) {
         // A stopping node sends its callers to another node. They find their place in the queue
         // there.
-        if !self.armed || self.acquires.leaving.load(Ordering::Relaxed) {
+        if !self.needs_withdrawal || self.commands.node.leaving.load(Ordering::Relaxed) {
             return;
         }
-        let (session, seq) = self.slot;
+        let (session, seq) = self.acquire.requester.slot();
         let command = Command::WithdrawWaiter(WithdrawWaiter { session, seq });
         // If this fails, the waiter stays until its deadline, and a granted lease until its TTL or
         // its session ends.
-        let commands = &self.acquires.commands;
+        let commands = &self.commands;
         commands.propose_in_background(self.actor.clone(), command);
     }
 }

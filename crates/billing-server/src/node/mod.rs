@@ -46,7 +46,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use billing_core::{AcquireLease, Actor, Command, FencingToken, Ledger, Rejection};
+use billing_core::{Actor, Command, FencingToken, Ledger, Rejection};
 use billing_env::{BoxFuture, Env, Listener, MonoTime};
 use billing_store::{Disk, DiskFigures};
 use tokio::sync::watch;
@@ -176,19 +176,6 @@ impl Node {
         proposals::await_answers(pending, env, self.call_timeout()).await
     }
 
-    /// Acquires a lease, and waits in the queue for as long as the command says. Dropped before the
-    /// answer, it withdraws the waiter in the background. After `Unknown` the waiter may be in the
-    /// queue, or the lease may be granted: the caller releases it by its seq.
-    pub async fn acquire_waiting(&self, actor: Actor, acquire: AcquireLease) -> Answer {
-        self.running.acquires.acquire(actor, acquire).await
-    }
-
-    /// [`Node::acquire_waiting`] for many acquires in one command. Returns the answers in their
-    /// order, all at once.
-    pub async fn acquire_each(&self, actor: Actor, acquires: Vec<AcquireLease>) -> Vec<Answer> {
-        self.running.acquires.acquire_each(actor, acquires).await
-    }
-
     /// Reads the ledger, and returns the index that was read (0 before the first entry). The only
     /// error is `NotApplied`. `read` blocks applies, so it should copy what it needs and return.
     pub async fn read<T>(
@@ -260,8 +247,7 @@ impl Node {
     /// Call this once clients are told to use another node: from then on, an acquire that ends
     /// without an answer leaves its waiter in the queue.
     pub fn leave(&self) {
-        let leaving = &self.running.acquires.leaving;
-        leaving.store(true, Ordering::Relaxed);
+        self.running.node.leaving.store(true, Ordering::Relaxed);
     }
 
     /// This node's view of itself and of the cluster. Calls no other node.

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use billing_env::Env;
@@ -39,6 +40,8 @@ pub(crate) struct RaftNode {
     /// The release that each other member named in its last call or answer to this node.
     pub releases: Mutex<BTreeMap<u64, u32>>,
     pub counters: NodeCounters,
+    /// True once callers are told to ask another node: waiters stay in the queue then.
+    pub leaving: AtomicBool,
     /// True once the node stops: it takes no new commands.
     pub closing: watch::Sender<bool>,
     /// Notified again and again while this node is cut off from the majority.

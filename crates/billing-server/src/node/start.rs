@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use super::acquire_waiting::WaitingAcquires;
 use super::cluster_room::ClusterRoom;
 use super::commands::Commands;
 use super::config::NodeConfig;
@@ -78,7 +77,6 @@ pub enum StartError {
 pub(super) struct RunningNode {
     pub node: Arc<RaftNode>,
     pub commands: Arc<Commands>,
-    pub acquires: Arc<WaitingAcquires>,
     pub reads: ReadIndexQueue,
     pub changes: Arc<MembershipChanges>,
     pub removal: Arc<RemovalWatch>,
@@ -175,6 +173,7 @@ pub(super) async fn start(
         restore_meeting,
         releases: Mutex::default(),
         counters: Default::default(),
+        leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
         cut_off: Default::default(),
     });
@@ -284,10 +283,6 @@ pub(super) async fn start(
     }
     Ok(RunningNode {
         node,
-        acquires: Arc::new(WaitingAcquires {
-            commands: commands.clone(),
-            leaving: AtomicBool::new(false),
-        }),
         commands,
         reads,
         changes,
