@@ -1,13 +1,13 @@
 //! Copies this node's ledger for a backup, and makes snapshots on request.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::Ledger;
 use billing_store::SnapshotStore;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::Node;
 use super::raft_node::RaftNode;
 use crate::raft::error::CallError;
 use crate::raft::snapshot_room::SnapshotRoom;
@@ -33,24 +33,27 @@ pub struct TakenSnapshot {
     pub bytes: u64,
 }
 
-/// Copies the applied ledger. `Overloaded` while all `places` are taken.
-pub(super) fn copy(node: &RaftNode, places: &Arc<Semaphore>) -> Result<LedgerCopy, CallError> {
-    let place = places.clone().try_acquire_owned();
-    let place = place.map_err(|_| CallError::copies_full())?;
-    if node.fail_stop.is_tripped() {
-        return Err(CallError::not_applied("this node ends"));
+impl Node {
+    /// Copies the applied ledger. `Overloaded` while all places for copies are taken.
+    pub(crate) fn copy(&self) -> Result<LedgerCopy, CallError> {
+        let node = &self.running.node;
+        let place = self.running.copies.clone().try_acquire_owned();
+        let place = place.map_err(|_| CallError::copies_full())?;
+        if node.fail_stop.is_tripped() {
+            return Err(CallError::not_applied("this node ends"));
+        }
+        let state = node.replica.state();
+        if state.ledger.awaits_restore() {
+            return Err(CallError::not_applied("the cluster is being restored"));
+        }
+        Ok(LedgerCopy {
+            index: state.applied_index().unwrap_or(0),
+            ledger: state.ledger.clone(),
+            node: node.config.node,
+            wall_ms: node.replica.clock.wall().0,
+            place,
+        })
     }
-    let state = node.replica.state();
-    if state.ledger.awaits_restore() {
-        return Err(CallError::not_applied("the cluster is being restored"));
-    }
-    Ok(LedgerCopy {
-        index: state.applied_index().unwrap_or(0),
-        ledger: state.ledger.clone(),
-        node: node.config.node,
-        wall_ms: node.replica.clock.wall().0,
-        place,
-    })
 }
 
 /// Makes a snapshot of the applied state, unless there is one. Returns when it is durable. Refuses

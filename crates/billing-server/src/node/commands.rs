@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use billing_core::{Actor, Command};
 
+use super::Node;
 use super::proposals::{Answer, PendingAnswer, ProposalQueue};
 use super::raft_node::RaftNode;
 use super::token_check::TokenCheck;
@@ -30,33 +31,30 @@ impl Commands {
         }
     }
 
-    /// See [`super::Node::forward_checked`].
-    pub async fn forward_checked(
+    pub async fn propose(&self, actor: Actor, command: Command) -> Answer {
+        self.push(actor, command)?
+            .answer(&self.node.env, self.node.config.call_timeout)
+            .await
+    }
+}
+
+impl Node {
+    /// On a follower: sends the command to the leader, which checks its fencing token first. `None`:
+    /// the command was not applied, perhaps because of the check.
+    pub(crate) async fn forward_checked(
         &self,
         actor: &Actor,
         command: &Command,
         check: TokenCheck,
     ) -> Option<Answer> {
-        let node = &self.node;
+        let (node, forwards) = (&self.running.node, &self.running.commands.forwards);
         if node.is_closing() || node.leadership().is_some() {
             return None;
         }
-        let pending = self
-            .forwards
-            .push_checked(actor.clone(), command.clone(), Some(check));
-        match pending
-            .ok()?
-            .answer(&node.env, node.config.call_timeout)
-            .await
-        {
+        let pending = forwards.push_checked(actor.clone(), command.clone(), Some(check));
+        match pending.ok()?.answer(&node.env, self.call_timeout()).await {
             Err(CallError::NotApplied { .. }) => None,
             answer => Some(answer),
         }
-    }
-
-    pub async fn propose(&self, actor: Actor, command: Command) -> Answer {
-        self.push(actor, command)?
-            .answer(&self.node.env, self.node.config.call_timeout)
-            .await
     }
 }

@@ -66,7 +66,6 @@ pub use status::{Member, NodeStatus, Receiving, Role};
 
 use crate::raft::archivist::Archivist;
 use crate::raft::pieces::Pieces;
-use backup::LedgerCopy;
 use proposals::PendingAnswer;
 use start::RunningNode;
 
@@ -139,20 +138,6 @@ impl Node {
     ) -> bool {
         let state = self.running.node.replica.state();
         token_check::is_foreign(&state.ledger, owner, invoice, token)
-    }
-
-    /// On a follower: sends the command to the leader, which checks its fencing token first. `None`:
-    /// the command was not applied, perhaps because of the check.
-    pub(crate) async fn forward_checked(
-        &self,
-        actor: &Actor,
-        command: &Command,
-        check: token_check::TokenCheck,
-    ) -> Option<Answer> {
-        self.running
-            .commands
-            .forward_checked(actor, command, check)
-            .await
     }
 
     /// The certificates of this node. `None`: it speaks plain text.
@@ -283,11 +268,6 @@ impl Node {
     /// The index of the last applied entry, `None` before the first.
     pub fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.running.node.replica.applied()
-    }
-
-    /// Copies the applied ledger. `Overloaded` while [`bounds::COPIES_MAX`] copies exist.
-    pub(crate) fn copy(&self) -> Result<LedgerCopy, CallError> {
-        backup::copy(&self.running.node, &self.running.copies)
     }
 
     /// The ledger with what it has archived as bytes, in pieces of `piece_bytes`.
