@@ -98,17 +98,15 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
         invoices: ledger.archive_last(),
         audit: ledger.audit_first_index().saturating_sub(1),
     };
-    let mut others = node.other_members();
-    let asked = others.len();
-    let mut gained = 0;
-    let invoices = fill(
+    let mut fetcher = Fetcher {
         copies,
-        &mut others,
-        ArchiveTable::Invoices,
-        1..=checked.invoices,
-        &mut gained,
-    )
-    .await?;
+        others: node.other_members(),
+        gained: 0,
+    };
+    let asked = fetcher.others.len();
+    let invoices = fetcher
+        .fill(ArchiveTable::Invoices, 1..=checked.invoices)
+        .await?;
     let offload = node.config.offload;
     let mut lost = archivist
         .blocking(move |_| {
@@ -122,38 +120,25 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
     let oldest = checked.audit.saturating_sub(AUDIT_KEPT_MAX);
     let chunks = Vec::from_iter(chunks.filter(|first| *first >= oldest));
     let numbers = || chunks.clone().into_iter();
-    let audit = fill(
-        copies,
-        &mut others,
-        ArchiveTable::Audit,
-        numbers(),
-        &mut gained,
-    )
-    .await?;
-    let filters = fill(
-        copies,
-        &mut others,
-        ArchiveTable::AuditFilters,
-        numbers(),
-        &mut gained,
-    )
-    .await?;
+    let audit = fetcher.fill(ArchiveTable::Audit, numbers()).await?;
+    let filters = fetcher.fill(ArchiveTable::AuditFilters, numbers()).await?;
+    let all_answered = fetcher.others.len() == asked;
     // The first release archived nothing, so the oldest chunks may never have existed. Then no node
     // has them or their filters. Only the answers of all members confirm that.
     let never_existed = (chunks.iter().zip(&audit).zip(&filters))
         .take_while(|((first, audit), filter)| first == audit && first == filter)
-        .filter(|_| others.len() == asked)
+        .filter(|_| all_answered)
         .count();
     lost += audit.len() - never_existed;
 
     if lost > 0 {
-        if gained == 0 {
+        if fetcher.gained == 0 {
             let rows = checked.invoices + 2 * chunks.len() as u64;
             *rest = Duration::from_micros(rows * REST_MICROS_PER_ROW);
         }
-        return Ok(Some(match others.len() < asked {
-            true => RepairObstacle::NoAnswer,
-            false => RepairObstacle::NoCopy(lost as u64),
+        return Ok(Some(match all_answered {
+            true => RepairObstacle::NoCopy(lost as u64),
+            false => RepairObstacle::NoAnswer,
         }));
     }
     let keep_damaged = never_existed > 0;
@@ -169,31 +154,41 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
     Ok(None)
 }
 
-/// Fetches and stores those of these rows that this node lacks, and counts them in `gained`.
-/// Returns the numbers of the rows that this node still lacks.
-async fn fill(
-    copies: &Copies,
-    others: &mut BTreeMap<u64, Peer>,
-    table: ArchiveTable,
-    mut numbers: impl Iterator<Item = u64>,
-    gained: &mut usize,
-) -> Result<Vec<u64>, StoreError> {
-    let mut not_sent = Vec::new();
-    loop {
-        let some = Vec::from_iter(numbers.by_ref().take(NUMBERS_MAX));
-        if some.is_empty() {
-            return Ok(not_sent);
+/// One attempt to fetch what the archive lacks.
+struct Fetcher<'a> {
+    copies: &'a Copies,
+    /// The members that have not failed to answer.
+    others: BTreeMap<u64, Peer>,
+    /// Rows fetched so far.
+    gained: usize,
+}
+
+impl Fetcher<'_> {
+    /// Fetches and stores those of these rows that this node lacks. Returns the numbers of the rows
+    /// that it still lacks.
+    async fn fill(
+        &mut self,
+        table: ArchiveTable,
+        mut numbers: impl Iterator<Item = u64>,
+    ) -> Result<Vec<u64>, StoreError> {
+        let copies = self.copies;
+        let mut not_sent = Vec::new();
+        loop {
+            let some = Vec::from_iter(numbers.by_ref().take(NUMBERS_MAX));
+            if some.is_empty() {
+                return Ok(not_sent);
+            }
+            let absent = move |archive: &Archive| archive.absent(table, &some);
+            let mut missing = copies.archivist.blocking(absent).await?;
+            while let Some(rows) = copies.fetch(&mut self.others, table, &mut missing).await {
+                tracing::info!(?table, rows = rows.len(), "fetched from another node");
+                self.gained += rows.len();
+                copies.archivist.archive().until_writable().await;
+                let put = move |archive: &Archive| archive.put(table, rows, derive);
+                copies.archivist.blocking(put).await?;
+            }
+            not_sent.extend(missing);
         }
-        let absent = move |archive: &Archive| archive.absent(table, &some);
-        let mut missing = copies.archivist.blocking(absent).await?;
-        while let Some(rows) = copies.fetch(others, table, &mut missing).await {
-            tracing::info!(?table, rows = rows.len(), "fetched from another node");
-            *gained += rows.len();
-            copies.archivist.archive().until_writable().await;
-            let put = move |archive: &Archive| archive.put(table, rows, derive);
-            copies.archivist.blocking(put).await?;
-        }
-        not_sent.extend(missing);
     }
 }
 
