@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_server::node::NodeConfig;
 
 use super::commands::*;
 use crate::harness::{Cluster, Fault, until};
@@ -44,8 +43,10 @@ async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     };
     until("the entry is in one log only", || is_ahead(&cluster)).await?;
     cluster.kill(dead).await?;
-    let timeout = cluster.config(leader).election_timeout_max;
-    tokio::time::sleep(CUT_TIMEOUTS * timeout).await; // The cut itself.
+    let config = cluster.config(leader);
+    let cut = CUT_TIMEOUTS * config.election_timeout_max;
+    assert!(cut > config.election_timeout_max + config.heartbeat + Duration::from_millis(300));
+    tokio::time::sleep(cut).await;
     assert!(is_ahead(&cluster));
     cluster.network.mend();
     // The node may have ended the call by now. Its entry is committed in any case.
@@ -53,11 +54,4 @@ async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     until("the entry is in both logs", || !is_ahead(&cluster)).await?;
     check_granted(cluster.node(behind), 1).await?;
     Ok(())
-}
-
-#[test]
-fn the_cut_lasts_into_the_silence() {
-    let config = NodeConfig::new(1, Default::default());
-    let begins = config.election_timeout_max + config.heartbeat;
-    assert!(CUT_TIMEOUTS * config.election_timeout_max > begins + Duration::from_millis(300));
 }

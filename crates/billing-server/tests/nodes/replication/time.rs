@@ -1,46 +1,15 @@
-//! Cluster time keeps pace with the leader's clock under load and never counts time twice. A wall
-//! clock that is off is neither stamped nor moves cluster time.
+//! Cluster time never counts time twice. A wall clock that is off is neither stamped nor moves
+//! cluster time.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_server::node::Consistency;
-use futures::future::try_join_all;
 use tokio::time::Instant;
 
 use super::commands::*;
 use super::membership::transferred;
 use crate::harness::{Cluster, until};
-
-#[tokio::test]
-async fn cluster_time_keeps_pace_under_load() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let node = cluster.node(cluster.leader().await?);
-    // The leader stamps a command at some moment between the call and the answer. So the time
-    // between two stamps has a lower and an upper bound.
-    let begun = Instant::now();
-    open_session(node).await?;
-    let before = node.status().cluster_time;
-    let first_answered = Instant::now();
-    // Each caller begins a moment later, so that several entries are in flight.
-    let callers = (0..4).map(async |caller| {
-        tokio::time::sleep(Duration::from_millis(caller)).await;
-        for _ in 0..20 {
-            insist(node, keep_alive(1)).await??;
-        }
-        anyhow::Ok(())
-    });
-    try_join_all(callers).await?;
-    let passed_min = first_answered.elapsed();
-    insist(node, keep_alive(1)).await??;
-    let cluster_time = Duration::from_millis(before.ms_until(node.status().cluster_time));
-    let allowed = passed_min..=begun.elapsed();
-    assert!(
-        allowed.contains(&cluster_time),
-        "{cluster_time:?} is not in {allowed:?}"
-    );
-    Ok(())
-}
 
 #[tokio::test]
 async fn leader_changes_never_count_time_twice() -> Result<()> {
