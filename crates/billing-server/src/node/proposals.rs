@@ -317,7 +317,12 @@ pub(crate) fn refuse(batch: Vec<QueuedCommand>, error: &CallError) {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::{Evidence, InvoiceId};
+    use std::pin::pin;
+
+    use anyhow::Result;
+    use billing_core::{
+        Evidence, ForceRelease, HolderId, InvoiceId, KeepAlive, OpenSession, SessionId, TtlMs,
+    };
 
     use super::*;
 
@@ -325,190 +330,131 @@ mod tests {
         queue.push(Actor::ledger(), Command::Tick)
     }
 
-    fn force_release(reason_bytes: usize) -> Result<Command, billing_core::OutOfBounds> {
-        Ok(Command::ForceRelease(billing_core::ForceRelease {
-            invoice: InvoiceId::new("inv-7")?,
-            reason: Evidence::new(&"x".repeat(reason_bytes))?,
-        }))
+    /// Queues `count` commands. They are withdrawn when the result is dropped.
+    fn push_each(
+        queue: &ProposalQueue,
+        count: usize,
+        command: impl Fn(usize) -> Command,
+    ) -> Result<Vec<PendingAnswer>, CallError> {
+        let push = |number| queue.push(Actor::ledger(), command(number));
+        (0..count).map(push).collect()
+    }
+
+    fn session(number: usize) -> SessionId {
+        SessionId::new((number as u128).to_le_bytes())
+    }
+
+    /// Gives the reader one turn. Returns the length of the batch if it is complete.
+    fn turn(next: Pin<&mut impl Future<Output = Option<Vec<QueuedCommand>>>>) -> Option<usize> {
+        let batch = futures::FutureExt::now_or_never(next)?;
+        batch.map(|batch| batch.len())
     }
 
     #[tokio::test]
-    async fn a_batch_ends_at_its_number_of_commands() -> Result<(), CallError> {
+    async fn a_batch_ends_at_its_number_of_commands_after_one_turn() -> Result<()> {
         let (queue, mut batches) = proposal_queue();
-        let pending = (0..BATCH_COMMANDS_MAX + 1)
-            .map(|_| tick(&queue))
-            .collect::<Result<Vec<_>, _>>()?;
-        assert_eq!(
-            batches.next().await.map(|batch| batch.len()),
-            Some(BATCH_COMMANDS_MAX)
-        );
-        assert_eq!(
-            batches.next().await.map(|batch| batch.len()),
-            Some(1),
-            "none is left behind"
-        );
-        drop(pending);
+        let _pending = push_each(&queue, BATCH_COMMANDS_MAX + 1, |_| Command::Tick)?;
+        {
+            let mut next = pin!(batches.next());
+            assert_eq!(turn(next.as_mut()), None);
+            assert_eq!(turn(next), Some(BATCH_COMMANDS_MAX));
+        }
+        assert_eq!(turn(pin!(batches.next())), Some(1), "none is left behind");
         Ok(())
     }
 
     #[tokio::test]
-    async fn a_batch_ends_at_its_number_of_bytes() -> Result<(), Box<dyn std::error::Error>> {
+    async fn a_batch_ends_at_its_number_of_bytes() -> Result<()> {
         let (queue, mut batches) = proposal_queue();
-        let command = force_release(1_000)?;
-        let each = encode(&Actor::ledger(), &command)?.len();
-        let pending = (0..100)
-            .map(|_| queue.push(Actor::ledger(), command.clone()))
-            .collect::<Result<Vec<_>, _>>()?;
+        let command = Command::ForceRelease(ForceRelease {
+            invoice: InvoiceId::new("inv-7")?,
+            reason: Evidence::new(&"x".repeat(1_000))?,
+        });
+        let fitting = BATCH_BYTES_MAX / encode(&Actor::ledger(), &command)?.len();
         let mut left = 100;
+        let _pending = push_each(&queue, left, |_| command.clone())?;
         while left > 0 {
             let batch = batches.next().await.unwrap_or_default();
-            assert!(
-                batch.len() * each <= BATCH_BYTES_MAX,
-                "{} commands",
-                batch.len()
-            );
-            assert!(
-                batch.len() == left || (batch.len() + 1) * each > BATCH_BYTES_MAX,
-                "it takes all that fit"
-            );
+            assert_eq!(batch.len(), fitting.min(left));
             left -= batch.len();
         }
-        drop(pending);
         Ok(())
     }
 
     #[tokio::test]
-    async fn keep_alives_overtake_other_commands_and_do_not_starve_them() -> Result<(), CallError> {
+    async fn keep_alives_overtake_other_commands_and_do_not_starve_them() -> Result<()> {
         let (queue, mut batches) = proposal_queue();
-        let keep_alive = |number: u16| {
-            let mut id = [0; 16];
-            id[..2].copy_from_slice(&number.to_be_bytes());
-            Command::KeepAlive(billing_core::KeepAlive {
-                session: billing_core::SessionId::new(id),
-            })
+        let keep_alive = |number| {
+            let session = session(number);
+            Command::KeepAlive(KeepAlive { session })
         };
-        let storm = (0..2_000).map(|_| tick(&queue));
-        let storm = storm.collect::<Result<Vec<_>, _>>()?;
-        let beats = (0..1_000).map(|number| queue.push(Actor::ledger(), keep_alive(number)));
-        let beats = beats.collect::<Result<Vec<_>, _>>()?;
+        let _storm = push_each(&queue, 2_000, |_| Command::Tick)?;
+        let _beats = push_each(&queue, 1_000, keep_alive)?;
         let is_beat = |queued: &QueuedCommand| matches!(queued.command, Command::KeepAlive(_));
         let batch = batches.next().await.unwrap_or_default();
         let first_beats: Vec<_> = batch.iter().filter(|queued| is_beat(queued)).collect();
         assert!(first_beats.len() >= SESSION_COMMANDS_FIRST_MAX);
         assert!(first_beats.len() < batch.len(), "the storm has its share");
-        for (number, queued) in (0..).zip(&first_beats) {
+        for (number, queued) in first_beats.iter().enumerate() {
             assert_eq!(queued.command, keep_alive(number), "in their order");
         }
         let batch = batches.next().await.unwrap_or_default();
         let rest = batch.iter().filter(|queued| is_beat(queued)).count();
         assert_eq!(first_beats.len() + rest, 1_000, "all within two batches");
-        drop((storm, beats));
         Ok(())
     }
 
     #[tokio::test]
-    async fn long_sessions_leave_room_for_others_in_a_batch()
-    -> Result<(), Box<dyn std::error::Error>> {
+    async fn long_sessions_leave_room_for_others_in_a_batch() -> Result<()> {
         let (queue, mut batches) = proposal_queue();
-        let open_session = |number: u16| -> Result<Command, billing_core::OutOfBounds> {
-            let mut id = [0; 16];
-            id[..2].copy_from_slice(&number.to_be_bytes());
-            Ok(Command::OpenSession(billing_core::OpenSession {
-                session: billing_core::SessionId::new(id),
-                holder: billing_core::HolderId::new(&"x".repeat(128))?,
-                ttl: billing_core::TtlMs::MAX,
-            }))
+        let holder = HolderId::new(&"x".repeat(128))?;
+        let open_session = |number| {
+            Command::OpenSession(OpenSession {
+                session: session(number),
+                holder: holder.clone(),
+                ttl: TtlMs::MAX,
+            })
         };
-        let each = encode(&Actor::ledger(), &open_session(0)?)?.len();
+        let each = encode(&Actor::ledger(), &open_session(0))?.len();
         assert!(
             each * SESSION_COMMANDS_FIRST_MAX > BATCH_BYTES_MAX,
             "their number alone would let them fill a batch"
         );
-        let mut pending = Vec::new();
-        for number in 0..1_000 {
-            pending.push(queue.push(Actor::ledger(), open_session(number)?)?);
-            pending.push(tick(&queue)?);
-        }
+        let _opens = push_each(&queue, 1_000, open_session)?;
+        let _others = push_each(&queue, 1_000, |_| Command::Tick)?;
         let batch = batches.next().await.unwrap_or_default();
         let opens = batch
             .iter()
-            .filter(|queued| matches!(queued.command, Command::OpenSession(_)))
+            .filter(|it| it.command != Command::Tick)
             .count();
         assert!(opens * each >= SESSION_BYTES_FIRST_MAX, "they go first");
         assert!(opens < batch.len(), "others have their share");
-        drop(pending);
         Ok(())
     }
 
     #[tokio::test]
-    async fn a_lone_command_is_taken_after_one_turn() -> Result<(), CallError> {
-        let (queue, mut batches) = proposal_queue();
-        let pending = tick(&queue)?;
-        let mut next = std::pin::pin!(batches.next());
-        // It yields once to the tasks that can run now.
-        assert!(futures::poll!(&mut next).is_pending());
-        let batch = futures::poll!(&mut next);
-        assert!(matches!(batch, std::task::Poll::Ready(Some(batch)) if batch.len() == 1));
-        drop(pending);
-        Ok(())
-    }
-
-    /// The length of the batch if it is complete.
-    fn complete(batch: std::task::Poll<Option<Vec<QueuedCommand>>>) -> Option<usize> {
-        match batch {
-            std::task::Poll::Ready(batch) => batch.map(|batch| batch.len()),
-            std::task::Poll::Pending => None,
+    async fn a_batch_stays_open_while_commands_join_it_but_not_for_ever() -> Result<()> {
+        for (case, joining, open_for_turns) in [
+            ("a lone command waits for one turn", 0, 1),
+            ("one that joins adds two turns", 1, 3),
+            ("one joins in each turn", GATHER_TURNS_MAX, GATHER_TURNS_MAX),
+        ] {
+            let (queue, mut batches) = proposal_queue();
+            let mut pending = vec![tick(&queue)?];
+            let mut next = pin!(batches.next());
+            for number in 0..open_for_turns {
+                assert_eq!(turn(next.as_mut()), None, "{case}");
+                if number < joining {
+                    pending.push(tick(&queue)?);
+                }
+            }
+            assert_eq!(turn(next), Some(pending.len()), "{case}");
         }
-    }
-
-    #[tokio::test]
-    async fn a_joining_command_keeps_a_batch_open_for_two_more_turns() -> Result<(), CallError> {
-        let (queue, mut batches) = proposal_queue();
-        let first = tick(&queue)?;
-        let mut next = std::pin::pin!(batches.next());
-        assert_eq!(complete(futures::poll!(&mut next)), None);
-        let second = tick(&queue)?;
-        assert_eq!(complete(futures::poll!(&mut next)), None, "one came");
-        assert_eq!(complete(futures::poll!(&mut next)), None, "none came");
-        assert_eq!(complete(futures::poll!(&mut next)), Some(2), "again none");
-        drop((first, second));
         Ok(())
     }
 
     #[tokio::test]
-    async fn a_batch_does_not_stay_open_for_ever() -> Result<(), CallError> {
-        let (queue, mut batches) = proposal_queue();
-        let mut pending = vec![tick(&queue)?];
-        let mut next = std::pin::pin!(batches.next());
-        for _ in 0..GATHER_TURNS_MAX {
-            assert_eq!(
-                complete(futures::poll!(&mut next)),
-                None,
-                "more comes each turn"
-            );
-            pending.push(tick(&queue)?);
-        }
-        let all = Some(pending.len());
-        assert_eq!(complete(futures::poll!(&mut next)), all);
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn a_full_batch_is_taken_after_one_turn() -> Result<(), CallError> {
-        let (queue, mut batches) = proposal_queue();
-        let pending = (0..BATCH_COMMANDS_MAX + 1).map(|_| tick(&queue));
-        let pending = pending.collect::<Result<Vec<_>, _>>()?;
-        let mut next = std::pin::pin!(batches.next());
-        assert_eq!(complete(futures::poll!(&mut next)), None);
-        let full = Some(BATCH_COMMANDS_MAX);
-        assert_eq!(complete(futures::poll!(&mut next)), full);
-        drop(pending);
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn a_command_whose_caller_gave_up_while_it_was_queued_is_not_proposed()
-    -> Result<(), CallError> {
+    async fn a_command_whose_caller_gave_up_while_it_was_queued_is_not_proposed() -> Result<()> {
         let (queue, mut batches) = proposal_queue();
         let env = Env::real();
         let given_up = tick(&queue)?.answer(&env, Duration::ZERO).await;
@@ -528,16 +474,13 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_refuses_the_next() -> Result<(), CallError> {
+    fn a_full_queue_refuses_the_next() -> Result<()> {
         let (queue, _batches) = proposal_queue();
-        let pending = (0..PROPOSALS_QUEUED_MAX)
-            .map(|_| tick(&queue))
-            .collect::<Result<Vec<_>, _>>()?;
+        let _pending = push_each(&queue, PROPOSALS_QUEUED_MAX, |_| Command::Tick)?;
         let Some(CallError::Overloaded { bound, max }) = tick(&queue).err() else {
             panic!("not refused, or for another reason");
         };
         assert_eq!((bound.as_str(), max), ("proposals queued", 16_384));
-        drop(pending);
         Ok(())
     }
 }
