@@ -100,28 +100,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tick_is_due_after_its_interval() {
-        let clock = Slept::default();
-        assert_eq!(
-            tick_due(&clock, 30_000, || Some(30_000)).await,
-            Some(30_000)
-        );
-        assert_eq!(clock.ms(), 30_000);
-    }
-
-    #[tokio::test]
-    async fn a_shorter_ttl_makes_a_tick_due_earlier() {
-        let clock = Slept::default();
-        let needed = || Some(if clock.ms() < 5_000 { 30_000 } else { 100 });
-        assert_eq!(tick_due(&clock, 30_000, needed).await, Some(100));
-        assert_eq!(clock.ms(), 5_000, "the shorter interval had passed already");
-    }
-
-    #[tokio::test]
-    async fn no_tick_is_due_once_the_ledger_needs_none() {
-        let clock = Slept::default();
-        let needed = || (clock.ms() < 5_000).then_some(30_000);
-        assert_eq!(tick_due(&clock, 30_000, needed).await, None);
-        assert_eq!(clock.ms(), 5_000);
+    async fn a_tick_is_due_after_the_interval_that_the_ledger_needs_by_then() {
+        for (case, needed_after_5s, slept_ms) in [
+            ("the same interval", Some(30_000), 30_000),
+            ("a shorter one, which has passed already", Some(100), 5_000),
+            ("no tick any more", None, 5_000),
+        ] {
+            let clock = Slept::default();
+            let needed = || match clock.ms() < 5_000 {
+                true => Some(30_000),
+                false => needed_after_5s,
+            };
+            let due = tick_due(&clock, 30_000, needed).await;
+            assert_eq!((due, clock.ms()), (needed_after_5s, slept_ms), "{case}");
+        }
     }
 }
