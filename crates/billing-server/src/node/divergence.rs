@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::id_list;
 use super::peers::Peers;
 use super::raft_node::{RaftNode, is_majority, until_true};
 use crate::raft::StateHash;
@@ -207,12 +208,11 @@ impl Reported {
 }
 
 fn differs(me: u64, index: u64, own: &Hash, theirs: &Hash, majority: &BTreeSet<u64>) -> String {
-    let majority: Vec<String> = majority.iter().map(u64::to_string).collect();
     format!(
         "the state of node {me} after index {index} hashes to {}, that of a majority (nodes {}) to {}: this node's memory or disk \
          changed what the log says; {}",
         blake3::Hash::from(*own),
-        majority.join(", "),
+        id_list(majority),
         blake3::Hash::from(*theirs),
         billing_store::REJOIN
     )

@@ -305,6 +305,11 @@ impl Node {
     }
 }
 
+/// Node ids for a message: `1, 2, 3`.
+fn id_list<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
+    Vec::from_iter(ids.into_iter().map(u64::to_string)).join(", ")
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use std::collections::BTreeMap;

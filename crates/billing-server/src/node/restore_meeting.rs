@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
+use super::id_list;
 use crate::raft::folders::Folders;
 use crate::raft::replica::Replica;
 use crate::raft::types::Membership;
@@ -68,11 +69,10 @@ fn is_restored_node(membership: &Membership, node: u64) -> bool {
 }
 
 fn why(node: u64, missing: &BTreeSet<u64>) -> String {
-    let missing: Vec<String> = missing.iter().map(u64::to_string).collect();
     let whom = match missing.len() {
         0 => "is about to write down that it has met all others".to_owned(),
-        1 => format!("has not met node {} yet", missing[0]),
-        _ => format!("has not met nodes {} yet", missing.join(", ")),
+        1 => format!("has not met node {} yet", id_list(missing)),
+        _ => format!("has not met nodes {} yet", id_list(missing)),
     };
     format!(
         "the cluster is being restored: node {node} {whom}, and takes no part before it has met everybody: start all nodes of the restore"

@@ -4,7 +4,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
@@ -12,6 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
 use serde::{Deserialize, Serialize};
 
+use crate::node::id_list;
 use crate::node::raft_node::RaftNode;
 use crate::node::status::Member;
 use crate::raft::Peer;
@@ -111,18 +111,6 @@ impl From<Refusal> for Rejection {
             reason,
             detail,
         }
-    }
-}
-
-struct List<'a>(&'a BTreeSet<u64>);
-
-impl fmt::Display for List<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, id) in self.0.iter().enumerate() {
-            let comma = if position == 0 { "" } else { ", " };
-            write!(f, "{comma}{id}")?;
-        }
-        Ok(())
     }
 }
 
@@ -329,7 +317,7 @@ impl ClusterView {
             MembershipReason::NoMajority,
             format!(
                 "it leads, and no other voter is reached and close enough to lead in its place (voters: {}): start one, and try again",
-                List(&self.voters)
+                id_list(&self.voters)
             ),
         )
     }
@@ -367,13 +355,12 @@ impl ClusterView {
         if self.nodes.contains_key(&node) {
             return Ok(());
         }
-        let members = self.nodes.keys().copied().collect();
         let why = if self.used.contains(&node) {
             "it was removed already"
         } else {
             "it never was a member"
         };
-        let detail = format!("{why}; the members are {}", List(&members));
+        let detail = format!("{why}; the members are {}", id_list(self.nodes.keys()));
         Err(Refusal(node, MembershipReason::NotAMember, detail))
     }
 
@@ -416,7 +403,7 @@ impl ClusterView {
                 format!(
                     "{count} voters ({}) survive no more failures than {} would, and need one more for a majority: \
                      replace a voter in one change, or say that an even number is meant (allow_even)",
-                    List(wanted),
+                    id_list(wanted),
                     count - 1
                 ),
             ));
@@ -439,9 +426,9 @@ impl ClusterView {
             MembershipReason::NoMajority,
             format!(
                 "of the voters {which} ({}) only {} of {needed} needed were heard from lately ({}): start the others, or replace them first",
-                List(voters),
+                id_list(voters),
                 reached.len(),
-                List(&reached)
+                id_list(&reached)
             ),
         ))
     }
