@@ -188,8 +188,7 @@ impl Node {
     /// How far the time of `ledger` may be behind the cluster time. `None`: no leader has told this
     /// node its time.
     pub(crate) fn lag_ms_max(&self, ledger: &Ledger) -> Option<u64> {
-        let now = self.running.node.env.clock.boottime();
-        let time_max = self.running.reads.cluster_time_max(now)?;
+        let time_max = reads::cluster_time_max(&self.running.node)?;
         Some(ledger.now().ms_until(time_max))
     }
 

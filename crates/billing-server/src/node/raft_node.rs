@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use billing_env::Env;
+use billing_core::ClusterTime;
+use billing_env::{BootTime, Env};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub(crate) struct RaftNode {
     pub restore_meeting: RestoreMeeting,
     /// The release that each other member named in its last call or answer to this node.
     pub releases: Mutex<BTreeMap<u64, u32>>,
+    /// The last cluster time that a leader has named, and this node's clock from before it asked.
+    pub leader_time: Mutex<Option<(ClusterTime, BootTime)>>,
     pub counters: NodeCounters,
     /// True once callers are told to ask another node: waiters stay in the queue then.
     pub leaving: AtomicBool,

@@ -8,10 +8,8 @@
 use std::sync::Arc;
 
 use billing_core::{ClusterTime, rule};
-use billing_env::BootTime;
 use billing_proto::raft::Payload;
 use openraft::ReadPolicy;
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Response, Status};
 
@@ -27,58 +25,37 @@ const CLUSTER_TIME: &str = "billing-cluster-time";
 type Index = Result<u64, CallError>;
 /// The index of a read, and the leader's cluster time after it was confirmed.
 type Confirmed = Result<(u64, Option<ClusterTime>), CallError>;
-/// The last cluster time that a leader has named, and this node's clock from before it asked.
-type LeaderTime = Arc<Mutex<Option<(ClusterTime, BootTime)>>>;
 
 /// Sends reads to the task that confirms the leader.
-#[derive(Clone)]
-pub(crate) struct ReadIndexQueue {
-    reads: mpsc::Sender<oneshot::Sender<Index>>,
-    leader_time: LeaderTime,
-}
-
-pub(crate) struct PendingReads {
-    reads: mpsc::Receiver<oneshot::Sender<Index>>,
-    leader_time: LeaderTime,
-}
+pub(crate) struct ReadIndexQueue(mpsc::Sender<oneshot::Sender<Index>>);
+type PendingReads = mpsc::Receiver<oneshot::Sender<Index>>;
 
 pub(crate) fn read_index_queue() -> (ReadIndexQueue, PendingReads) {
     let (sender, receiver) = mpsc::channel(READS_WAITING_MAX); // Full: Overloaded, at once.
-    let queue = ReadIndexQueue {
-        reads: sender,
-        leader_time: LeaderTime::default(),
-    };
-    let pending = PendingReads {
-        reads: receiver,
-        leader_time: queue.leader_time.clone(),
-    };
-    (queue, pending)
+    (ReadIndexQueue(sender), receiver)
+}
+
+/// The latest that the cluster time can be now. It runs no faster than this node's clock, also
+/// under a later leader. `None`: no leader has named its time yet.
+pub(crate) fn cluster_time_max(node: &RaftNode) -> Option<ClusterTime> {
+    let now = node.env.clock.boottime();
+    let (time, asked_at) = (*node.leader_time.lock())?;
+    // Both the leader's time and this one are rounded down.
+    let since_ms = now.since(asked_at).as_millis() + 2;
+    Some(time.plus(since_ms.try_into().unwrap_or(u64::MAX)))
 }
 
 impl ReadIndexQueue {
-    /// The latest that the cluster time can be `now`. It runs no faster than this node's clock, also
-    /// under a later leader. `None`: no leader has named its time yet.
-    pub fn cluster_time_max(&self, now: BootTime) -> Option<ClusterTime> {
-        let (time, asked_at) = (*self.leader_time.lock())?;
-        // Both the leader's time and this one are rounded down.
-        let since_ms = now.since(asked_at).as_millis() + 2;
-        Some(time.plus(since_ms.try_into().unwrap_or(u64::MAX)))
-    }
-
     /// The index that must be applied before a read that begins now.
     pub async fn index(&self) -> Index {
         let (reply, index) = oneshot::channel();
-        self.reads
-            .try_send(reply)
-            .map_err(|refused| match refused {
-                mpsc::error::TrySendError::Full(_) => CallError::Overloaded {
-                    bound: "linearizable reads waiting".to_owned(),
-                    max: READS_WAITING_MAX as u64,
-                },
-                mpsc::error::TrySendError::Closed(_) => {
-                    CallError::not_applied("the node is stopping")
-                }
-            })?;
+        self.0.try_send(reply).map_err(|refused| match refused {
+            mpsc::error::TrySendError::Full(_) => CallError::Overloaded {
+                bound: "linearizable reads waiting".to_owned(),
+                max: READS_WAITING_MAX as u64,
+            },
+            mpsc::error::TrySendError::Closed(_) => CallError::not_applied("the node is stopping"),
+        })?;
         index
             .await
             .unwrap_or_else(|_| Err(CallError::not_applied("the node is stopping")))
@@ -87,11 +64,11 @@ impl ReadIndexQueue {
 
 pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
     let node = &*peers.node;
-    while let Some(first) = pending.reads.recv().await {
+    while let Some(first) = pending.recv().await {
         let mut waiting = vec![first];
         // A read that arrives during a round waits for the next one: the leader may have been
         // confirmed before that read began.
-        while let Ok(next) = pending.reads.try_recv() {
+        while let Ok(next) = pending.try_recv() {
             waiting.push(next);
         }
         let patience = node.config.election_timeout_max;
@@ -100,7 +77,7 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
         let late = || CallError::not_applied("no majority confirmed the leader in time");
         let confirmed = confirmed.unwrap_or_else(|| Err(late()));
         if let Ok((_, Some(time))) = confirmed {
-            *pending.leader_time.lock() = Some((time, asked_at));
+            *node.leader_time.lock() = Some((time, asked_at));
         }
         let index = confirmed.map(|(index, _)| index);
         for reply in waiting {

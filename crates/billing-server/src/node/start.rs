@@ -172,6 +172,7 @@ pub(super) async fn start(
         fail_stop,
         restore_meeting,
         releases: Mutex::default(),
+        leader_time: Mutex::default(),
         counters: Default::default(),
         leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
