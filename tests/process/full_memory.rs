@@ -30,22 +30,28 @@ async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() 
     let hurried = hurried.deadline(Duration::from_secs(2)).build()?;
     let mut ids = (0_u64..).map(|number| format!("inv-{number:0>100}"));
     let row = |id: &str| vec![v1::Row::new(invoice(id, "cus-1", 900))];
+    let debt = |id: &str| v1::DebtStatement::new(invoice(id, "cus-1", 1_000), v1::Owner::Operator);
     // The node accepts invoices again when its memory falls below the limit, so the test fills it
-    // until the node refuses both a batch and the next new row.
-    let refusals = wait_for("new invoices and rows are refused", TIMEOUT, async || {
+    // until the node refuses a batch, the next new debt and the next new row.
+    let refusals = wait_for("all that is new is refused", TIMEOUT, async || {
         let batch = ids.by_ref().take(1_000);
         let batch: Vec<_> = batch.map(|id| invoice(&id, &id, 1_000)).collect();
         let Some(of_batch) = refusal(hurried.submit_invoices(batch, |_| {}).await)? else {
             return Ok(None);
         };
+        let new = debt(&ids.next().context("an id")?);
+        let Some(of_debt) = refusal(hurried.state_debt(new).await)? else {
+            return Ok(None);
+        };
         let new = row(&ids.next().context("an id")?);
         let of_row = refusal(hurried.report_rows("shop", new).await)?;
-        Ok(of_row.map(|of_row| [of_batch, of_row]))
+        Ok(of_row.map(|of_row| [of_batch, of_debt, of_row]))
     })
     .await?;
     for refusal in refusals {
         ensure!(refusal.message().contains("memory"), "{refusal}");
     }
+    cluster.client.state_debt(debt("first")).await?;
     let known = cluster.client.report_rows("shop", row("first")).await?;
     ensure!(known.corrected == 1, "{known:?}");
 

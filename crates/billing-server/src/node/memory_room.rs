@@ -69,8 +69,11 @@ impl MemoryRoom {
             Command::SubmitInvoice(_) | Command::SubmitOrCorrect(_) => true,
             // A worker must be able to lower and close known invoices, or it cannot charge them.
             Command::ReportRow(row) => is_unknown(&row.submit.invoice),
+            Command::StateDebt(debt) => is_unknown(&debt.submit.invoice),
             Command::RequestAmount(it) => is_unknown(&it.request.submit.invoice),
             Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
+            // Payments, settlements and cancellations pass for unknown ids, too. If a payment of 80
+            // or a cancellation were lost, a worker would charge the 80 once the debt is stated.
             _ => false,
         };
         let (refused, passed): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
