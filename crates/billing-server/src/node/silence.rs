@@ -16,7 +16,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::peers::{Greeting, Peers};
-use super::raft_node::RaftNode;
+use super::raft_node::{RaftNode, is_majority};
 use crate::raft::network::Silence;
 use crate::raft::types::LeaderId;
 
@@ -104,17 +104,18 @@ async fn heard_again(peers: &Peers) {
 /// one heartbeat interval, the time that a heartbeat's answer may take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
-    let voters: Vec<u64> = node.membership().voter_ids().collect();
-    let members = node.members();
-    let others = voters.iter().filter(|&&id| id != node.config.node);
-    let answers = others.filter_map(|&id| Some((id, members.get(&id)?)));
+    let (membership, members) = (node.membership(), node.other_members());
+    let voters: Vec<u64> = membership.voter_ids().collect();
+    let answers = voters
+        .iter()
+        .filter_map(|&id| Some((id, members.get(&id)?)));
     let answers = join_all(answers.map(async |(id, peer)| {
         let greeting = Greeting::default();
         let answer = peers.greet(id, peer, &greeting);
         let answer = node.within(node.config.heartbeat, answer).await;
-        answer.is_some_and(|answer| answer.is_ok())
+        answer?.ok().map(|_| id)
     }));
-    let answered = answers.await.into_iter().filter(|answered| *answered);
-    let myself = usize::from(voters.contains(&node.config.node));
-    (answered.count() + myself) * 2 > voters.len()
+    let answered = answers.await.into_iter().flatten();
+    let heard = answered.chain([node.config.node]).collect();
+    is_majority(&heard, membership.membership().get_joint_config())
 }
