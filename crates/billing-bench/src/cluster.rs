@@ -27,19 +27,13 @@ pub struct BenchCluster {
 
 impl BenchCluster {
     pub async fn start(common: &Common) -> Result<BenchCluster> {
-        BenchCluster::with_flags(common, &[]).await
-    }
-
-    /// `flags` are added to the command line of every node.
-    pub async fn with_flags(common: &Common, flags: &[&str]) -> Result<BenchCluster> {
-        BenchCluster::with_nodes(common, NODES, flags).await
+        BenchCluster::with_nodes(common, NODES).await
     }
 
     /// The same with another number of nodes than three.
-    pub async fn with_nodes(common: &Common, nodes: usize, flags: &[&str]) -> Result<BenchCluster> {
+    pub async fn with_nodes(common: &Common, nodes: usize) -> Result<BenchCluster> {
         BenchCluster::with(common, |options| {
             options.nodes = nodes;
-            options.flags = flags.iter().map(ToString::to_string).collect();
             Ok(())
         })
         .await

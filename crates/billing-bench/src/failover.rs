@@ -57,17 +57,6 @@ pub struct Args {
     /// How long nothing happens to the leader under `busy`
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u16).range(1..=3_600), value_name = "SECONDS")]
     busy_for: u16,
-    /// Milliseconds that are added to the nodes' syncs under `busy`, each in turn
-    #[arg(
-        long,
-        value_delimiter = ',',
-        default_value = "100,500,2000",
-        value_name = "MS,..."
-    )]
-    sync_delays: Vec<u16>,
-    /// One more flag for every node, such as --node-flag=--heartbeat=200ms
-    #[arg(long = "node-flag", allow_hyphen_values = true, value_name = "FLAG")]
-    node_flags: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -260,7 +249,6 @@ async fn measure(
         Subject::Billingd | Subject::Python => {
             let mut options = ClusterOptions::new(folder.path().join("nodes"));
             "warn".clone_into(&mut options.log);
-            options.flags.clone_from(&args.node_flags);
             if kind == Fault::Busy {
                 let installed = FaultyDisks::install(&mut options)?;
                 disks = Some(installed.context("slow syncs need a C compiler")?);
@@ -359,7 +347,7 @@ impl Site<'_> {
             Fault::Busy => {
                 let disks = self.disks.as_ref().context("no disks to slow down")?;
                 let length = Duration::from_secs(args.busy_for.into());
-                busy::stress(disks, &args.sync_delays, length).await?;
+                busy::stress(disks, length).await?;
             }
         }
         let over = calm(callers).await?;

@@ -37,9 +37,6 @@ pub struct Args {
     /// Seconds after which the run fails if the new node has no vote
     #[arg(long, default_value_t = 900, value_parser = clap::value_parser!(u64).range(1..=7_200), value_name = "SECONDS")]
     within: u64,
-    /// One more flag for every node, such as --node-flag=--snapshot-every=50000
-    #[arg(long = "node-flag", allow_hyphen_values = true, value_name = "FLAG")]
-    node_flags: Vec<String>,
 }
 
 /// Resident memory of each node, in bytes.
@@ -85,8 +82,7 @@ impl Side {
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let flags: Vec<&str> = args.node_flags.iter().map(String::as_str).collect();
-    let mut cluster = BenchCluster::with_flags(common, &flags).await?;
+    let mut cluster = BenchCluster::start(common).await?;
     invoices::submit(&cluster, 0..args.invoices).await?;
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
     let leader = cluster.leader().await?;

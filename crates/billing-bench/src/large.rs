@@ -46,7 +46,7 @@ struct ChargeRun {
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let mut cluster = BenchCluster::with_nodes(common, args.nodes.into(), &[]).await?;
+    let mut cluster = BenchCluster::with_nodes(common, args.nodes.into()).await?;
     charge_run(&mut cluster, 0, invoices::EARLY).await?;
     let small = look_ups::measure(&cluster.nodes.client, invoices::EARLY).await?;
     let mut runs = Vec::new();

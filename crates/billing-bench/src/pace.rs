@@ -1,7 +1,6 @@
 //! Measures how much of Stripe's rate limit live workers use with default settings. The sandbox
 //! enforces the limits and answers slowly.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -33,9 +32,6 @@ pub struct Args {
     /// Invoices of each row
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     invoices: u32,
-    /// Name the payment methods in a payers file, which saves the request for each customer
-    #[arg(long)]
-    named_methods: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,7 +47,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut figures = Vec::new();
     for &workers in &args.workers {
         eprintln!("charging {} invoices; workers: {workers}", args.invoices);
-        figures.push(measure(common, workers, args).await?);
+        figures.push(measure(common, workers, args.invoices).await?);
     }
     report(args.invoices, &figures)
 }
@@ -88,27 +84,18 @@ pub fn report(invoices: u32, figures: &[Figure]) -> Result<Report> {
     Ok(report)
 }
 
-async fn measure(common: &Common, workers: u8, args: &Args) -> Result<Figure> {
-    let invoices = args.invoices;
+async fn measure(common: &Common, workers: u8, invoices: u32) -> Result<Figure> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
     // The sandbox creates customers whose ids have Stripe's form.
     let due = (0..invoices)
         .map(|number| invoice(format!("inv-{number}"), &format!("cus_{number:014}"), 1_999));
     cluster.nodes.submit(due).await?;
-    let mut payers = PathBuf::from("stripe");
-    if args.named_methods {
-        let mut file = "customer_id,provider_customer,payment_method\n".to_owned();
-        file.extend((0..invoices).map(|n| format!("cus_{n:014},cus_{n:014},pm_card_visa\n")));
-        payers = cluster.folder().join("named.csv");
-        std::fs::write(&payers, file)?;
-    }
     let mut running = Vec::new();
     for number in 0..workers {
         let mut command = shop.default_worker(&cluster)?;
         command
-            .args(["--live", "--until-empty", "--payers"])
-            .arg(&payers)
+            .args(["--live", "--until-empty", "--payers", "stripe"])
             .args(["--log", "warn,billing_worker=debug"])
             .env("BILLING_PROVIDER_KEY", "sk_live_bench");
         let output = Output::File(cluster.folder().join(format!("worker-{number}.log")));

@@ -39,7 +39,7 @@ struct Sample {
 }
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
-    let mut cluster = BenchCluster::with_nodes(common, 1, &[]).await?;
+    let mut cluster = BenchCluster::with_nodes(common, 1).await?;
     let mut samples = Vec::new();
     for run in 0..RUNS {
         let (from, to) = (args.leases * run / RUNS, args.leases * (run + 1) / RUNS);

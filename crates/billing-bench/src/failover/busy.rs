@@ -17,13 +17,14 @@ use crate::{cluster::NODES, machine};
 
 /// Disks are slow for this long, and then fast for as long.
 const PHASE: Duration = Duration::from_secs(2);
+const DELAYS_MS: [u16; 3] = [100, 500, 2_000];
 
-/// Keeps every core busy for `length`. Meanwhile each of `delays_ms` in turn is added to the syncs
-/// of all nodes at once, and then to the syncs of each node alone.
-pub async fn stress(disks: &FaultyDisks, delays_ms: &[u16], length: Duration) -> Result<()> {
+/// Keeps every core busy for `length`. Meanwhile each of [`DELAYS_MS`] in turn is added to the
+/// syncs of all nodes at once, and then to the syncs of each node alone.
+pub async fn stress(disks: &FaultyDisks, length: Duration) -> Result<()> {
     let _busy = KeptBusy::start()?;
     let victims = std::iter::once(1..=NODES).chain((1..=NODES).map(|id| id..=id));
-    let phases = delays_ms
+    let phases = DELAYS_MS
         .iter()
         .flat_map(|delay_ms| victims.clone().map(move |ids| (delay_ms, ids)));
     let began = Instant::now();
