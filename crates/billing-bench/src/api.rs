@@ -197,11 +197,8 @@ impl<'a> Caller<'a> {
                 tokio::time::sleep(INTERVAL * call).await;
                 self.charge(way, group, call).await
             }));
-            let mut latencies = Latencies::new()?;
-            for took in timed.await?.into_iter().skip(WARM_UP_CALLS as usize) {
-                latencies.record(took);
-            }
-            anyhow::Ok(latencies.figures())
+            let counted = timed.await?.into_iter().skip(WARM_UP_CALLS as usize);
+            anyhow::Ok(Latencies::from_iter(counted).figures())
         };
         let (api, one_request) = tokio::try_join!(measure(Way::Api), measure(Way::OneRequest))?;
         Ok(Figure { api, one_request })

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::{
     common::Common,
     cpu,
-    load::{self, Measurement, Size, Workload},
+    load::{self, Caller, Measurement},
     report::megabytes,
     tls,
 };
@@ -92,16 +92,15 @@ impl BenchCluster {
         })
     }
 
-    /// Measures a workload. Fails when the leader changes meanwhile.
-    pub async fn measure<W: Workload>(
+    /// Like [`load::measure`]. Fails when the leader changes meanwhile.
+    pub async fn measure<C: Caller>(
         &mut self,
-        workload: &W,
-        size: Size,
+        open: impl AsyncFnOnce() -> Result<Vec<C>> + Send + 'static,
         length: Duration,
     ) -> Result<Measurement> {
         let leader = self.leader().await?;
         let pids = self.pids()?;
-        let load = load::measure(workload, size, length, &pids).await?;
+        let load = load::measure(open, length, &pids).await?;
         self.nodes.all_running()?;
         let leads_now = self.leader().await?;
         ensure!(

@@ -19,7 +19,7 @@ use tokio_rustls::{
     rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer},
 };
 
-use crate::load::{Caller, Operation, Share, Workload};
+use crate::load::{Caller, Operation};
 
 /// The sandbox accepts any test key.
 pub const KEY: &str = "sk_test_bench";
@@ -80,53 +80,22 @@ impl Direct {
         });
         Ok(try_join_all(made).await?.concat())
     }
-}
 
-/// Charges each customer once.
-#[derive(Clone)]
-pub struct DirectCharges {
-    direct: Direct,
-    customers: Customers,
-}
-
-type Customers = Arc<Mutex<std::vec::IntoIter<String>>>;
-
-pub struct DirectCaller {
-    connection: Connection,
-    customers: Customers,
-}
-
-impl DirectCharges {
-    pub fn new(direct: &Direct, customers: Vec<String>) -> DirectCharges {
-        DirectCharges {
-            direct: direct.clone(),
-            customers: Arc::new(Mutex::new(customers.into_iter())),
+    /// Opens `count` callers. Together they charge each customer once.
+    pub async fn callers(self, customers: Vec<String>, count: usize) -> Result<Vec<impl Caller>> {
+        let customers = Arc::new(Mutex::new(customers));
+        let mut callers = Vec::new();
+        for _ in 0..count {
+            let (mut connection, customers) = (self.connect().await?, customers.clone());
+            callers.push(async move || {
+                let Some(customer) = customers.lock().pop() else {
+                    return anyhow::Ok(Operation::NothingLeft);
+                };
+                connection.charge(&customer).await?;
+                Ok(Operation::Done(1))
+            });
         }
-    }
-}
-
-impl Workload for DirectCharges {
-    type Caller = DirectCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<DirectCaller>> {
-        let opened = share.callers.map(|_| async {
-            anyhow::Ok(DirectCaller {
-                connection: self.direct.connect().await?,
-                customers: self.customers.clone(),
-            })
-        });
-        try_join_all(opened).await
-    }
-}
-
-impl Caller for DirectCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        let customer = self.customers.lock().next();
-        let Some(customer) = customer else {
-            return Ok(Operation::NothingLeft);
-        };
-        self.connection.charge(&customer).await?;
-        Ok(Operation::Done(1))
+        Ok(callers)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     common::Common,
     invoices::{self, Invoices},
     load::{Load, Size, Window},
-    plain::PlainPairs,
+    plain,
     report::{Report, number},
     stats::Percentiles,
 };
@@ -73,7 +73,7 @@ impl Side {
     fn new(window: &Window) -> Side {
         let (gap, gap_ended) = window.longest_pause();
         Side {
-            pairs: window.latencies().figures(),
+            pairs: window.latencies.figures(),
             gap_ms: gap.as_secs_f64() * 1_000.0,
             gap_at_seconds: gap_ended.as_secs_f64(),
             seconds: window.length().as_secs_f64(),
@@ -87,28 +87,24 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
     let leader = cluster.leader().await?;
     let endpoint = cluster.nodes.endpoint(leader);
-    let pairs = PlainPairs {
-        endpoints: vec![endpoint.clone()],
-        tls: None,
-        invoices: Invoices::Own,
-    };
-    let callers = usize::from(args.callers);
+    let (endpoints, callers) = (vec![endpoint.clone()], usize::from(args.callers));
     let size = Size::of(callers, callers);
-    let mut load = Load::start(&pairs, size).await?;
+    let open = move || plain::callers(endpoints, None, Invoices::Own, size);
+    let mut load = Load::start(open).await?;
     let snapshot_bytes = purge(&mut cluster, &endpoint, &mut load).await?;
     eprintln!(
         "the leader's log is purged behind a snapshot of {} MB",
         number(snapshot_bytes as f64 / 1e6)
     );
     let term = cluster.nodes.client.status_of(&endpoint).await?.term;
-    load.next_window()?;
+    load.next_window();
     tokio::time::sleep(common.length()).await;
     load.check()?;
     let before = cluster.memory("before")?.resident_bytes;
-    let without = Side::new(&load.next_window()?);
+    let without = Side::new(&load.next_window());
     let mut joined = join(args, &mut cluster, &endpoint, &mut load).await?;
     joined.snapshot_bytes = snapshot_bytes;
-    let during = Side::new(&load.next_window()?);
+    let during = Side::new(&load.next_window());
     load.check()?;
     let after = cluster.memory("after")?.resident_bytes;
     load.stop().await?;

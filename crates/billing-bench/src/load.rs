@@ -1,9 +1,8 @@
-//! The load generator: callers that send the next request as soon as the last one is answered, on
-//! threads of their own. Every measurement uses it. It does not know what the callers ask for.
+//! The load generator: callers that send the next request as soon as the last one is answered, on a
+//! thread of their own. Every measurement uses it. It does not know what the callers ask for.
 
 use std::{
     future::Future,
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,11 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
-    task::JoinSet,
+    task::{JoinSet, LocalSet},
 };
 
 use crate::{cpu, stats::Latencies};
@@ -24,12 +23,10 @@ use crate::{cpu, stats::Latencies};
 /// Load runs for this long before a measurement begins: connections open and queues fill.
 pub const WARM_UP: Duration = Duration::from_millis(500);
 
-/// One caller. It has one operation in flight at a time.
-pub trait Caller: Send + 'static {
-    /// Performs one operation. An error ends the measurement: a figure that includes failures would
-    /// measure something else.
-    fn operate(&mut self) -> impl Future<Output = Result<Operation>> + Send;
-}
+/// One caller. Each call performs one operation. An error ends the measurement: a figure that
+/// includes failures would measure something else.
+pub trait Caller: AsyncFnMut() -> Result<Operation> + 'static {}
+impl<F: AsyncFnMut() -> Result<Operation> + 'static> Caller for F {}
 
 /// Result of one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,53 +37,36 @@ pub enum Operation {
     NothingLeft,
 }
 
-/// Creates callers of one kind.
-pub trait Workload: Clone + Send + 'static {
-    type Caller: Caller;
-
-    /// Opens the connections and sessions of one thread's callers. Runs on that thread.
-    fn open(&self, share: Share) -> impl Future<Output = Result<Vec<Self::Caller>>>;
-}
-
-/// The callers and connections of one thread.
-#[derive(Clone, Debug)]
-pub struct Share {
-    pub callers: Range<usize>,
-    pub connections: usize,
-}
-
 /// How much load is generated.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub callers: usize,
     pub connections: usize,
-    pub threads: usize,
 }
 
 impl Size {
-    /// Load from a single thread.
+    /// With at most one connection for each caller.
     pub fn of(callers: usize, connections: usize) -> Size {
         Size {
             callers,
-            connections,
-            threads: 1,
+            connections: connections.min(callers),
         }
     }
 }
 
 /// Load that runs until it is stopped or dropped.
 pub struct Load {
-    windows: Vec<Arc<Mutex<Window>>>,
+    window: Arc<Mutex<Window>>,
     stop: Arc<AtomicBool>,
-    /// Each resolves when its thread has ended.
-    threads: Vec<oneshot::Receiver<Result<()>>>,
+    /// Resolves when the thread has ended.
+    ended: oneshot::Receiver<Result<()>>,
 }
 
 /// The operations that ended between two moments.
 #[derive(Debug)]
 pub struct Window {
     began: Instant,
-    latencies: Latencies,
+    pub latencies: Latencies,
     /// Operations of each caller.
     done: Vec<u64>,
     /// Callers that still have something to do.
@@ -97,82 +77,51 @@ pub struct Window {
 }
 
 impl Load {
-    /// Starts the callers, and returns when all of them are connected and at work.
-    pub async fn start<W: Workload>(workload: &W, size: Size) -> Result<Load> {
-        let threads = size.threads.min(size.callers).max(1);
-        let mut load = Load {
-            windows: Vec::new(),
-            stop: Arc::new(AtomicBool::new(false)),
-            threads: Vec::new(),
+    /// Runs `open` on a new thread, to connect the callers. Returns when they are at work there.
+    pub async fn start<C: Caller>(
+        open: impl AsyncFnOnce() -> Result<Vec<C>> + Send + 'static,
+    ) -> Result<Load> {
+        let stop = Arc::new(AtomicBool::new(false));
+        let stopped = stop.clone();
+        let (is_ready, opened) = oneshot::channel();
+        let ended = spawn_thread("load", move || async move {
+            let running = run_callers(open().await?, is_ready, stopped);
+            LocalSet::new().run_until(running).await
+        })?;
+        let Ok(window) = opened.await else {
+            // A thread that could not connect returns the reason as its result.
+            ended.await.context("the load thread panicked")??;
+            bail!("the load thread ended before it was ready");
         };
-        let mut ready = Vec::new();
-        for number in 0..threads {
-            let callers = part(size.callers, threads, number);
-            let connections = part(size.connections.min(size.callers), threads, number).len();
-            // One window for each thread, so that no caller waits for another thread.
-            let window = Arc::new(Mutex::new(Window::begin(callers.len(), callers.len())?));
-            let share = Share {
-                callers,
-                connections: connections.max(1),
-            };
-            load.windows.push(window.clone());
-            let (is_ready, opened) = oneshot::channel();
-            let (workload, stop) = (workload.clone(), load.stop.clone());
-            let ended = spawn_thread(format!("load-{number}"), move || {
-                run_callers(workload, share, is_ready, window, stop)
-            })?;
-            ready.push(opened);
-            load.threads.push(ended);
-        }
-        for opened in ready {
-            if opened.await.is_err() {
-                // A thread that could not connect returns the reason as its result.
-                load.stop().await?;
-                bail!("a load thread ended before it was ready");
-            }
-        }
-        Ok(load)
+        Ok(Load {
+            window,
+            stop,
+            ended,
+        })
     }
 
     /// Fails when a caller has failed.
     pub fn check(&mut self) -> Result<()> {
-        for thread in &mut self.threads {
-            match thread.try_recv() {
-                Err(TryRecvError::Empty) => {}
-                Ok(result) => {
-                    result?;
-                    bail!("the callers had nothing left to do");
-                }
-                Err(TryRecvError::Closed) => bail!("a load thread panicked"),
-            }
+        match self.ended.try_recv() {
+            Err(TryRecvError::Empty) => Ok(()),
+            Err(TryRecvError::Closed) => bail!("the load thread panicked"),
+            Ok(Err(error)) => Err(error),
+            Ok(Ok(())) => bail!("the callers had nothing left to do"),
         }
-        Ok(())
     }
 
     /// Ends the current window and begins the next one.
-    pub fn next_window(&self) -> Result<Window> {
-        let mut all: Option<Window> = None;
-        for window in &self.windows {
-            let mut window = window.lock();
-            let next = Window::begin(window.done.len(), window.working)?;
-            let ended = std::mem::replace(&mut *window, next).end();
-            match &mut all {
-                None => all = Some(ended),
-                Some(all) => all.merge(&ended)?,
-            }
-        }
-        all.context("no load thread runs")
+    pub fn next_window(&self) -> Window {
+        let mut window = self.window.lock();
+        let next = Window::begin(window.done.len(), window.working);
+        std::mem::replace(&mut *window, next).end()
     }
 
     /// Lets every caller finish its operation. Fails when one has failed.
     pub async fn stop(mut self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        for thread in std::mem::take(&mut self.threads) {
-            thread
-                .await
-                .map_err(|_| anyhow!("a load thread panicked"))??;
-        }
-        Ok(())
+        let ended = &mut self.ended;
+        ended.await.context("the load thread panicked")?
     }
 }
 
@@ -183,17 +132,17 @@ impl Drop for Load {
 }
 
 impl Window {
-    fn begin(callers: usize, working: usize) -> Result<Window> {
+    fn begin(callers: usize, working: usize) -> Window {
         let now = Instant::now();
-        Ok(Window {
+        Window {
             began: now,
-            latencies: Latencies::new()?,
+            latencies: Latencies::default(),
             done: vec![0; callers],
             working,
             last_ended: now,
             longest_pause: Duration::ZERO,
             pause_ended: now,
-        })
+        }
     }
 
     fn record(&mut self, caller: usize, count: u64, began: Instant, ended: Instant) {
@@ -218,29 +167,13 @@ impl Window {
         self
     }
 
-    fn merge(&mut self, other: &Window) -> Result<()> {
-        self.latencies.add(&other.latencies)?;
-        self.done.extend(&other.done);
-        self.working += other.working;
-        self.last_ended = self.last_ended.max(other.last_ended);
-        if other.longest_pause > self.longest_pause {
-            (self.longest_pause, self.pause_ended) = (other.longest_pause, other.pause_ended);
-        }
-        Ok(())
-    }
-
     /// Until the last caller had nothing left to do, if that was before the window ended.
     pub fn length(&self) -> Duration {
         self.last_ended - self.began
     }
 
-    /// Of all operations that ended in the window.
-    pub fn latencies(&self) -> &Latencies {
-        &self.latencies
-    }
-
-    /// The longest time in which no operation of one thread ended, and when it was over, from the
-    /// start of the window.
+    /// The longest time in which no operation ended, and when it was over, from the start of the
+    /// window.
     pub fn longest_pause(&self) -> (Duration, Duration) {
         (self.longest_pause, self.pause_ended - self.began)
     }
@@ -273,19 +206,18 @@ impl Measurement {
 
 /// Generates load for `length` after the warm-up, and measures the CPU time of the processes `pids`
 /// meanwhile.
-pub async fn measure<W: Workload>(
-    workload: &W,
-    size: Size,
+pub async fn measure<C: Caller>(
+    open: impl AsyncFnOnce() -> Result<Vec<C>> + Send + 'static,
     length: Duration,
     pids: &[u32],
 ) -> Result<Measurement> {
-    let load = Load::start(workload, size).await?;
+    let load = Load::start(open).await?;
     tokio::time::sleep(WARM_UP).await;
-    load.next_window()?;
+    load.next_window();
     let before = cpu_times(pids)?;
     tokio::time::sleep(length).await;
     let after = cpu_times(pids)?;
-    let window = load.next_window()?;
+    let window = load.next_window();
     load.stop().await?;
     let done = window.done.iter().sum();
     ensure!(done > 0, "nothing was done within {length:?}");
@@ -303,11 +235,6 @@ pub async fn measure<W: Workload>(
     })
 }
 
-/// Part `number` of `parts` nearly equal parts of `0..whole`.
-fn part(whole: usize, parts: usize, number: usize) -> Range<usize> {
-    whole * number / parts..whole * (number + 1) / parts
-}
-
 /// CPU time of this process, then of each of `pids`.
 fn cpu_times(pids: &[u32]) -> Result<Vec<Duration>> {
     let ours = std::iter::once_with(cpu::used_by_us);
@@ -316,36 +243,36 @@ fn cpu_times(pids: &[u32]) -> Result<Vec<Duration>> {
 
 /// Runs the future that `work` creates on a thread of its own. The receiver gets its result.
 pub fn spawn_thread<F: Future<Output = Result<()>>>(
-    name: String,
+    name: &str,
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Result<oneshot::Receiver<Result<()>>> {
     let (ends, ended) = oneshot::channel();
-    thread::Builder::new().name(name).spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        let result = runtime.map_err(anyhow::Error::from);
-        let result = result.and_then(|runtime| runtime.block_on(work()));
-        // The receiver is gone when the measurement has failed already.
-        let _ = ends.send(result);
-    })?;
+    thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build();
+            let result = runtime.map_err(anyhow::Error::from);
+            let result = result.and_then(|runtime| runtime.block_on(work()));
+            // The receiver is gone when the measurement has failed already.
+            let _ = ends.send(result);
+        })?;
     Ok(ended)
 }
 
-/// Runs one thread's callers until they are stopped or one fails.
-async fn run_callers<W: Workload>(
-    workload: W,
-    share: Share,
-    is_ready: oneshot::Sender<()>,
-    window: Arc<Mutex<Window>>,
+/// Runs the callers until they are stopped or one fails.
+async fn run_callers(
+    callers: Vec<impl Caller>,
+    is_ready: oneshot::Sender<Arc<Mutex<Window>>>,
     stop: Arc<AtomicBool>,
 ) -> Result<()> {
+    let window = Arc::new(Mutex::new(Window::begin(callers.len(), callers.len())));
     let mut running = JoinSet::new();
-    for (number, caller) in workload.open(share).await?.into_iter().enumerate() {
-        running.spawn(run_caller(caller, number, window.clone(), stop.clone()));
+    for (number, caller) in callers.into_iter().enumerate() {
+        running.spawn_local(run_caller(caller, number, window.clone(), stop.clone()));
     }
-    // The receiver is gone when another thread has failed.
-    let _ = is_ready.send(());
+    ensure!(is_ready.send(window).is_ok(), "the measurement has ended");
     while let Some(ended) = running.join_next().await {
         ended.context("a caller panicked")??;
     }
@@ -360,7 +287,7 @@ async fn run_caller(
 ) -> Result<()> {
     let mut before = Instant::now();
     while !stop.load(Ordering::Relaxed) {
-        let operation = caller.operate().await?;
+        let operation = caller().await?;
         let now = Instant::now();
         let mut window = window.lock();
         match operation {
@@ -391,15 +318,15 @@ mod tests {
         begun: Arc<AtomicUsize>,
     }
 
-    impl Workload for Sleepers {
-        type Caller = Sleepers;
-
-        async fn open(&self, share: Share) -> Result<Vec<Sleepers>> {
-            Ok(share.callers.map(|_| self.clone()).collect())
+    impl Sleepers {
+        async fn open(self) -> Result<Vec<impl Caller>> {
+            let mut callers = Vec::new();
+            for mut sleeper in vec![self; CALLERS] {
+                callers.push(async move || sleeper.operate().await);
+            }
+            Ok(callers)
         }
-    }
 
-    impl Caller for Sleepers {
         async fn operate(&mut self) -> Result<Operation> {
             self.begun.fetch_add(1, Ordering::SeqCst);
             match &mut self.times {
@@ -413,22 +340,19 @@ mod tests {
         }
     }
 
-    const SIZE: Size = Size {
-        callers: 5,
-        connections: 2,
-        threads: 2,
-    };
+    const CALLERS: usize = 5;
     const LENGTH: Duration = Duration::from_millis(100);
 
     /// Runs `measure`. Each of its waits lasts until some caller has begun four more operations, or
     /// until all callers have ended. So a stalled load thread cannot miss the window.
     async fn measure_in_step(sleepers: Sleepers, pids: &[u32]) -> Result<Measurement> {
-        let mut measuring = pin!(measure(&sleepers, SIZE, LENGTH, pids));
+        let theirs = sleepers.clone();
+        let mut measuring = pin!(measure(move || theirs.open(), LENGTH, pids));
         let begun = || sleepers.begun.load(Ordering::SeqCst);
         let callers_run = || Arc::strong_count(&sleepers.begun) > 1;
         poll_fn(|context| {
             let polled = measuring.as_mut().poll(context);
-            let enough = begun() + 4 * SIZE.callers;
+            let enough = begun() + 4 * CALLERS;
             while begun() < enough && callers_run() {
                 thread::sleep(Duration::from_millis(1));
             }
@@ -441,7 +365,7 @@ mod tests {
     async fn every_operation_of_the_window_counts_once() -> Result<()> {
         let measured = measure_in_step(Sleepers::default(), &[std::process::id()]).await?;
         assert_eq!(measured.each.len(), 5);
-        assert_eq!(measured.done, 3 * measured.latencies.count());
+        assert_eq!(measured.done, 3 * measured.latencies.figures().count);
         assert!(measured.length >= LENGTH);
         assert_eq!(measured.watched_cpu.len(), 1);
         Ok(())
@@ -468,20 +392,12 @@ mod tests {
             times: Some(5),
             ..Sleepers::default()
         };
-        let mut load = Load::start(&sleepers, SIZE).await?;
-        for thread in load.threads.drain(..) {
-            thread.await??;
-        }
+        let mut load = Load::start(move || sleepers.open()).await?;
+        (&mut load.ended).await??;
         let all_idle = Instant::now();
-        let window = load.next_window()?;
+        let window = load.next_window();
         assert_eq!(window.done.iter().sum::<u64>(), 5 * 5 * 3);
         assert!(window.began + window.length() <= all_idle, "{window:?}");
-        load.stop().await
-    }
-
-    #[test]
-    fn parts_are_the_whole() {
-        let parts: Vec<_> = (0..3).map(|number| part(8, 3, number)).collect();
-        assert_eq!(parts, [0..2, 2..5, 5..8]);
+        Ok(())
     }
 }

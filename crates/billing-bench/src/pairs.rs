@@ -33,9 +33,6 @@ pub struct Args {
     /// Connections that the callers share
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
     connections: u8,
-    /// Threads that make the load
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
-    threads: u8,
     /// Ways to ask billingd, one figure each
     #[arg(long, value_delimiter = ',', value_enum, default_values_t = [Way::Plain, Way::Leader, Way::Pipeline], value_name = "WAY,...")]
     ways: Vec<Way>,
@@ -126,11 +123,7 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     for round in common.each_round() {
         syncs.push(disk::measure(billingd.folder(), length)?);
         for cell in &mut cells {
-            let size = Size {
-                callers: cell.callers,
-                connections: args.connections.into(),
-                threads: args.threads.into(),
-            };
+            let size = Size::of(cell.callers, args.connections.into());
             cell.rounds.push(match cell.who {
                 Subject::Billingd(way) => {
                     let cluster = if cell.tls {
@@ -140,7 +133,7 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
                     };
                     ways::measure(cluster, way, invoices, size, length).await?
                 }
-                Subject::Peer(peer) => running.measure(peer, args.shared, size, length).await?,
+                Subject::Peer(peer) => running.measure(peer, invoices, size, length).await?,
             });
         }
         eprintln!("round {round} of {} done", common.rounds);
@@ -160,7 +153,7 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     for version in &versions {
         report.line(version);
     }
-    let figures = cells.iter().map(Figure::of).collect::<Result<Vec<_>>>()?;
+    let figures: Vec<_> = cells.iter().map(Figure::of).collect();
     let rows: Vec<_> = figures.iter().map(|one| one.row(&figures)).collect();
     report.table(&HEAD, &rows);
     report.fact("peers", versions);
@@ -205,18 +198,18 @@ const HEAD: [&str; 11] = [
 ];
 
 impl Figure {
-    fn of(cell: &Cell) -> Result<Figure> {
+    fn of(cell: &Cell) -> Figure {
         let over = |figure: fn(&Measurement) -> f64| median_of(&cell.rounds, figure);
-        Ok(Figure {
+        Figure {
             who: cell.who,
             tls: cell.tls,
             callers: cell.callers,
             per_second: over(Measurement::per_second),
-            latency: Latencies::merged(cell.rounds.iter().map(|one| &one.latencies))?.figures(),
+            latency: Latencies::merged(cell.rounds.iter().map(|one| &one.latencies)).figures(),
             server_us: over(|one| one.us_each(one.watched_cpu.iter().sum())),
             client_us: over(|one| one.us_each(one.client_cpu)),
             fairness: over(|one| fairness(&one.each)).least,
-        })
+        }
     }
 
     /// `all` has the figures without TLS to compare with.

@@ -5,113 +5,57 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use billing_client::Tls;
-use tonic::transport::Channel;
 
 use crate::{
     invoices::Invoices,
-    load::{Caller, Operation, Share, Workload},
+    load::{Caller, Operation, Size},
     wire::{self, Leases, Session},
 };
 
 /// A session gets no keep-alives, so it is replaced after this time, well before [`wire::TTL`].
 const SESSION_FOR: Duration = Duration::from_secs(200);
 
-/// A channel to each node, used in turns.
-struct Turns {
-    channels: Vec<Channel>,
-    next: usize,
-}
-
-impl Turns {
-    fn next(&mut self) -> Channel {
-        self.next = (self.next + 1) % self.channels.len();
-        self.channels[self.next].clone()
-    }
-}
-
-/// Opens the connections of one thread, and returns the turns of each of its callers. Callers begin
-/// with different nodes. There are as many connections to each node, at least one.
-async fn connect(
-    endpoints: &[String],
-    tls: Option<&Tls>,
-    share: &Share,
-) -> Result<Vec<(usize, Turns)>> {
+/// Opens callers that acquire and release. Each request is a call to the next node, and the callers
+/// begin with different nodes. There are as many connections to each node, at least one.
+pub async fn callers(
+    endpoints: Vec<String>,
+    tls: Option<Tls>,
+    invoices: Invoices,
+    size: Size,
+) -> Result<Vec<impl Caller>> {
     let mut connections = Vec::new();
-    for _ in 0..share.connections.div_ceil(endpoints.len()) {
+    for _ in 0..size.connections.div_ceil(endpoints.len()) {
         let mut channels = Vec::new();
-        for endpoint in endpoints {
-            channels.push(wire::channel(endpoint, tls).await?);
+        for endpoint in &endpoints {
+            channels.push(wire::channel(endpoint, tls.as_ref()).await?);
         }
         connections.push(channels);
     }
-    let turns = share.callers.clone().map(|caller| {
-        let turns = Turns {
-            channels: connections[caller % connections.len()].clone(),
-            next: caller % endpoints.len(),
+    let mut callers = Vec::new();
+    for number in 0..size.callers {
+        let (channels, mut turn) = (connections[number % connections.len()].clone(), number);
+        let mut next_node = move || {
+            turn += 1;
+            Leases::new(channels[turn % channels.len()].clone())
         };
-        (caller, turns)
-    });
-    Ok(turns.collect())
-}
-
-/// Acquire and release pairs. Each request is a call to the next node.
-#[derive(Clone)]
-pub struct PlainPairs {
-    pub endpoints: Vec<String>,
-    pub tls: Option<Tls>,
-    pub invoices: Invoices,
-}
-
-pub struct PlainCaller {
-    turns: Turns,
-    holder: String,
-    session: Session,
-    opened: Instant,
-    invoice: String,
-    wait: Duration,
-}
-
-impl Workload for PlainPairs {
-    type Caller = PlainCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<PlainCaller>> {
-        let mut callers = Vec::new();
-        for (caller, mut turns) in connect(&self.endpoints, self.tls.as_ref(), &share).await? {
-            let mut leases = Leases::new(turns.next());
-            let holder = format!("bench-{caller}");
-            callers.push(PlainCaller {
-                session: Session::open(&mut leases, &holder, wire::TTL).await?,
-                turns,
-                holder,
-                opened: Instant::now(),
-                invoice: self.invoices.invoice(caller),
-                wait: self.invoices.wait(),
-            });
-        }
-        Ok(callers)
+        let holder = format!("bench-{number}");
+        let (invoice, wait) = (invoices.invoice(number), invoices.wait());
+        let mut session = Session::open(&mut next_node(), &holder, wire::TTL).await?;
+        let mut opened = Instant::now();
+        callers.push(async move || {
+            if opened.elapsed() > SESSION_FOR {
+                let mut leases = next_node();
+                session.close(&mut leases).await?;
+                session = Session::open(&mut leases, &holder, wire::TTL).await?;
+                opened = Instant::now();
+            }
+            let acquire = session.acquire(&invoice, wait);
+            let acquired = next_node().acquire_lease(acquire).await?.into_inner();
+            let release = wire::release(&invoice, wire::token(acquired)?);
+            let released = next_node().release_lease(release).await?.into_inner();
+            ensure!(released.was_current, "the lease had ended already");
+            anyhow::Ok(Operation::Done(1))
+        });
     }
-}
-
-impl Caller for PlainCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        if self.opened.elapsed() > SESSION_FOR {
-            let mut leases = Leases::new(self.turns.next());
-            self.session.close(&mut leases).await?;
-            self.session = Session::open(&mut leases, &self.holder, wire::TTL).await?;
-            self.opened = Instant::now();
-        }
-        let acquire = self.session.acquire(&self.invoice, self.wait);
-        let acquired = Leases::new(self.turns.next())
-            .acquire_lease(acquire)
-            .await?;
-        let release = wire::release(&self.invoice, wire::token(acquired.into_inner())?);
-        let released = Leases::new(self.turns.next())
-            .release_lease(release)
-            .await?;
-        ensure!(
-            released.into_inner().was_current,
-            "the lease had ended before its release"
-        );
-        Ok(Operation::Done(1))
-    }
+    Ok(callers)
 }

@@ -17,11 +17,11 @@ use serde::Serialize;
 use crate::{
     cluster::BenchCluster,
     common::Common,
-    direct::{Direct, DirectCharges, KEY},
+    direct::{Direct, KEY},
     disk,
-    load::{self, Size, WARM_UP},
+    load::{self, WARM_UP},
     report::{Report, number},
-    stats::{Latencies, Median, Percentiles, median},
+    stats::{Latencies, Median, Percentiles, median_of},
 };
 
 /// Charges a second for which customers and invoices are created before the first round. Later
@@ -50,15 +50,11 @@ impl Charges {
             .min()
             .zip(ends().max())
             .context("nothing was charged")?;
-        let mut latencies = Latencies::new()?;
-        for (_, took) in charges {
-            latencies.record(*took);
-        }
         let between = (last - first).as_secs_f64();
         ensure!(between > 0.0, "too few charges to tell how many a second");
         Ok(Charges {
             per_second: (charges.len() - 1) as f64 / between,
-            latencies,
+            latencies: charges.iter().map(|(_, took)| *took).collect(),
         })
     }
 }
@@ -70,12 +66,11 @@ struct Side {
 }
 
 impl Side {
-    fn of(rounds: &[Charges]) -> Result<Side> {
-        let rates: Vec<f64> = rounds.iter().map(|round| round.per_second).collect();
-        Ok(Side {
-            per_second: median(&rates),
-            latency: Latencies::merged(rounds.iter().map(|round| &round.latencies))?.figures(),
-        })
+    fn of(rounds: &[Charges]) -> Side {
+        Side {
+            per_second: median_of(rounds, |round| round.per_second),
+            latency: Latencies::merged(rounds.iter().map(|round| &round.latencies)).figures(),
+        }
     }
 }
 
@@ -256,9 +251,9 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         syncs.push(disk::measure(cluster.folder(), common.length())?);
         for level in &mut levels {
             let customers = shop.direct.customers(wanted(&level.direct)).await?;
-            let charges = DirectCharges::new(&shop.direct, customers);
-            let size = Size::of(usize::from(level.in_flight), usize::from(level.in_flight));
-            let measured = load::measure(&charges, size, common.length(), &[]).await?;
+            let (direct, in_flight) = (shop.direct.clone(), usize::from(level.in_flight));
+            let open = move || direct.callers(customers, in_flight);
+            let measured = load::measure(open, common.length(), &[]).await?;
             level.direct.push(Charges {
                 per_second: measured.per_second(),
                 latencies: measured.latencies,
@@ -284,7 +279,7 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
     let mut rows = Vec::new();
     let mut figures = Vec::new();
     for level in levels {
-        let (direct, through) = (Side::of(&level.direct)?, Side::of(&level.through)?);
+        let (direct, through) = (Side::of(&level.direct), Side::of(&level.through));
         let figure = Figure {
             in_flight: level.in_flight,
             ratio: through.per_second.middle / direct.per_second.middle,

@@ -2,7 +2,6 @@
 
 use std::{fmt, time::Duration};
 
-use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
@@ -17,56 +16,44 @@ const DIGITS: u8 = 3;
 #[derive(Clone, Debug)]
 pub struct Latencies(Histogram<u64>);
 
-impl Latencies {
-    pub fn new() -> Result<Latencies> {
-        Ok(Latencies(Histogram::new_with_bounds(
-            1_000,
-            nanos(LONGEST),
-            DIGITS,
-        )?))
+impl Default for Latencies {
+    fn default() -> Latencies {
+        let histogram = Histogram::new_with_bounds(1_000, nanos(LONGEST), DIGITS);
+        Latencies(histogram.expect("the bounds are valid"))
     }
+}
 
+impl FromIterator<Duration> for Latencies {
+    fn from_iter<I: IntoIterator<Item = Duration>>(samples: I) -> Latencies {
+        let mut latencies = Latencies::default();
+        samples.into_iter().for_each(|took| latencies.record(took));
+        latencies
+    }
+}
+
+impl Latencies {
     pub fn record(&mut self, took: Duration) {
         self.0.saturating_record(nanos(took));
     }
 
-    pub fn add(&mut self, other: &Latencies) -> Result<()> {
-        self.0.add(&other.0)?;
-        Ok(())
+    pub fn merged<'a>(all: impl IntoIterator<Item = &'a Latencies>) -> Latencies {
+        let mut merged = Latencies::default();
+        all.into_iter().for_each(|one| merged.0 += &one.0);
+        merged
     }
 
-    pub fn merged<'a>(all: impl IntoIterator<Item = &'a Latencies>) -> Result<Latencies> {
-        let mut merged = Latencies::new()?;
-        for one in all {
-            merged.add(one)?;
-        }
-        Ok(merged)
-    }
-
-    pub fn count(&self) -> u64 {
-        self.0.len()
-    }
-
-    /// The smallest latency that `percent` of the samples do not exceed. Zero without samples.
-    pub fn percentile_ms(&self, percent: f64) -> f64 {
-        self.0.value_at_percentile(percent) as f64 / 1e6
-    }
-
-    pub fn most_ms(&self) -> f64 {
-        self.0.max() as f64 / 1e6
-    }
-
+    /// All are zero without samples.
     pub fn figures(&self) -> Percentiles {
+        let ms = |percent| match self.0.is_empty() {
+            true => 0.0,
+            false => self.0.value_at_percentile(percent) as f64 / 1e6,
+        };
         Percentiles {
-            count: self.count(),
-            p50_ms: self.percentile_ms(50.0),
-            p99_ms: self.percentile_ms(99.0),
-            p999_ms: self.percentile_ms(99.9),
-            most_ms: if self.count() == 0 {
-                0.0
-            } else {
-                self.most_ms()
-            },
+            count: self.0.len(),
+            p50_ms: ms(50.0),
+            p99_ms: ms(99.0),
+            p999_ms: ms(99.9),
+            most_ms: ms(100.0),
         }
     }
 }
@@ -87,16 +74,10 @@ pub struct Percentiles {
 
 impl fmt::Display for Percentiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Percentiles {
-            count: _,
-            p50_ms,
-            p99_ms,
-            p999_ms,
-            most_ms,
-        } = self;
         write!(
             f,
-            "p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms, p99.9 {p999_ms:.2} ms, worst {most_ms:.2} ms"
+            "p50 {:.2} ms, p99 {:.2} ms, p99.9 {:.2} ms, worst {:.2} ms",
+            self.p50_ms, self.p99_ms, self.p999_ms, self.most_ms
         )
     }
 }
@@ -111,13 +92,8 @@ pub struct Median {
 
 impl fmt::Display for Median {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} ({} to {})",
-            number(self.middle),
-            number(self.least),
-            number(self.most)
-        )
+        let [middle, least, most] = [self.middle, self.least, self.most].map(number);
+        write!(f, "{middle} ({least} to {most})")
     }
 }
 
@@ -173,22 +149,18 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_have_three_digits() -> Result<()> {
-        let mut latencies = Latencies::new()?;
-        (1..=1_000).for_each(|ms| latencies.record(Duration::from_millis(ms)));
+    fn percentiles_have_three_digits() {
+        let mut latencies: Latencies = (1..=1_000).map(Duration::from_millis).collect();
         // Within the width of a histogram bucket.
         let close = |figure: f64, to: f64| (figure - to).abs() <= to / 500.0;
-        assert!(close(latencies.percentile_ms(50.0), 500.0));
-        assert!(close(latencies.percentile_ms(99.9), 999.0));
-        let merged = Latencies::merged([&latencies, &latencies])?;
-        assert_eq!(merged.count(), 2_000);
-        assert_eq!(Latencies::new()?.figures().most_ms, 0.0);
+        assert!(close(latencies.figures().p50_ms, 500.0));
+        assert!(close(latencies.figures().p999_ms, 999.0));
+        let merged = Latencies::merged([&latencies, &latencies]);
+        assert_eq!(merged.figures().count, 2_000);
+        assert_eq!(Latencies::default().figures().most_ms, 0.0);
         latencies.record(LONGEST * 2);
-        assert!(
-            close(latencies.most_ms(), 600_000.0),
-            "recorded as the longest"
-        );
-        Ok(())
+        let most_ms = latencies.figures().most_ms;
+        assert!(close(most_ms, 600_000.0), "recorded as the longest");
     }
 
     #[test]

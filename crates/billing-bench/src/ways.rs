@@ -4,15 +4,14 @@
 use std::{fmt, time::Duration};
 
 use anyhow::{Result, ensure};
-use billing_client::{AcquireOptions, Client, SessionOptions, Tls};
+use billing_client::{AcquireOptions, Client, Session, SessionOptions, Tls};
 use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
     invoices::Invoices,
-    load::{Caller, Measurement, Operation, Share, Size, Workload},
-    plain::PlainPairs,
-    wire,
+    load::{Caller, Measurement, Operation, Size},
+    plain, wire,
 };
 
 /// Leases that are acquired in one call.
@@ -61,129 +60,65 @@ pub async fn measure(
         Way::Plain | Way::Unary | Way::Pipeline | Way::Batch => cluster.nodes.endpoints(),
     };
     let tls = cluster.nodes.client.tls().cloned();
-    let client = ByClient {
-        endpoints: endpoints.clone(),
-        tls: tls.clone(),
-        unary: way == Way::Unary,
-        invoices,
-    };
     match way {
         Way::Plain | Way::Leader => {
-            let pairs = PlainPairs {
-                endpoints,
-                tls,
-                invoices,
-            };
-            cluster.measure(&pairs, size, length).await
+            let open = move || plain::callers(endpoints, tls, invoices, size);
+            cluster.measure(open, length).await
         }
-        Way::Unary | Way::Pipeline => cluster.measure(&client, size, length).await,
-        Way::Batch => cluster.measure(&ClientBatches(client), size, length).await,
+        Way::Unary | Way::Pipeline | Way::Batch => {
+            let open = move || client_callers(endpoints, tls, way, invoices, size);
+            cluster.measure(open, length).await
+        }
     }
 }
 
-fn holder(caller: usize) -> String {
-    format!("bench-{caller}")
-}
-
-/// Pairs through the Rust client.
-#[derive(Clone)]
-struct ByClient {
+/// Opens callers that use the Rust client, with one client for each connection.
+async fn client_callers(
     endpoints: Vec<String>,
     tls: Option<Tls>,
-    /// Whether each request is a call of its own, instead of a message on a Pipeline.
-    unary: bool,
+    way: Way,
     invoices: Invoices,
-}
-
-struct ClientCaller {
-    session: billing_client::Session,
-    invoice: String,
-    options: AcquireOptions,
-}
-
-impl Workload for ByClient {
-    type Caller = ClientCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<ClientCaller>> {
-        let clients = (0..share.connections)
-            .map(|_| self.client())
-            .collect::<Result<Vec<_>>>()?;
-        let mut callers = Vec::new();
-        for caller in share.callers {
-            let client = &clients[caller % clients.len()];
-            let options = SessionOptions::new(holder(caller), CLIENT_TTL);
-            callers.push(ClientCaller {
-                session: client.open_session(options).await?,
-                invoice: self.invoices.invoice(caller),
-                options: AcquireOptions::wait(self.invoices.wait()),
-            });
-        }
-        Ok(callers)
-    }
-}
-
-impl ByClient {
-    /// Creates the client of one connection.
-    fn client(&self) -> Result<Client> {
-        let mut client = Client::builder().endpoints(self.endpoints.clone());
-        if let Some(tls) = &self.tls {
+    size: Size,
+) -> Result<Vec<impl Caller>> {
+    let mut clients = Vec::new();
+    for _ in 0..size.connections {
+        let mut client = Client::builder().endpoints(endpoints.clone());
+        if let Some(tls) = &tls {
             client = client.tls(tls.clone());
         }
-        Ok(client.unary_only(self.unary).build()?)
+        clients.push(client.unary_only(way == Way::Unary).build()?);
     }
-}
-
-impl Caller for ClientCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        let lease = self.session.acquire(&self.invoice, self.options).await?;
-        lease.release().await?;
-        Ok(Operation::Done(1))
+    let mut callers = Vec::new();
+    for (number, client) in (0..size.callers).zip(clients.iter().cycle()) {
+        let options = SessionOptions::new(format!("bench-{number}"), CLIENT_TTL);
+        let session = client.open_session(options).await?;
+        let (invoice, wait) = (invoices.invoice(number), invoices.wait());
+        let batch = (0..BATCH).map(|nth| format!("{invoice}-{nth}"));
+        let batch: Option<Vec<String>> = (way == Way::Batch).then(|| batch.collect());
+        callers.push(async move || {
+            if let Some(batch) = &batch {
+                return acquire_and_release_all(&session, batch).await;
+            }
+            let options = AcquireOptions::wait(wait);
+            session.acquire(&invoice, options).await?.release().await?;
+            anyhow::Ok(Operation::Done(1))
+        });
     }
+    Ok(callers)
 }
 
-/// Batches of a hundred pairs through the Rust client.
-#[derive(Clone)]
-struct ClientBatches(ByClient);
-
-struct ClientBatchCaller {
-    session: billing_client::Session,
-    invoices: Vec<String>,
-}
-
-impl Workload for ClientBatches {
-    type Caller = ClientBatchCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<ClientBatchCaller>> {
-        let callers = share.callers.clone().zip(self.0.open(share).await?);
-        Ok(callers
-            .map(|(number, caller)| ClientBatchCaller {
-                session: caller.session,
-                invoices: batch_of_invoices(number),
-            })
-            .collect())
+async fn acquire_and_release_all(session: &Session, invoices: &[String]) -> Result<Operation> {
+    let options = AcquireOptions::default();
+    let acquired = session.acquire_each(invoices, options).await?;
+    let mut items = Vec::with_capacity(invoices.len());
+    for (invoice, guard) in invoices.iter().zip(acquired) {
+        let guard = guard?;
+        items.push(wire::release(invoice, guard.token().0));
+        // Ends the guard without a release: all leases are released together below.
+        guard.settled();
     }
-}
-
-impl Caller for ClientBatchCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        let options = AcquireOptions::default();
-        let acquired = self.session.acquire_each(&self.invoices, options).await?;
-        let mut items = Vec::with_capacity(BATCH);
-        for (invoice, guard) in self.invoices.iter().zip(acquired) {
-            let guard = guard?;
-            items.push(wire::release(invoice, guard.token().0));
-            // Ends the guard without a release: all leases are released together below.
-            guard.settled();
-        }
-        for released in self.session.client().release_leases(items).await? {
-            ensure!(released?, "the lease had ended before its release");
-        }
-        Ok(Operation::Done(BATCH as u64))
+    for released in session.client().release_leases(items).await? {
+        ensure!(released?, "the lease had ended before its release");
     }
-}
-
-fn batch_of_invoices(caller: usize) -> Vec<String> {
-    (0..BATCH)
-        .map(|number| format!("bench-{caller}-{number}"))
-        .collect()
+    Ok(Operation::Done(invoices.len() as u64))
 }

@@ -6,12 +6,12 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use billing_proto::v1::{self, keep_alive_response};
 use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
@@ -31,36 +31,6 @@ const OPENING_MAX: usize = 32;
 const BEATS_QUEUED: usize = 1_024;
 const STREAMS: usize = 8;
 
-/// The other load while a keep-alive is timed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
-    Opening,
-    Quiet,
-    Queue,
-    Storm,
-    Expiry,
-}
-
-pub const PHASES: [Phase; 5] = [
-    Phase::Opening,
-    Phase::Quiet,
-    Phase::Queue,
-    Phase::Storm,
-    Phase::Expiry,
-];
-
-impl Phase {
-    pub fn name(self) -> &'static str {
-        match self {
-            Phase::Opening => "while the sessions are opened",
-            Phase::Quiet => "nothing else",
-            Phase::Queue => "the queue forms and is served",
-            Phase::Storm => "acquire storm",
-            Phase::Expiry => "mass expiry",
-        }
-    }
-}
-
 /// Keeps sessions alive on a thread of its own until it is stopped or dropped.
 pub struct Keepers {
     shared: Arc<Shared>,
@@ -70,40 +40,32 @@ pub struct Keepers {
 
 struct Shared {
     ttl: Duration,
-    phase: AtomicUsize,
     opened: AtomicU64,
-    /// Keep-alives that were refused because the session had ended.
-    lost: AtomicU64,
-    /// Latencies of the keep-alives, in the order of [`PHASES`].
-    beats: Mutex<Vec<Latencies>>,
+    kept: Mutex<Kept>,
 }
 
 /// Results of all keep-alives.
+#[derive(Default)]
 pub struct Kept {
-    /// Latencies in the order of [`PHASES`].
-    pub beats: Vec<Latencies>,
+    /// The name of each phase, which is the other load meanwhile, and the latencies in it.
+    pub beats: Vec<(&'static str, Latencies)>,
+    /// Keep-alives that were refused because the session had ended.
     pub lost: u64,
 }
 
 impl Keepers {
     /// Opens `count` sessions and keeps them alive. Returns when all are open.
     pub async fn start(endpoint: &str, count: usize, ttl: Duration) -> Result<Keepers> {
+        let beats = vec![("while the sessions are opened", Latencies::default())];
         let shared = Arc::new(Shared {
             ttl,
-            phase: AtomicUsize::new(0),
             opened: AtomicU64::new(0),
-            lost: AtomicU64::new(0),
-            beats: Mutex::new(
-                PHASES
-                    .iter()
-                    .map(|_| Latencies::new())
-                    .collect::<Result<_>>()?,
-            ),
+            kept: Mutex::new(Kept { beats, lost: 0 }),
         });
         let (stop, stopped) = watch::channel(false);
         let endpoint = endpoint.to_owned();
         let theirs = shared.clone();
-        let ended = spawn_thread("keepers".to_owned(), move || async move {
+        let ended = spawn_thread("keepers", move || async move {
             let streams = (0..STREAMS).map(|stream| {
                 let share = count * (stream + 1) / STREAMS - count * stream / STREAMS;
                 keep(&endpoint, stream, share, &theirs, stopped.clone())
@@ -119,7 +81,7 @@ impl Keepers {
         while keepers.shared.opened.load(Ordering::Relaxed) < count as u64 {
             tokio::select! {
                 ended = &mut keepers.ended => {
-                    ended.map_err(|_| anyhow!("the keepers panicked"))??;
+                    ended.context("the keepers panicked")??;
                     anyhow::bail!("the keepers ended");
                 }
                 () = tokio::time::sleep(Duration::from_millis(50)) => {}
@@ -129,21 +91,16 @@ impl Keepers {
     }
 
     /// Counts keep-alives that become due from now on under `phase`.
-    pub fn enter(&self, phase: Phase) {
-        self.shared.phase.store(phase as usize, Ordering::Relaxed);
+    pub fn enter(&self, phase: &'static str) {
+        let mut kept = self.shared.kept.lock();
+        kept.beats.push((phase, Latencies::default()));
     }
 
     /// Stops the keep-alives.
     pub async fn stop(self) -> Result<Kept> {
         self.stop.send_replace(true);
-        self.ended
-            .await
-            .map_err(|_| anyhow!("the keepers panicked"))??;
-        let beats = std::mem::take(&mut *self.shared.beats.lock());
-        Ok(Kept {
-            beats,
-            lost: self.shared.lost.load(Ordering::Relaxed),
-        })
+        self.ended.await.context("the keepers panicked")??;
+        Ok(std::mem::take(&mut *self.shared.kept.lock()))
     }
 }
 
@@ -151,10 +108,12 @@ impl Keepers {
 #[derive(Clone, Copy)]
 struct Beat {
     due: Instant,
+    /// The position in [`Kept::beats`].
     phase: usize,
 }
 
 /// The sessions of one stream.
+#[derive(Default)]
 struct Hearts {
     ids: Vec<Vec<u8>>,
     /// By session.
@@ -176,21 +135,14 @@ async fn keep(
         .keep_alive(ReceiverStream::new(outgoing))
         .await?
         .into_inner();
-    let mut hearts = Hearts {
-        ids: Vec::new(),
-        unanswered: Vec::new(),
-        due: VecDeque::new(),
-    };
+    let mut hearts = Hearts::default();
     let mut opening = FuturesUnordered::new();
     let mut asked = 0;
     let every = shared.ttl / 3;
     loop {
         while asked < count && opening.len() < OPENING_MAX {
-            opening.push(open(
-                leases.clone(),
-                format!("crowd-{stream}-{asked}"),
-                shared.ttl,
-            ));
+            let (mut leases, holder) = (leases.clone(), format!("crowd-{stream}-{asked}"));
+            opening.push(async move { Session::open(&mut leases, &holder, shared.ttl).await });
             asked += 1;
         }
         let now = Instant::now();
@@ -221,10 +173,6 @@ async fn keep(
     }
 }
 
-async fn open(mut leases: Leases, holder: String, ttl: Duration) -> Result<Session> {
-    Session::open(&mut leases, &holder, ttl).await
-}
-
 impl Hearts {
     /// Returns the next keep-alive to send. `None` when the session's last one is still unanswered;
     /// that one continues to be timed.
@@ -234,10 +182,8 @@ impl Hearts {
         if self.unanswered[session].is_some() {
             return None;
         }
-        self.unanswered[session] = Some(Beat {
-            due,
-            phase: shared.phase.load(Ordering::Relaxed),
-        });
+        let phase = shared.kept.lock().beats.len() - 1;
+        self.unanswered[session] = Some(Beat { due, phase });
         Some(v1::KeepAliveRequest {
             tag: session as u64,
             session_id: self.ids[session].clone(),
@@ -251,14 +197,12 @@ impl Hearts {
             .get_mut(session)
             .and_then(Option::take)
             .context("an answer to no beat")?;
+        let mut kept = shared.kept.lock();
         match answer.result.context("an answer without a result")? {
             keep_alive_response::Result::Session(_) => {}
-            keep_alive_response::Result::Error(_) => {
-                shared.lost.fetch_add(1, Ordering::Relaxed);
-            }
+            keep_alive_response::Result::Error(_) => kept.lost += 1,
         }
-        let mut beats = shared.beats.lock();
-        beats[beat.phase].record(beat.due.elapsed());
+        kept.beats[beat.phase].1.record(beat.due.elapsed());
         Ok(())
     }
 }

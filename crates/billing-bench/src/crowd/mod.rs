@@ -12,7 +12,7 @@ use billing_testkit::harness::wait_until;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use self::keepers::{Keepers, PHASES, Phase, last_beats};
+use self::keepers::{Keepers, last_beats};
 use crate::{
     cluster::{BenchCluster, Memory},
     common::Common,
@@ -86,15 +86,15 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let keepers = Keepers::start(&endpoint, sessions, TTL).await?;
     memory.push(cluster.memory("all sessions open")?);
     eprintln!("nothing else");
-    keepers.enter(Phase::Quiet);
+    keepers.enter("nothing else");
     tokio::time::sleep(PHASE_LENGTH).await;
 
     eprintln!("{} waiters on one invoice", args.waiters);
-    keepers.enter(Phase::Queue);
+    keepers.enter("the queue forms and is served");
     let queue = queue(&mut cluster, &mut memory, usize::try_from(args.waiters)?).await?;
 
     eprintln!("acquire storm");
-    keepers.enter(Phase::Storm);
+    keepers.enter("acquire storm");
     let size = Size::of(STORM_CALLERS, CONNECTIONS);
     let way = Way::Pipeline;
     let storm = ways::measure(&mut cluster, way, Invoices::Own, size, PHASE_LENGTH).await?;
@@ -102,7 +102,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("{} leases expire", args.expiring);
     let expiring = hold_expiring(&endpoint, args.expiring).await?;
     memory.push(cluster.memory("expiring leases held")?);
-    keepers.enter(Phase::Expiry);
+    keepers.enter("mass expiry");
     let expiry = expire(&mut cluster, expiring, args.expiring).await?;
     memory.push(cluster.memory("after the mass expiry")?);
 
@@ -118,7 +118,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     ));
     report.fact("sessions", sessions);
     report.fact("sessions_lost", kept.lost);
-    show_beats(&mut report, &kept.beats)?;
+    show_beats(&mut report, &kept.beats);
     report.line(format!(
         "storm: {} pairs/s by {STORM_CALLERS} callers",
         number(storm.per_second())
@@ -158,44 +158,19 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     Ok(report)
 }
 
-fn show_beats(report: &mut Report, beats: &[Latencies]) -> Result<()> {
-    let rows: Vec<Vec<String>> = PHASES
-        .iter()
-        .zip(beats)
-        .map(|(phase, beats)| {
-            let figures = beats.figures();
-            let ms = [
-                figures.p50_ms,
-                figures.p99_ms,
-                figures.p999_ms,
-                figures.most_ms,
-            ];
-            [phase.name().to_owned(), number(figures.count as f64)]
-                .into_iter()
-                .chain(ms.map(|ms| format!("{ms:.1}")))
-                .collect()
-        })
-        .collect();
-    report.table(
-        &[
-            "keep-alives, from when they were due",
-            "beats",
-            "p50 ms",
-            "p99 ms",
-            "p99.9 ms",
-            "worst ms",
-        ],
-        &rows,
-    );
-    let facts: Vec<_> = PHASES
-        .iter()
-        .zip(beats)
-        .map(
-            |(phase, beats)| serde_json::json!({"phase": phase.name(), "latency": beats.figures()}),
-        )
-        .collect();
+fn show_beats(report: &mut Report, beats: &[(&str, Latencies)]) {
+    let (mut rows, mut facts) = (Vec::new(), Vec::new());
+    for (phase, latencies) in beats {
+        let it = latencies.figures();
+        let mut row = vec![(*phase).to_owned(), number(it.count as f64)];
+        row.extend([it.p50_ms, it.p99_ms, it.p999_ms, it.most_ms].map(|ms| format!("{ms:.1}")));
+        rows.push(row);
+        facts.push(serde_json::json!({"phase": phase, "latency": it}));
+    }
+    let title = "keep-alives, from when they were due";
+    let head = [title, "beats", "p50 ms", "p99 ms", "p99.9 ms", "worst ms"];
+    report.table(&head, &rows);
     report.fact("keep_alives", facts);
-    Ok(())
 }
 
 /// Opens sessions over one connection, in order.
@@ -292,13 +267,10 @@ async fn queue(
         served.push(waiter.await.context("a waiter panicked")??);
     }
     served.sort_unstable_by_key(|served| served.token);
-    let mut wait = Latencies::new()?;
-    let mut last = Duration::ZERO;
-    for served in &served {
-        let waited = served.at.saturating_duration_since(freed);
-        last = last.max(waited);
-        wait.record(waited);
-    }
+    let waits = served
+        .iter()
+        .map(|it| it.at.saturating_duration_since(freed));
+    let last = waits.clone().max().unwrap_or_default();
     // Tokens grow with every grant, so in the order of tokens the waves must not decrease.
     let mut latest = 0;
     let mut out_of_order = 0;
@@ -311,7 +283,7 @@ async fn queue(
         served: served.len(),
         out_of_order,
         handoffs_per_second: served.len() as f64 / last.as_secs_f64(),
-        wait: wait.figures(),
+        wait: Latencies::from_iter(waits).figures(),
     })
 }
 
@@ -355,16 +327,10 @@ async fn expire(cluster: &mut BenchCluster, mut expiring: Expiring, leases: u64)
         "{leases} leases should be held, the leader counts {held}: some expired before their time"
     );
     let sent = last_beats(&mut expiring.leases, &expiring.sessions).await?;
-    let mut delay = Latencies::new()?;
-    let mut deadlines = sent
-        .into_iter()
-        .flat_map(|sent| {
-            std::iter::repeat_n(
-                sent + EXPIRING_TTL,
-                usize::try_from(LEASES_PER_SESSION).unwrap_or(0),
-            )
-        })
-        .take(usize::try_from(leases)?);
+    let mut delay = Latencies::default();
+    let per_session = usize::try_from(LEASES_PER_SESSION)?;
+    let deadlines = |sent: Instant| std::iter::repeat_n(sent + EXPIRING_TTL, per_session);
+    let mut deadlines = sent.into_iter().flat_map(deadlines);
     let mut gone = 0;
     let deadline = Instant::now() + EXPIRING_TTL + PATIENCE;
     while gone < leases {

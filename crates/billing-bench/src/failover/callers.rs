@@ -10,15 +10,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use billing_client::{AcquireOptions, Client, FencingToken, LeaseGuard, Session, SessionOptions};
+use billing_client::{AcquireOptions, Client, FencingToken, LeaseGuard, SessionOptions};
 use billing_proto::Failure;
 use billing_testkit::harness::check_lease;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::python::PythonCallers;
 use crate::{
-    load::{Caller, Load, Operation, Share, Size, Workload},
+    load::{Caller, Load, Operation, Size},
     peers::etcd,
 };
 
@@ -32,8 +32,6 @@ const RESOLUTION: Duration = Duration::from_millis(5);
 /// After this time a caller of etcd tries the next member. It is far below etcd's election
 /// time-out, so that the gap measures the election.
 const ETCD_CALL_TIMEOUT: Duration = Duration::from_millis(100);
-/// Longer than any run, so that etcd's leases need no keep-alives.
-const ETCD_TTL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Callers at work.
 pub struct Callers {
@@ -46,8 +44,7 @@ enum Source {
     Python(PythonCallers),
 }
 
-#[derive(Clone, Default)]
-struct SharedLog(Arc<Mutex<Log>>);
+type SharedLog = Arc<Mutex<Log>>;
 
 #[derive(Default)]
 struct Log {
@@ -75,22 +72,23 @@ impl Log {
             _ => self.granted.push(at),
         }
     }
-}
 
-impl SharedLog {
-    fn lock(&self) -> MutexGuard<'_, Log> {
-        self.0.lock()
+    /// Keeps the lease until it is looked up, or gives it back if the caller must release it.
+    fn keep(&mut self, caller: usize, lease: LeaseGuard) -> Option<LeaseGuard> {
+        let kept = self.kept.entry(caller).or_default();
+        if self.keep_none || kept.len() >= KEPT_MAX {
+            return Some(lease);
+        }
+        kept.push(lease);
+        None
     }
 }
 
 impl Callers {
     pub async fn of_billingd(endpoints: Vec<String>, size: Size) -> Result<Callers> {
         let log = SharedLog::default();
-        let acquires = LoggedAcquires {
-            endpoints,
-            log: log.clone(),
-        };
-        let load = Load::start(&acquires, size).await?;
+        let shared = log.clone();
+        let load = Load::start(move || billingd_callers(endpoints, size, shared)).await?;
         let source = Source::Tasks(load);
         Ok(Callers { source, log })
     }
@@ -108,11 +106,8 @@ impl Callers {
 
     pub async fn of_etcd(endpoints: Vec<String>, size: Size) -> Result<Callers> {
         let log = SharedLog::default();
-        let locks = EtcdLocks {
-            endpoints,
-            log: log.clone(),
-        };
-        let load = Load::start(&locks, size).await?;
+        let shared = log.clone();
+        let load = Load::start(move || etcd_callers(endpoints, size, shared)).await?;
         let source = Source::Tasks(load);
         Ok(Callers { source, log })
     }
@@ -178,145 +173,93 @@ impl Callers {
     }
 }
 
-/// Acquires of new invoices that note every grant.
-#[derive(Clone)]
-struct LoggedAcquires {
+/// Opens callers that acquire new invoices, and note every grant.
+async fn billingd_callers(
     endpoints: Vec<String>,
+    size: Size,
     log: SharedLog,
-}
-
-struct LoggedCaller {
-    number: usize,
-    acquires: u64,
-    last_token: Option<FencingToken>,
-    session: Session,
-    log: SharedLog,
-}
-
-impl Workload for LoggedAcquires {
-    type Caller = LoggedCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<LoggedCaller>> {
-        let mut sessions = Vec::new();
-        for number in 0..share.connections {
-            let client = Client::builder()
-                .endpoints(self.endpoints.clone())
-                .build()?;
-            let options = SessionOptions::new(format!("failover-{number}"), TTL);
-            sessions.push(client.open_session(options).await?);
-        }
-        let callers = share.callers.map(|number| LoggedCaller {
-            number,
-            acquires: 0,
-            last_token: None,
-            session: sessions[number % sessions.len()].clone(),
-            log: self.log.clone(),
+) -> Result<Vec<impl Caller>> {
+    let mut sessions = Vec::new();
+    for number in 0..size.connections {
+        let client = Client::builder().endpoints(endpoints.clone()).build()?;
+        let options = SessionOptions::new(format!("failover-{number}"), TTL);
+        sessions.push(client.open_session(options).await?);
+    }
+    let mut callers = Vec::new();
+    for number in 0..size.callers {
+        let (session, log) = (sessions[number % sessions.len()].clone(), log.clone());
+        let (mut acquires, mut last_token) = (0_u64, None::<FencingToken>);
+        callers.push(async move || {
+            let invoice = format!("failover-{number}-{acquires}");
+            acquires += 1;
+            let lease = match session.acquire(&invoice, AcquireOptions::default()).await {
+                Ok(lease) => lease,
+                // The invoice is new, so no other caller can hold it.
+                Err(Failure::Rejected(rejection)) => bail!("{invoice} was refused: {rejection}"),
+                Err(Failure::NotApplied(_) | Failure::Unknown(_)) => {
+                    log.lock().failed += 1;
+                    return Ok(Operation::Done(0));
+                }
+            };
+            let token = lease.token();
+            let last = last_token.replace(token);
+            ensure!(
+                last < Some(token),
+                "caller {number} was granted token {token} after {last:?}"
+            );
+            log.lock().note_grant(Instant::now());
+            let to_release = match acquires.is_multiple_of(KEEP_EVERY) {
+                true => log.lock().keep(number, lease),
+                false => Some(lease),
+            };
+            if let Some(lease) = to_release
+                && lease.release().await.is_err()
+            {
+                log.lock().failed += 1;
+            }
+            anyhow::Ok(Operation::Done(1))
         });
-        Ok(callers.collect())
     }
+    Ok(callers)
 }
 
-impl Caller for LoggedCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        let invoice = format!("failover-{}-{}", self.number, self.acquires);
-        self.acquires += 1;
-        let options = AcquireOptions::default();
-        let lease = match self.session.acquire(&invoice, options).await {
-            Ok(lease) => lease,
-            // The invoice is new, so no other caller can hold it.
-            Err(Failure::Rejected(rejection)) => bail!("{invoice} was refused: {rejection}"),
-            Err(Failure::NotApplied(_) | Failure::Unknown(_)) => {
-                self.log.lock().failed += 1;
-                return Ok(Operation::Done(0));
-            }
-        };
-        let token = lease.token();
-        ensure!(
-            self.last_token.is_none_or(|last| last < token),
-            "caller {} was granted token {token} after {:?}",
-            self.number,
-            self.last_token
-        );
-        self.last_token = Some(token);
-        let to_release = {
-            let mut log = self.log.lock();
-            log.note_grant(Instant::now());
-            let keep = !log.keep_none && self.acquires.is_multiple_of(KEEP_EVERY);
-            let kept = log.kept.entry(self.number).or_default();
-            if keep && kept.len() < KEPT_MAX {
-                kept.push(lease);
-                None
-            } else {
-                Some(lease)
-            }
-        };
-        if let Some(lease) = to_release
-            && lease.release().await.is_err()
-        {
-            self.log.lock().failed += 1;
-        }
-        Ok(Operation::Done(1))
-    }
-}
-
-/// Locks of new keys in etcd that note every grant.
-#[derive(Clone)]
-struct EtcdLocks {
+/// Opens callers that lock new keys in etcd, and note every grant. They share one connection to
+/// each member, and begin with different members.
+async fn etcd_callers(
     endpoints: Vec<String>,
+    size: Size,
     log: SharedLog,
-}
-
-struct EtcdLocker {
-    number: usize,
-    acquires: u64,
-    lease: i64,
-    members: Vec<etcd::Keys>,
-    /// The position in `members` that gets the next call.
-    member: usize,
-    log: SharedLog,
-}
-
-impl Workload for EtcdLocks {
-    type Caller = EtcdLocker;
-
-    /// Opens one connection to each member. The callers begin with different members.
-    async fn open(&self, share: Share) -> Result<Vec<EtcdLocker>> {
-        let mut channels = Vec::new();
-        for endpoint in &self.endpoints {
-            channels.push(etcd::connect(endpoint).await?);
-        }
-        let mut leases = etcd::Leases::new(channels[0].clone());
-        let lease = etcd::grant_lease(&mut leases, ETCD_TTL).await?;
-        let callers = share.callers.map(|number| EtcdLocker {
-            number,
-            acquires: 0,
-            lease,
-            members: channels.iter().cloned().map(etcd::Keys::new).collect(),
-            member: number % channels.len(),
-            log: self.log.clone(),
-        });
-        Ok(callers.collect())
+) -> Result<Vec<impl Caller>> {
+    let mut channels = Vec::new();
+    for endpoint in &endpoints {
+        channels.push(etcd::connect(endpoint).await?);
     }
-}
-
-impl Caller for EtcdLocker {
-    async fn operate(&mut self) -> Result<Operation> {
-        let key = format!("failover-{}-{}", self.number, self.acquires);
-        self.acquires += 1;
-        let member = &mut self.members[self.member];
-        let create = etcd::create(member, key.as_bytes(), self.lease);
-        if let Ok(Ok(created)) = timeout(ETCD_CALL_TIMEOUT, create).await {
-            ensure!(created, "{key} existed already");
-            self.log.lock().note_grant(Instant::now());
-            let delete = etcd::delete(member, key.as_bytes());
-            if let Ok(Ok(_)) = timeout(ETCD_CALL_TIMEOUT, delete).await {
-                return Ok(Operation::Done(1));
+    let lease = etcd::grant_lease(&channels[0]).await?;
+    let mut callers = Vec::new();
+    for number in 0..size.callers {
+        // The first one gets the next call.
+        let mut members: Vec<_> = channels.iter().cloned().map(etcd::Keys::new).collect();
+        members.rotate_left(number % channels.len());
+        let (mut acquires, log) = (0_u64, log.clone());
+        callers.push(async move || {
+            let key = format!("failover-{number}-{acquires}");
+            acquires += 1;
+            let member = &mut members[0];
+            let create = etcd::create(member, key.as_bytes(), lease);
+            if let Ok(Ok(created)) = timeout(ETCD_CALL_TIMEOUT, create).await {
+                ensure!(created, "{key} existed already");
+                log.lock().note_grant(Instant::now());
+                let delete = etcd::delete(member, key.as_bytes());
+                if let Ok(Ok(_)) = timeout(ETCD_CALL_TIMEOUT, delete).await {
+                    return Ok(Operation::Done(1));
+                }
             }
-        }
-        self.log.lock().failed += 1;
-        self.member = (self.member + 1) % self.members.len();
-        Ok(Operation::Done(0))
+            log.lock().failed += 1;
+            members.rotate_left(1);
+            anyhow::Ok(Operation::Done(0))
+        });
     }
+    Ok(callers)
 }
 
 #[cfg(test)]

@@ -10,21 +10,20 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{NodeHost, NodeView, Output, Process, free_ports};
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 
 use super::wire::{
     kv::{
-        Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
-        PutRequest, RequestOp, StatusRequest, TxnRequest, compare::TargetUnion,
-        kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
-        request_op,
+        Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, StatusRequest,
+        TxnRequest, compare::TargetUnion, kv_client::KvClient, lease_client::LeaseClient,
+        maintenance_client::MaintenanceClient, request_op,
     },
     lock::{LockRequest, UnlockRequest, lock_client::LockClient},
 };
 use crate::{
     cluster::NODES,
-    load::{Caller, Operation, Share, Workload},
+    invoices::Invoices,
+    load::{Caller, Operation, Size},
 };
 
 const PROGRAM: &str = "etcd";
@@ -32,16 +31,13 @@ const LED_WITHIN: Duration = Duration::from_secs(30);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
-/// The same as for billingd, with a keep-alive every third of it.
-const TTL: Duration = Duration::from_secs(30);
-/// Keep-alives that wait to be sent.
-const BEATS_QUEUED: usize = 4;
+/// Longer than any run, so that a lease needs no keep-alives.
+const TTL_SECONDS: i64 = 24 * 3_600;
 /// Values of the enums in etcd's `Compare` message.
 const EQUAL: i32 = 0;
 const CREATE: i32 = 1;
 
 pub type Keys = KvClient<Channel>;
-pub type Leases = LeaseClient<Channel>;
 
 /// Returns the first line of `etcd --version`.
 pub fn version() -> Result<String> {
@@ -189,83 +185,44 @@ pub async fn connect(endpoint: &str) -> Result<Channel> {
         .with_context(|| format!("cannot connect to etcd at {endpoint}"))
 }
 
-/// Acquire and release pairs on etcd.
-#[derive(Clone, Debug)]
-pub struct EtcdPairs {
-    /// The leader's address, so that no call is forwarded.
-    pub endpoint: String,
-    /// Whether all callers want the same key. They then use the lock service, which can wait.
-    pub shared: bool,
-}
-
-/// A caller with an etcd lease of its own, which is kept alive.
-pub struct EtcdCaller {
-    how: How,
-    name: Vec<u8>,
-    lease: i64,
-    _alive: KeptAlive,
-}
-
-enum How {
-    /// Create the key if it is absent, and delete it.
-    Keys(Keys),
-    Locks(LockClient<Channel>),
-}
-
-/// Keeps the lease alive, and revokes it when dropped.
-struct KeptAlive {
-    beats: tokio::task::JoinHandle<()>,
-    leases: Leases,
-    lease: i64,
-}
-
-impl Drop for KeptAlive {
-    fn drop(&mut self) {
-        self.beats.abort();
-        let mut leases = self.leases.clone();
-        let lease = LeaseRevokeRequest { id: self.lease };
-        // Best effort: otherwise the lease ends by its TTL.
-        tokio::spawn(async move { leases.lease_revoke(lease).await.ok() });
+/// Opens callers that acquire and release, each under an etcd lease of its own. `leader` is the
+/// leader's address, so that no call is forwarded.
+pub async fn callers(leader: String, invoices: Invoices, size: Size) -> Result<Vec<impl Caller>> {
+    let mut channels = Vec::new();
+    for _ in 0..size.connections {
+        channels.push(connect(&leader).await?);
     }
-}
-
-impl Workload for EtcdPairs {
-    type Caller = EtcdCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<EtcdCaller>> {
-        let mut channels = Vec::new();
-        for _ in 0..share.connections {
-            channels.push(connect(&self.endpoint).await?);
-        }
-        let mut callers = Vec::new();
-        for caller in share.callers {
-            let channel = channels[caller % channels.len()].clone();
-            let alive = keep_alive(Leases::new(channel.clone())).await?;
-            let name = if self.shared {
-                "bench-one".to_owned()
+    let shared = matches!(invoices, Invoices::Shared { .. });
+    let mut callers = Vec::new();
+    for (number, channel) in (0..size.callers).zip(channels.iter().cycle()) {
+        let lease = grant_lease(channel).await?;
+        let name = invoices.invoice(number).into_bytes();
+        let (mut keys, mut locks) = (Keys::new(channel.clone()), LockClient::new(channel.clone()));
+        callers.push(async move || {
+            if shared {
+                // Only the lock service can wait.
+                let name = name.clone();
+                let locked = locks.lock(LockRequest { name, lease }).await?;
+                let key = locked.into_inner().key;
+                locks.unlock(UnlockRequest { key }).await?;
             } else {
-                format!("bench-{caller}")
-            };
-            callers.push(EtcdCaller {
-                how: if self.shared {
-                    How::Locks(LockClient::new(channel))
-                } else {
-                    How::Keys(Keys::new(channel))
-                },
-                name: name.into_bytes(),
-                lease: alive.lease,
-                _alive: alive,
-            });
-        }
-        Ok(callers)
+                ensure!(create(&mut keys, &name, lease).await?, "the key existed");
+                ensure!(delete(&mut keys, &name).await?, "the key was gone");
+            }
+            anyhow::Ok(Operation::Done(1))
+        });
     }
+    Ok(callers)
 }
 
 /// Returns the id of a new lease.
-pub async fn grant_lease(leases: &mut Leases, ttl: Duration) -> Result<i64> {
-    let ttl = i64::try_from(ttl.as_secs())?;
-    let granted = leases.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
-    Ok(granted.into_inner().id)
+pub async fn grant_lease(channel: &Channel) -> Result<i64> {
+    let request = LeaseGrantRequest {
+        ttl: TTL_SECONDS,
+        id: 0,
+    };
+    let mut leases = LeaseClient::new(channel.clone());
+    Ok(leases.lease_grant(request).await?.into_inner().id)
 }
 
 /// Acquires a lock: creates `key` under `lease`. Returns false if the key exists.
@@ -294,53 +251,4 @@ pub async fn create(kv: &mut Keys, key: &[u8], lease: i64) -> Result<bool> {
 pub async fn delete(kv: &mut Keys, key: &[u8]) -> Result<bool> {
     let delete = DeleteRangeRequest { key: key.to_vec() };
     Ok(kv.delete_range(delete).await?.into_inner().deleted == 1)
-}
-
-async fn keep_alive(mut leases: Leases) -> Result<KeptAlive> {
-    let lease = grant_lease(&mut leases, TTL).await?;
-    let (beat, beats) = tokio::sync::mpsc::channel(BEATS_QUEUED);
-    // Before the call, because etcd opens the response stream only with its first answer.
-    beat.send(LeaseKeepAliveRequest { id: lease }).await?;
-    let mut answers = leases
-        .lease_keep_alive(ReceiverStream::new(beats))
-        .await?
-        .into_inner();
-    let beats = tokio::spawn(async move {
-        // When the stream ends the lease expires, and the caller's next call fails.
-        while let Ok(Some(_)) = answers.message().await {
-            tokio::time::sleep(TTL / 3).await;
-            let next = LeaseKeepAliveRequest { id: lease };
-            if beat.send(next).await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok(KeptAlive {
-        beats,
-        leases,
-        lease,
-    })
-}
-
-impl Caller for EtcdCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        match &mut self.how {
-            How::Keys(kv) => {
-                ensure!(
-                    create(kv, &self.name, self.lease).await?,
-                    "the key existed already"
-                );
-                ensure!(delete(kv, &self.name).await?, "the key was gone");
-            }
-            How::Locks(locks) => {
-                let lock = LockRequest {
-                    name: self.name.clone(),
-                    lease: self.lease,
-                };
-                let key = locks.lock(lock).await?.into_inner().key;
-                locks.unlock(UnlockRequest { key }).await?;
-            }
-        }
-        Ok(Operation::Done(1))
-    }
 }

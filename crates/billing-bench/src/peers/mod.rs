@@ -10,11 +10,11 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-use self::{
-    etcd::{Etcd, EtcdPairs},
-    nats::{Nats, NatsPairs},
+use self::{etcd::Etcd, nats::Nats};
+use crate::{
+    invoices::Invoices,
+    load::{self, Measurement, Size},
 };
-use crate::load::{self, Measurement, Size};
 
 /// Another system that can hold locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
@@ -50,11 +50,11 @@ impl Running {
         Ok(running)
     }
 
-    /// Measures pairs. With `shared`, all callers want one key. Only etcd supports that.
+    /// Measures pairs. Only etcd supports [`Invoices::Shared`].
     pub async fn measure(
         &mut self,
         peer: Peer,
-        shared: bool,
+        invoices: Invoices,
         size: Size,
         length: Duration,
     ) -> Result<Measurement> {
@@ -63,8 +63,8 @@ impl Running {
                 let etcd = self.etcd.as_mut().context("etcd does not run")?;
                 let leader = etcd.leader().await?;
                 let endpoint = etcd.endpoint(leader);
-                let pairs = EtcdPairs { endpoint, shared };
-                let measured = load::measure(&pairs, size, length, &etcd.pids()).await?;
+                let open = move || etcd::callers(endpoint, invoices, size);
+                let measured = load::measure(open, length, &etcd.pids()).await?;
                 ensure!(
                     etcd.leader().await? == leader,
                     "etcd's leader changed during a measurement: the machine is too busy"
@@ -74,7 +74,7 @@ impl Running {
             Peer::Nats => {
                 let nats = self.nats.as_ref().context("NATS does not run")?;
                 let endpoints = nats.endpoints();
-                load::measure(&NatsPairs { endpoints }, size, length, &nats.pids()).await
+                load::measure(move || nats::callers(endpoints, size), length, &nats.pids()).await
             }
         }
     }

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::nats_wire::{self, Requester};
 use crate::{
     cluster::NODES,
-    load::{Caller, Operation, Share, Workload},
+    load::{Caller, Operation, Size},
 };
 
 const PROGRAM: &str = "nats-server";
@@ -177,58 +177,34 @@ fn answer(bytes: Vec<u8>) -> Result<Option<u64>> {
     }
 }
 
-/// Acquire and release pairs on NATS.
-#[derive(Clone, Debug)]
-pub struct NatsPairs {
-    /// Connections go to each server in turn, as NATS's clients choose one at random.
-    pub endpoints: Vec<String>,
-}
-
-pub struct NatsCaller {
-    requester: Requester,
-    subject: String,
-    /// The number of the caller's last message for this key. A caller who doesn't know it needs two
-    /// more calls to create a key that was deleted.
-    last: u64,
-}
-
-impl Workload for NatsPairs {
-    type Caller = NatsCaller;
-
-    async fn open(&self, share: Share) -> Result<Vec<NatsCaller>> {
-        let each = share.callers.len().div_ceil(share.connections);
-        let mut callers = Vec::new();
-        for endpoint in self.endpoints.iter().cycle().take(share.connections) {
-            for requester in nats_wire::connect(endpoint, each).await? {
-                callers.push(NatsCaller {
-                    subject: format!("{KEYS}{}", requester.unique_name()),
-                    requester,
-                    last: 0,
-                });
-            }
+/// Opens callers that each create and delete a key of their own. Connections go to each server in
+/// turn, as NATS's clients choose one at random.
+pub async fn callers(endpoints: Vec<String>, size: Size) -> Result<Vec<impl Caller>> {
+    let each = size.callers.div_ceil(size.connections);
+    let mut callers = Vec::new();
+    for endpoint in endpoints.iter().cycle().take(size.connections) {
+        for mut requester in nats_wire::connect(endpoint, each).await? {
+            let key = format!("{KEYS}{}", requester.unique_name());
+            // The number of the last message for this key. A caller who doesn't know it needs two
+            // more calls to create a key that was deleted.
+            let mut last = 0_u64;
+            callers.push(async move || {
+                let absent = format!("Nats-Expected-Last-Subject-Sequence: {last}\r\n");
+                store(&mut requester, &key, &absent, "holder").await?;
+                last = store(&mut requester, &key, "KV-Operation: DEL\r\n", "").await?;
+                anyhow::Ok(Operation::Done(1))
+            });
         }
-        callers.truncate(share.callers.len());
-        Ok(callers)
     }
+    callers.truncate(size.callers);
+    Ok(callers)
 }
 
-impl Caller for NatsCaller {
-    async fn operate(&mut self) -> Result<Operation> {
-        let absent = format!("Nats-Expected-Last-Subject-Sequence: {}\r\n", self.last);
-        self.store(&absent, "holder").await?;
-        self.last = self.store("KV-Operation: DEL\r\n", "").await?;
-        Ok(Operation::Done(1))
-    }
-}
-
-impl NatsCaller {
-    /// Sends a message for the caller's key until it is stored, and returns its number.
-    async fn store(&mut self, headers: &str, body: &str) -> Result<u64> {
-        loop {
-            let bytes = self.requester.ask(&self.subject, headers, body).await?;
-            if let Some(number) = answer(bytes)? {
-                return Ok(number);
-            }
+/// Sends a message for `key` until it is stored, and returns its number.
+async fn store(requester: &mut Requester, key: &str, headers: &str, body: &str) -> Result<u64> {
+    loop {
+        if let Some(number) = answer(requester.ask(key, headers, body).await?)? {
+            return Ok(number);
         }
     }
 }
