@@ -13,8 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
-use billing_testkit::harness::{ClusterOptions, FaultyDisks, Signal, VirtualNetwork};
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{ClusterOptions, FaultyDisks, Signal, VirtualNetwork, wait_for};
 use clap::ValueEnum;
 use serde::Serialize;
 
@@ -27,7 +27,7 @@ use crate::{
     stats::{Median, median, median_of},
 };
 use callers::Callers;
-use servers::{LOOK_AGAIN, RECOVERED_WITHIN, Servers};
+use servers::{RECOVERED_WITHIN, Servers};
 
 /// The gap counts as over when grants have come for this long without a [`PAUSE`]: it may have
 /// several parts.
@@ -300,7 +300,9 @@ async fn measure(
     figure.acquired = done.acquired;
     figure.failed = done.failed;
     figure.gap_ms = median(&figure.gaps_ms);
-    site.servers.stop().await?;
+    if let Servers::Billingd(cluster) = &mut site.servers {
+        cluster.stop().await?;
+    }
     if let Some(disks) = site.disks {
         let syncs = disks.slow_syncs()?;
         ensure!(!syncs.is_empty(), "no sync of a node was slowed down");
@@ -372,15 +374,11 @@ impl Site<'_> {
 /// Waits until grants have come for [`CALM_FOR`] without a pause. Returns the end of that time.
 async fn calm(callers: &mut Callers) -> Result<Instant> {
     let since = Instant::now();
-    loop {
-        tokio::time::sleep(LOOK_AGAIN).await;
+    wait_for("leases are granted", RECOVERED_WITHIN, async || {
         callers.check_load()?;
         let now = Instant::now();
-        if now - since >= CALM_FOR && callers.longest_pause(now - CALM_FOR, now) < PAUSE {
-            return Ok(now);
-        }
-        if now - since > RECOVERED_WITHIN {
-            bail!("no lease was granted for {:?}", now - since);
-        }
-    }
+        let is_calm = now - since >= CALM_FOR && callers.longest_pause(now - CALM_FOR, now) < PAUSE;
+        Ok(is_calm.then_some(now))
+    })
+    .await
 }

@@ -138,11 +138,9 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
         }
         eprintln!("round {round} of {} done", common.rounds);
     }
-    let versions = running.versions.clone();
     for cluster in std::iter::once(billingd).chain(secure) {
         cluster.stop().await?;
     }
-    running.stop().await?;
 
     let mut report = Report::default();
     disk::SyncFigures::of(&syncs).show(&mut report)?;
@@ -150,13 +148,13 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
         "acquire and release pairs on {which}: {} connections; medians (least to most) of {} rounds of {} s; CPU per pair",
         args.connections, common.rounds, common.seconds
     ));
-    for version in &versions {
+    for version in &running.versions {
         report.line(version);
     }
     let figures: Vec<_> = cells.iter().map(Figure::of).collect();
     let rows: Vec<_> = figures.iter().map(|one| one.row(&figures)).collect();
     report.table(&HEAD, &rows);
-    report.fact("peers", versions);
+    report.fact("peers", running.versions);
     report.fact("figures", serde_json::to_value(&figures)?);
     Ok(report)
 }

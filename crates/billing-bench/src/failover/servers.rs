@@ -1,20 +1,18 @@
 //! The three servers whose leader fails: billingd's nodes, or etcd's members.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{path::Path, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use billing_client::Client;
-use billing_testkit::harness::{Cluster, ClusterOptions, NodeView, Process, VirtualNetwork};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, NodeView, Process, VirtualNetwork, wait_for,
+};
 
 use super::callers::Callers;
 use crate::{cluster::NODES, load::Size, peers::etcd::Etcd};
 
 /// The run fails when the cluster has not recovered after this time.
 pub const RECOVERED_WITHIN: Duration = Duration::from_secs(60);
-pub const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// The next fault waits until every server is at most this many entries behind.
 const BEHIND_MAX: u64 = 1_000;
 
@@ -77,9 +75,8 @@ impl Servers {
     /// Waits until every server follows one leader and has nearly caught up. Returns the leader and
     /// its term.
     pub async fn settled(&mut self) -> Result<(usize, u64)> {
-        let since = Instant::now();
-        loop {
-            let views = match self {
+        wait_for("all follow one leader", RECOVERED_WITHIN, async || {
+            let views = match &*self {
                 Servers::Billingd(cluster) => cluster.views().await,
                 Servers::Etcd(etcd) => etcd.views().await,
             };
@@ -94,21 +91,12 @@ impl Servers {
                 })
             {
                 let leader = views.iter().position(|view| view.node_id == view.leader_id);
-                return Ok((leader.context("the leader is no member")? + 1, first.term));
+                let leader = leader.context("the leader is no member")?;
+                return Ok(Some((leader + 1, first.term)));
             }
             (1..=NODES).try_for_each(|id| self.process(id)?.check_running())?;
-            ensure!(
-                since.elapsed() < RECOVERED_WITHIN,
-                "the servers do not agree on a leader"
-            );
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
-    }
-
-    pub async fn stop(self) -> Result<()> {
-        match self {
-            Servers::Billingd(mut cluster) => cluster.stop().await,
-            Servers::Etcd(etcd) => etcd.stop().await,
-        }
+            Ok(None)
+        })
+        .await
     }
 }

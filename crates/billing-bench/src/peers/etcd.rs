@@ -4,11 +4,11 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{NodeHost, NodeView, Output, Process, free_ports};
+use billing_testkit::harness::{NodeHost, NodeView, Output, Process, free_ports, wait_for};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
@@ -29,8 +29,6 @@ use crate::{
 const PROGRAM: &str = "etcd";
 const LED_WITHIN: Duration = Duration::from_secs(30);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// Longer than any run, so that a lease needs no keep-alives.
 const TTL_SECONDS: i64 = 24 * 3_600;
 /// Values of the enums in etcd's `Compare` message.
@@ -121,22 +119,15 @@ impl Etcd {
 
     /// Waits for a leader, and returns its number, from 1.
     pub async fn leader(&mut self) -> Result<usize> {
-        let deadline = Instant::now() + LED_WITHIN;
-        loop {
-            for (id, view) in (1..).zip(self.views().await) {
-                if view.is_some_and(|view| view.leader_id == view.node_id) {
-                    return Ok(id);
-                }
-            }
+        let leads = |view: NodeView| view.leader_id == view.node_id;
+        wait_for("etcd has a leader", LED_WITHIN, async || {
             for member in &mut self.members {
                 member.check_running()?;
             }
-            ensure!(
-                Instant::now() < deadline,
-                "no etcd leader within {LED_WITHIN:?}"
-            );
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
+            let mut views = self.views().await.into_iter();
+            Ok(views.position(|it| it.is_some_and(leads)).map(|at| at + 1))
+        })
+        .await
     }
 
     /// The ids, term and applied index of each member; `None` for a member that does not answer.
@@ -155,13 +146,6 @@ impl Etcd {
 
     pub fn endpoints(&self) -> Vec<String> {
         (1..=NODES).map(|id| self.endpoint(id)).collect()
-    }
-
-    pub async fn stop(mut self) -> Result<()> {
-        for member in &mut self.members {
-            member.stop(STOP_PATIENCE).await?;
-        }
-        Ok(())
     }
 }
 

@@ -24,7 +24,8 @@ pub enum Peer {
     Nats,
 }
 
-/// Three servers of each peer that is measured.
+/// Three servers of each peer that is measured. They are killed when this is dropped.
+#[derive(Default)]
 pub struct Running {
     etcd: Option<Etcd>,
     nats: Option<Nats>,
@@ -34,11 +35,7 @@ pub struct Running {
 
 impl Running {
     pub async fn start(folder: &Path, peers: &[Peer]) -> Result<Running> {
-        let mut running = Running {
-            etcd: None,
-            nats: None,
-            versions: Vec::new(),
-        };
+        let mut running = Running::default();
         if peers.contains(&Peer::Etcd) {
             running.versions.push(etcd::version()?);
             running.etcd = Some(Etcd::start(&folder.join("etcd"), None).await?);
@@ -77,15 +74,5 @@ impl Running {
                 load::measure(move || nats::callers(endpoints, size), length, &nats.pids()).await
             }
         }
-    }
-
-    pub async fn stop(self) -> Result<()> {
-        if let Some(etcd) = self.etcd {
-            etcd.stop().await?;
-        }
-        if let Some(nats) = self.nats {
-            nats.stop().await?;
-        }
-        Ok(())
     }
 }

@@ -22,7 +22,6 @@ const PROGRAM: &str = "nats-server";
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// The stream's leader still counts the key's last message as in flight, although it acknowledged
 /// that message.
 const STILL_IN_FLIGHT: u64 = 10164;
@@ -108,13 +107,6 @@ impl Nats {
     pub fn endpoints(&self) -> Vec<String> {
         let ports = self.client_ports.iter();
         ports.map(|port| format!("127.0.0.1:{port}")).collect()
-    }
-
-    pub async fn stop(mut self) -> Result<()> {
-        for server in &mut self.servers {
-            server.stop(STOP_PATIENCE).await?;
-        }
-        Ok(())
     }
 }
 
