@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::{
-    Output, Process, TIMEOUT, binary, free_ports, invoice, run as run_command, wait_until,
+    Process, TIMEOUT, binary, free_ports, invoice, run as run_command, wait_until,
 };
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -80,7 +80,7 @@ struct Caller<'a> {
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
-    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let (caller, mut worker) = Caller::start(&cluster, &shop, 0).await?;
     eprintln!("{} calls to the idle worker", args.idle_calls);
     let idle = caller.measure("idle", args.idle_calls).await?;
@@ -107,7 +107,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 
 pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
     let cluster = BenchCluster::start(common).await?;
-    let shop = Shop::with_flags(cluster.folder(), &pace::SANDBOX_FLAGS).await?;
+    let shop = Shop::open(cluster.folder(), &pace::SANDBOX_FLAGS).await?;
     let workers = (0..BURST_WORKERS).map(|nth| Caller::start(&cluster, &shop, nth));
     let workers = try_join_all(workers).await?;
     let began = Instant::now();
@@ -147,41 +147,24 @@ impl<'a> Caller<'a> {
     async fn start(cluster: &BenchCluster, shop: &'a Shop, nth: u8) -> Result<(Self, Process)> {
         let hashes = cluster.folder().join(format!("tokens-{nth}"));
         let mut create = Command::new(binary("billingctl")?);
-        create.args([
-            "token",
-            "create",
-            "--name",
-            "bench",
-            "--roles",
-            "application",
-            "--hashes",
-        ]);
+        create.args(["token", "create", "--name", "bench"]);
+        create.args(["--roles", "application", "--hashes"]);
         let token = run_command(create.arg(&hashes))?.expect(0, &[])?;
         let api = format!("127.0.0.1:{}", free_ports(1)?[0]);
-        let mut command = shop.default_worker(cluster)?;
+        let mut command = shop.live_worker(cluster, "warn")?;
         command
-            .args(["--live", "--payers", "stripe", "--log", "warn"])
             .args(["--api-listen", &api, "--api-token-hashes"])
-            .arg(&hashes)
-            .env("BILLING_PROVIDER_KEY", "sk_live_bench");
-        let output = Output::File(cluster.folder().join(format!("worker-{nth}.log")));
-        let mut worker = Process::start("worker", command, &output)?;
+            .arg(&hashes);
+        let mut worker = shop.start_worker(nth, command)?;
         let token = token.trim().to_owned();
-        let caller = Caller { shop, api, token };
+        let url = format!("http://{api}/readyz");
         wait_until("the worker is ready", TIMEOUT, async || {
             worker.check_running()?;
-            let ready = Request::get("/readyz").header(header::HOST, &caller.api);
-            let ready = async {
-                caller
-                    .connect()
-                    .await?
-                    .exchange(ready.body(Full::default())?)
-                    .await
-            };
-            Ok(ready.await.is_ok())
+            let ready = billing_testkit::http::get(&url).await;
+            Ok(ready.is_ok_and(|response| response.status == 200))
         })
         .await?;
-        Ok((caller, worker))
+        Ok((Caller { shop, api, token }, worker))
     }
 
     async fn connect(&self) -> Result<Connection> {

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Output, Process, invoice};
+use billing_testkit::harness::invoice;
 use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
     common::Common,
-    provider::{Shop, charged},
+    provider::{LOG_CHARGES, Shop, charged},
     report::Report,
 };
 
@@ -86,32 +86,23 @@ pub fn report(invoices: u32, figures: &[Figure]) -> Result<Report> {
 
 async fn measure(common: &Common, workers: u8, invoices: u32) -> Result<Figure> {
     let cluster = BenchCluster::start(common).await?;
-    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     // The sandbox creates customers whose ids have Stripe's form.
     let due = (0..invoices)
         .map(|number| invoice(format!("inv-{number}"), &format!("cus_{number:014}"), 1_999));
     cluster.nodes.submit(due).await?;
     let mut running = Vec::new();
     for number in 0..workers {
-        let mut command = shop.default_worker(&cluster)?;
-        command
-            .args(["--live", "--until-empty", "--payers", "stripe"])
-            .args(["--log", "warn,billing_worker=debug"])
-            .env("BILLING_PROVIDER_KEY", "sk_live_bench");
-        let output = Output::File(cluster.folder().join(format!("worker-{number}.log")));
-        running.push(Process::start("worker", command, &output)?);
+        let mut command = shop.live_worker(&cluster, LOG_CHARGES)?;
+        command.arg("--until-empty");
+        running.push(shop.start_worker(number, command)?);
     }
     let mut ends = Vec::new();
     for worker in &mut running {
         worker.ended(Duration::from_secs(invoices.into())).await?;
         worker.expect_exit(0, &[]).await?;
-        ends.extend(
-            worker
-                .printed()
-                .lines()
-                .filter_map(charged)
-                .map(|(end, _)| end),
-        );
+        let log = worker.printed();
+        ends.extend(log.lines().filter_map(charged).map(|(end, _)| end));
     }
     cluster.stop().await?;
     Figure::new(&shop, workers, invoices, &ends).await

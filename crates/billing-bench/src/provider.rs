@@ -28,6 +28,8 @@ use crate::{
 /// rounds go by the round before.
 const FIRST_PER_SECOND: f64 = 4_000.0;
 const SPARE: f64 = 1.5;
+/// The filter with which a worker logs each charge, for [`charged`].
+pub const LOG_CHARGES: &str = "warn,billing_worker=debug";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -103,12 +105,8 @@ pub struct Shop {
 }
 
 impl Shop {
-    pub async fn open(folder: &Path) -> Result<Shop> {
-        Shop::with_flags(folder, &[]).await
-    }
-
     /// `flags`: further flags of the sandbox.
-    pub async fn with_flags(folder: &Path, flags: &[&str]) -> Result<Shop> {
+    pub async fn open(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
         let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?;
         let certificate = certificate.self_signed(&key)?;
@@ -116,15 +114,9 @@ impl Shop {
         fs::write(&cert_file, certificate.pem())?;
         fs::write(&key_file, key.serialize_pem())?;
         let (cert_file, key_file) = (cert_file.to_string_lossy(), key_file.to_string_lossy());
-        let tls = [
-            "--tls-cert",
-            &cert_file,
-            "--tls-key",
-            &key_file,
-            "--log",
-            "warn",
-        ];
-        let provider = Provider::start(folder, &[&tls, flags].concat()).await?;
+        let tls = ["--tls-cert", &cert_file, "--tls-key", &key_file];
+        let flags = [&tls[..], &["--log", "warn"], flags].concat();
+        let provider = Provider::start(folder, &flags).await?;
         let mut payers = File::create(folder.join("payers.csv"))?;
         writeln!(payers, "customer_id,provider_customer,payment_method")?;
         Ok(Shop {
@@ -152,15 +144,8 @@ impl Shop {
         cluster.nodes.submit(invoices).await
     }
 
-    /// The command for a worker that charges at this sandbox without a rate limit.
-    pub fn worker(&self, cluster: &BenchCluster, in_flight: u16) -> Result<Command> {
-        let mut command = self.default_worker(cluster)?;
-        command.args(["--concurrency", &in_flight.to_string(), "--rate", "1000000"]);
-        Ok(command)
-    }
-
-    /// The command for a worker with default settings that charges at this sandbox.
-    pub fn default_worker(&self, cluster: &BenchCluster) -> Result<Command> {
+    /// The command for a worker that charges at this sandbox, with the log filter `log`.
+    fn worker(&self, cluster: &BenchCluster, log: &str) -> Result<Command> {
         let (_, port) = self
             .provider
             .address()
@@ -170,29 +155,39 @@ impl Shop {
         command
             .args(["--endpoints", &cluster.nodes.endpoints().join(",")])
             .args(["--provider-url", &format!("https://localhost:{port}")])
-            .arg("--provider-ca")
+            .args(["--log", log, "--provider-ca"])
             .arg(self.folder.join("cert.pem"))
             .env("BILLING_PROVIDER_KEY", KEY);
         Ok(command)
     }
 
-    /// Runs a worker for `length`, and reads its charges from its log.
+    /// The same with default settings and a live key. The worker asks the sandbox for payers.
+    pub fn live_worker(&self, cluster: &BenchCluster, log: &str) -> Result<Command> {
+        let mut command = self.worker(cluster, log)?;
+        command.args(["--live", "--payers", "stripe"]);
+        command.env("BILLING_PROVIDER_KEY", "sk_live_bench");
+        Ok(command)
+    }
+
+    /// Workers that run at the same time need different numbers.
+    pub fn start_worker(&self, number: u8, command: Command) -> Result<Process> {
+        let output = Output::File(self.folder.join(format!("worker-{number}.log")));
+        Process::start("worker", command, &output)
+    }
+
+    /// Runs a worker without a rate limit for `length`, and reads its charges from its log.
     async fn work(
         &mut self,
         cluster: &BenchCluster,
         in_flight: u16,
         length: Duration,
     ) -> Result<Charges> {
-        let mut command = self.worker(cluster, in_flight)?;
-        command
-            .args(["--log", "warn,billing_worker=debug", "--payers"])
-            .arg(self.folder.join("payers.csv"));
-        let output = Output::File(self.folder.join("worker.log"));
-        let mut worker = Process::start("worker", command, &output)?;
+        let mut command = self.worker(cluster, LOG_CHARGES)?;
+        command.args(["--concurrency", &in_flight.to_string(), "--rate", "1000000"]);
+        command.arg("--payers").arg(self.folder.join("payers.csv"));
+        let mut worker = self.start_worker(0, command)?;
         tokio::time::sleep(length).await;
-        worker.signal(Signal::TERM)?;
-        worker.expect_exit(0, &[]).await?;
-        let text = worker.printed();
+        let text = stop_worker(&mut worker).await?;
         let charges: Vec<_> = text.lines().filter_map(charged).collect();
         self.due = self.due.saturating_sub(charges.len());
         let begun = charges
@@ -204,6 +199,13 @@ impl Shop {
         counted.retain(|(end, took)| end.saturating_sub(*took) >= counts_from);
         Charges::new(&counted)
     }
+}
+
+/// Returns the worker's log.
+pub async fn stop_worker(worker: &mut Process) -> Result<String> {
+    worker.signal(Signal::TERM)?;
+    worker.expect_exit(0, &[]).await?;
+    Ok(worker.printed())
 }
 
 /// Reads the end and the duration of a charge from a line of the worker's log. `None` for any other
@@ -229,7 +231,7 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
 
 pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
-    let mut shop = Shop::open(cluster.folder()).await?;
+    let mut shop = Shop::open(cluster.folder(), &[]).await?;
     let length = common.length() + WARM_UP;
     let wanted = |before: &[Charges]| {
         let rate = before
@@ -323,14 +325,9 @@ mod tests {
     #[test]
     fn a_charge_is_read_from_the_worker_s_log() {
         let line = "2026-12-01T01:00:02.500000Z DEBUG billing_worker::run: charged invoice=a reference=pi_1 status=PAID took_us=1500";
-        let read = charged(line).expect("a charge");
-        assert_eq!(
-            read,
-            (
-                Duration::from_millis(90_002_500),
-                Duration::from_micros(1_500)
-            )
-        );
+        let (end, took) = charged(line).expect("a charge");
+        assert_eq!(end, Duration::from_millis(90_002_500));
+        assert_eq!(took, Duration::from_micros(1_500));
         assert_eq!(charged("2026-12-18T01:00:02Z INFO session opened"), None);
     }
 }

@@ -4,12 +4,11 @@
 use std::{
     collections::BTreeMap,
     fs,
-    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Output, Postgres, Process, Signal, invoice, wait_until};
+use billing_testkit::harness::{Postgres, Process, invoice, wait_until};
 use serde::Serialize;
 
 use crate::{
@@ -17,7 +16,7 @@ use crate::{
     common::Common,
     cpu,
     pace::SANDBOX_FLAGS,
-    provider::{Shop, charged},
+    provider::{LOG_CHARGES, Shop, charged, stop_worker},
     report::{Report, number},
 };
 
@@ -117,11 +116,11 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 
 async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
     let cluster = BenchCluster::start(common).await?;
-    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let due =
         (0..args.invoices[0]).map(|id| invoice(id.to_string(), &format!("cus_{id:014}"), 1_999));
     cluster.nodes.submit(due).await?;
-    let mut worker = start(shop.default_worker(&cluster)?, &cluster)?;
+    let mut worker = shop.start_worker(0, shop.live_worker(&cluster, LOG_CHARGES)?)?;
     let mut figures = Figures::default();
     count_charges(&mut worker, args, 0, &mut figures).await?;
     cluster.stop().await?;
@@ -133,14 +132,14 @@ async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> 
     let postgres = postgres.context("PostgreSQL is not installed")?;
     postgres.psql(&TABLES.replace("{rows}", &rows.to_string()))?;
     let cluster = BenchCluster::start(common).await?;
-    let shop = Shop::with_flags(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let first_scan = async |due_in_days: &str| {
         let file = cluster.folder().join("billing.toml");
         fs::write(&file, CONFIG.replace("{days}", due_in_days))?;
-        let mut command = shop.default_worker(&cluster)?;
+        let mut command = shop.live_worker(&cluster, LOG_CHARGES)?;
         command.args(["--yes", "--source"]).arg(file);
         command.env("DATABASE_URL", postgres.url("admin"));
-        let mut worker = start(command, &cluster)?;
+        let mut worker = shop.start_worker(0, command)?;
         wait_until("the first scan ends", FIRST_SCAN_TIMEOUT, async || {
             worker.check_running()?;
             Ok(worker.printed().contains(SCANNED))
@@ -149,7 +148,7 @@ async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> 
         anyhow::Ok(worker)
     };
     let mut figures = Figures::default();
-    let idle_log = stop(&mut first_scan("30").await?).await?;
+    let idle_log = stop_worker(&mut first_scan("30").await?).await?;
     figures.add(
         "rows read in a scan while none is due",
         field(&idle_log, " scanned rows=")?.parse()?,
@@ -176,25 +175,6 @@ async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> 
     Ok(figures)
 }
 
-fn start(mut worker: Command, cluster: &BenchCluster) -> Result<Process> {
-    worker
-        .args(["--live", "--payers", "stripe"])
-        .args(["--log", "warn,billing_worker=debug"])
-        .env("BILLING_PROVIDER_KEY", "sk_live_bench");
-    Process::start(
-        "worker",
-        worker,
-        &Output::File(cluster.folder().join("worker.log")),
-    )
-}
-
-/// Returns the worker's log.
-async fn stop(worker: &mut Process) -> Result<String> {
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &[]).await?;
-    Ok(worker.printed())
-}
-
 /// Watches a worker whose invoices are submitted, until it has made `scans` scans. Returns its log.
 async fn count_charges(
     worker: &mut Process,
@@ -214,7 +194,7 @@ async fn count_charges(
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let (length, peak_bytes) = (counting.elapsed(), cpu::resident_peak(worker.pid())?);
-    let log = stop(worker).await?;
+    let log = stop_worker(worker).await?;
 
     let mut ends = Vec::from_iter(lines(&log, CHARGED).filter_map(charged).map(|(end, _)| end));
     let from = *ends.first().context("no charge was logged")? + WARM_UP.saturating_sub(first_after);
