@@ -1,9 +1,11 @@
 //! Reads the CPU time and the resident memory of a process from `/proc`.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::machine;
 
 /// The unit of utime and stime: USER_HZ is 100 on Linux.
 const TICK: Duration = Duration::from_millis(10);
@@ -11,8 +13,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// CPU time of process `pid`, user and system, in steps of 10 ms.
 pub fn used(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/stat");
-    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    ticks(&text)
+    ticks(&machine::read(&path)?)
         .map(|ticks| TICK * ticks)
         .with_context(|| format!("{path} has no CPU times"))
 }
@@ -29,32 +30,17 @@ fn ticks(stat: &str) -> Option<u32> {
 
 /// CPU time of this process, with all its threads.
 pub fn used_by_us() -> Result<Duration> {
-    let spent = clock_gettime(ClockId::ProcessCPUTime);
-    Ok(Duration::new(
-        u64::try_from(spent.tv_sec)?,
-        u32::try_from(spent.tv_nsec)?,
-    ))
+    Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }
 
 /// Resident memory of process `pid`, in bytes.
 pub fn resident(pid: u32) -> Result<u64> {
-    memory(pid, "VmRSS:")
+    machine::bytes(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
 /// The most resident memory that process `pid` has had, in bytes.
 pub fn resident_peak(pid: u32) -> Result<u64> {
-    memory(pid, "VmHWM:")
-}
-
-fn memory(pid: u32, field: &str) -> Result<u64> {
-    let path = format!("/proc/{pid}/status");
-    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    text.lines()
-        .find_map(|line| line.strip_prefix(field))
-        .and_then(|rest| rest.split_whitespace().next())
-        .and_then(|kb| kb.parse::<u64>().ok())
-        .map(|kb| kb * 1024)
-        .with_context(|| format!("{path} names no {field}"))
+    machine::bytes(&format!("/proc/{pid}/status"), "VmHWM:")
 }
 
 #[cfg(test)]

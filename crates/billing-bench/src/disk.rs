@@ -3,18 +3,14 @@
 
 use std::{
     fs::File,
-    io::{Seek, SeekFrom, Write},
+    io::Write,
     path::Path,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result};
-use serde::Serialize;
 
-use crate::{
-    report::Report,
-    stats::{Median, median_of},
-};
+use crate::{report::Report, stats::median_of};
 
 /// The size of a log entry with one command.
 const APPEND_BYTES: usize = 200;
@@ -33,23 +29,14 @@ pub struct Syncs {
 /// Measures each of the two rates for half of `length`.
 pub fn measure(folder: &Path, length: Duration) -> Result<Syncs> {
     let alone = rate(folder, 0, length / 2)?;
-    let three: Vec<Result<f64>> = std::thread::scope(|scope| {
-        let running: Vec<_> = (0..AT_ONCE)
-            .map(|writer| scope.spawn(move || rate(folder, writer, length / 2)))
-            .collect();
-        running
-            .into_iter()
-            .map(|writer| {
-                writer
-                    .join()
-                    .unwrap_or_else(|_| anyhow::bail!("a writer panicked"))
-            })
-            .collect()
-    });
-    let mut each_of_three = f64::INFINITY;
-    for rate in three {
-        each_of_three = each_of_three.min(rate?);
-    }
+    let each_of_three = std::thread::scope(|scope| {
+        let start = |writer| scope.spawn(move || rate(folder, writer, length / 2));
+        let mut slowest = f64::INFINITY;
+        for writer in Vec::from_iter((0..AT_ONCE).map(start)) {
+            slowest = slowest.min(writer.join().ok().context("a writer panicked")??);
+        }
+        anyhow::Ok(slowest)
+    })?;
     Ok(Syncs {
         alone,
         each_of_three,
@@ -58,13 +45,8 @@ pub fn measure(folder: &Path, length: Duration) -> Result<Syncs> {
 
 fn rate(folder: &Path, writer: usize, length: Duration) -> Result<f64> {
     let path = folder.join(format!("fdatasync-{writer}"));
-    let mut file = File::options()
-        .create(true)
-        .truncate(true)
-        .write(true)
-        .open(&path)
-        .with_context(|| format!("cannot write {}", path.display()))?;
-    file.seek(SeekFrom::End(0))?;
+    let created = File::create(&path);
+    let mut file = created.with_context(|| format!("cannot write {}", path.display()))?;
     let append = [0x5a; APPEND_BYTES];
     let begun = Instant::now();
     let mut done = 0_u64;
@@ -78,34 +60,13 @@ fn rate(folder: &Path, writer: usize, length: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-/// Medians over the rounds.
-#[derive(Clone, Debug, Serialize)]
-pub struct SyncFigures {
-    pub alone: Median,
-    pub each_of_three: Median,
-}
-
-impl SyncFigures {
-    pub fn of(rounds: &[Syncs]) -> SyncFigures {
-        SyncFigures {
-            alone: median_of(rounds, |syncs| syncs.alone),
-            each_of_three: median_of(rounds, |syncs| syncs.each_of_three),
-        }
-    }
-
-    pub fn show(&self, report: &mut Report) -> Result<()> {
-        report.line(self.to_string());
-        report.fact("disk", serde_json::to_value(self)?);
-        Ok(())
-    }
-}
-
-impl std::fmt::Display for SyncFigures {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "fdatasync after {APPEND_BYTES} B: {}/s alone, {}/s each of {AT_ONCE} at once",
-            self.alone, self.each_of_three
-        )
-    }
+/// Reports the medians over the rounds.
+pub fn show(rounds: &[Syncs], report: &mut Report) {
+    let alone = median_of(rounds, |syncs| syncs.alone);
+    let each = median_of(rounds, |syncs| syncs.each_of_three);
+    report.line(format!(
+        "fdatasync after {APPEND_BYTES} B: {alone}/s alone, {each}/s each of {AT_ONCE} at once"
+    ));
+    let figures = serde_json::json!({"alone": alone, "each_of_three": each});
+    report.fact("disk", figures);
 }

@@ -14,7 +14,7 @@ use crate::{
     invoices::{self, Invoices},
     load::{Load, Size, Window},
     plain,
-    report::{Report, number},
+    report::{Report, megabytes, number},
     stats::Percentiles,
 };
 
@@ -94,7 +94,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let snapshot_bytes = purge(&mut cluster, &endpoint, &mut load).await?;
     eprintln!(
         "the leader's log is purged behind a snapshot of {} MB",
-        number(snapshot_bytes as f64 / 1e6)
+        megabytes(snapshot_bytes)
     );
     let term = cluster.nodes.client.status_of(&endpoint).await?.term;
     load.next_window();
@@ -115,13 +115,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         "the leader changed while the node joined"
     );
     cluster.stop().await?;
-    show(
-        args,
-        &joined,
-        &without,
-        &during,
-        &Resident { before, after },
-    )
+    let resident = Resident { before, after };
+    show(args, &joined, &without, &during, &resident)
 }
 
 /// Waits until the leader has purged the start of its log. Returns the size of its snapshot.
@@ -232,7 +227,7 @@ fn show(
     report.line(format!(
         "a node joined {NODES} others by a snapshot of {} MB, {} invoices in the ledger: it had a state after {:.1} s, had caught up after \
          {:.1} s and voted after {:.1} s",
-        number(joined.snapshot_bytes as f64 / 1e6),
+        megabytes(joined.snapshot_bytes),
         number(args.invoices as f64),
         joined.installed_seconds,
         joined.caught_up_seconds,
@@ -261,12 +256,7 @@ fn show(
         "{} callers, none of whose calls failed",
         args.callers
     ));
-    let mb = |bytes: &[u64]| -> Vec<String> {
-        bytes
-            .iter()
-            .map(|bytes| number(*bytes as f64 / 1e6))
-            .collect()
-    };
+    let mb = |bytes: &[u64]| Vec::from_iter(bytes.iter().copied().map(megabytes));
     report.line(format!(
         "resident memory of each node, MB: {} before, {} after, the new node last",
         mb(&resident.before).join(" "),

@@ -62,12 +62,6 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let resident = largest(&mut cluster, cpu::resident)?;
     let peak = largest(&mut cluster, cpu::resident_peak)?;
     let disk = bytes_on_disk(&cluster.nodes.data(1))?;
-    let restarts = restart::measure(&mut cluster).await?;
-    let begun = Instant::now();
-    look_ups::check_report(&cluster.nodes.client, args.paid).await?;
-    let first_report = begun.elapsed().as_secs_f64();
-    check_first_invoice_is_refused(&cluster).await?;
-    cluster.stop().await?;
 
     let row = |run: &ChargeRun| {
         vec![
@@ -103,7 +97,12 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         megabytes(peak),
         megabytes(disk)
     ));
-    restarts.add_to(&mut report)?;
+    restart::measure(&mut cluster, &mut report).await?;
+    let begun = Instant::now();
+    look_ups::check_report(&cluster.nodes.client, args.paid).await?;
+    let first_report = begun.elapsed().as_secs_f64();
+    check_first_invoice_is_refused(&cluster).await?;
+    cluster.stop().await?;
     report.line(format!(
         "the first report after that takes {first_report:.2} s"
     ));

@@ -20,12 +20,7 @@ impl Machine {
         Ok(Machine {
             cores: cores()?,
             kernel: read("/proc/sys/kernel/osrelease")?.trim().to_owned(),
-            memory_mb: field("/proc/meminfo", "MemTotal:")?
-                .split_whitespace()
-                .next()
-                .and_then(|kb| kb.parse::<u64>().ok())
-                .context("/proc/meminfo names no total")?
-                / 1024,
+            memory_mb: bytes("/proc/meminfo", "MemTotal:")? >> 20,
             // Not every architecture has this field.
             processor: field("/proc/cpuinfo", "model name")
                 .map(|name| name.trim_start_matches([' ', '\t', ':']).to_owned())
@@ -36,15 +31,10 @@ impl Machine {
 
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Machine {
-            cores,
-            kernel,
-            memory_mb,
-            processor,
-        } = self;
         write!(
             f,
-            "{cores} cores ({processor}), {memory_mb} MB, Linux {kernel}"
+            "{} cores ({}), {} MB, Linux {}",
+            self.cores, self.processor, self.memory_mb, self.kernel
         )
     }
 }
@@ -55,31 +45,19 @@ pub fn cores() -> Result<usize> {
 }
 
 /// The load averages over 1, 5 and 15 minutes.
-#[derive(Debug, Serialize)]
-pub struct Load([f64; 3]);
-
-impl Load {
-    pub fn now() -> Result<Load> {
-        let text = read("/proc/loadavg")?;
-        let mut numbers = text.split_whitespace().map(str::parse);
-        let mut next = || {
-            numbers
-                .next()
-                .and_then(Result::ok)
-                .context("/proc/loadavg has no three numbers")
-        };
-        Ok(Load([next()?, next()?, next()?]))
-    }
+pub fn load_averages() -> Result<Vec<f64>> {
+    let text = read("/proc/loadavg")?;
+    let words = text.split_whitespace().take(3);
+    words.map(|word| Ok(word.parse()?)).collect()
 }
 
-impl fmt::Display for Load {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Load([one, five, fifteen]) = self;
-        write!(f, "{one:.2} {five:.2} {fifteen:.2}")
-    }
+/// Reads a line such as `MemTotal: 1024 kB`.
+pub fn bytes(path: &str, name: &str) -> Result<u64> {
+    let kilobytes: u64 = field(path, name)?.trim_end_matches(" kB").parse()?;
+    Ok(kilobytes * 1024)
 }
 
-fn read(path: &str) -> Result<String> {
+pub fn read(path: &str) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
 }
 

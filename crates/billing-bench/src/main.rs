@@ -99,16 +99,11 @@ const ALL: [&str; 8] = [
     "large --paid 500000 --open 100000",
 ];
 
-fn main() -> ExitCode {
-    let args = Args::parse();
-    // One thread: the kernel kills each node when the thread that started it ends. The load has
-    // threads of its own.
-    let ran = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(run(&args)));
-    match ran {
+// One thread: the kernel kills each node when the thread that started it ends. The load has a
+// thread of its own.
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    match run(&Args::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("billing-bench: {error:#}");
@@ -121,8 +116,8 @@ async fn run(args: &Args) -> Result<()> {
     let common = &args.common;
     std::fs::create_dir_all(&common.folder)
         .with_context(|| format!("cannot make {}", common.folder.display()))?;
-    let (machine, before) = (machine::Machine::now()?, machine::Load::now()?);
-    println!("{machine}; load average {before}");
+    let (machine, before) = (machine::Machine::now()?, machine::load_averages()?);
+    println!("{machine}; load average {before:.2?}");
     let (mut figures, mut failed) = (serde_json::Map::new(), Vec::new());
     if let Bench::All = args.command {
         // A missing tool or a busy moment must not cost the other figures.
@@ -145,8 +140,8 @@ async fn run(args: &Args) -> Result<()> {
         print!("\n{}", report.text);
         figures = report.json;
     }
-    let after = machine::Load::now()?;
-    println!("\nload average {after}");
+    let after = machine::load_averages()?;
+    println!("\nload average {after:.2?}");
     if let Some(path) = &common.json {
         let whole = serde_json::json!({
             "machine": machine,

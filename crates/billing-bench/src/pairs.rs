@@ -143,7 +143,7 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     }
 
     let mut report = Report::default();
-    disk::SyncFigures::of(&syncs).show(&mut report)?;
+    disk::show(&syncs, &mut report);
     report.line(format!(
         "acquire and release pairs on {which}: {} connections; medians (least to most) of {} rounds of {} s; CPU per pair",
         args.connections, common.rounds, common.seconds

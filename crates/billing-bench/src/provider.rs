@@ -273,7 +273,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 
 fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Report> {
     let mut report = Report::default();
-    disk::SyncFigures::of(syncs).show(&mut report)?;
+    disk::show(syncs, &mut report);
     report.line(format!(
         "charges over TLS: through billing-worker, gate and ledger, and the same requests sent directly; in turns, medians (least to most) of {} rounds of {} s",
         common.rounds, common.seconds

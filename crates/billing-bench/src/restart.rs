@@ -19,23 +19,16 @@ struct Restart {
     resident_bytes: u64,
 }
 
-/// Two starts of the same node.
-pub struct Restarts {
-    with_replay: Restart,
-    from_snapshot: Restart,
-}
-
-/// Restarts a follower, if there is one.
-pub async fn measure(cluster: &mut BenchCluster) -> Result<Restarts> {
+/// Restarts a follower, if there is one, and reports both starts.
+pub async fn measure(cluster: &mut BenchCluster, report: &mut Report) -> Result<()> {
     let node = cluster.leader().await? % cluster.pids()?.len() + 1;
     let with_replay = restart(cluster, node).await?;
+    with_replay.add_to(report, "restart", "after the load")?;
     let endpoint = cluster.nodes.endpoint(node);
     let snapshot = ["cluster", "snapshot", &endpoint];
     cluster.nodes.billingctl(&snapshot).await?.expect(0, &[])?;
-    Ok(Restarts {
-        with_replay,
-        from_snapshot: restart(cluster, node).await?,
-    })
+    let from_snapshot = restart(cluster, node).await?;
+    from_snapshot.add_to(report, "restart_from_snapshot", "after a snapshot")
 }
 
 async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
@@ -55,24 +48,15 @@ async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
     })
 }
 
-impl Restarts {
-    pub fn add_to(&self, report: &mut Report) -> Result<()> {
-        for (fact, when, restart) in [
-            ("restart", "after the load", &self.with_replay),
-            (
-                "restart_from_snapshot",
-                "after a snapshot",
-                &self.from_snapshot,
-            ),
-        ] {
-            report.line(format!(
-                "killed {when}, a node has caught up after {:.1} s and {:.1} s of CPU time, with {} MB of memory",
-                restart.seconds,
-                restart.cpu_seconds,
-                megabytes(restart.resident_bytes)
-            ));
-            report.fact(fact, serde_json::to_value(restart)?);
-        }
+impl Restart {
+    fn add_to(&self, report: &mut Report, fact: &str, when: &str) -> Result<()> {
+        report.line(format!(
+            "killed {when}, a node has caught up after {:.1} s and {:.1} s of CPU time, with {} MB of memory",
+            self.seconds,
+            self.cpu_seconds,
+            megabytes(self.resident_bytes)
+        ));
+        report.fact(fact, serde_json::to_value(self)?);
         Ok(())
     }
 }

@@ -47,8 +47,6 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         samples.push(sample(&mut cluster, to)?);
         eprintln!("{} leases have ended", number(to as f64));
     }
-    let restarts = restart::measure(&mut cluster).await?;
-    cluster.stop().await?;
 
     let row = |it: &Sample| {
         let bytes = [
@@ -66,7 +64,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         &samples.iter().map(row).collect::<Vec<_>>(),
     );
     report.fact("samples", serde_json::to_value(samples)?);
-    restarts.add_to(&mut report)?;
+    restart::measure(&mut cluster, &mut report).await?;
+    cluster.stop().await?;
     Ok(report)
 }
 
