@@ -65,41 +65,26 @@ impl Session {
         })
     }
 
-    /// Ends the session and its leases. Returns false when it had ended before.
-    pub async fn close(&self, leases: &mut Leases) -> Result<bool> {
+    /// Ends the session and its leases.
+    pub async fn close(&self, leases: &mut Leases) -> Result<()> {
         let request = v1::CloseSessionRequest {
             session_id: self.id.clone(),
         };
-        Ok(leases.close_session(request).await?.into_inner().was_open)
+        leases.close_session(request).await?;
+        Ok(())
     }
 
     /// Builds an acquire for a session without other unanswered requests.
     pub fn acquire(&mut self, invoice: &str, wait: Duration) -> v1::AcquireLeaseRequest {
-        let done_below = self.seq + 1;
-        self.acquire_beside(invoice, wait, done_below)
-    }
-
-    /// Builds an acquire while requests from `done_below` on are unanswered.
-    pub fn acquire_beside(
-        &mut self,
-        invoice: &str,
-        wait: Duration,
-        done_below: u64,
-    ) -> v1::AcquireLeaseRequest {
         self.seq += 1;
         v1::AcquireLeaseRequest {
             invoice_id: invoice.to_owned(),
             session_id: self.id.clone(),
             seq: self.seq,
-            done_below,
+            done_below: self.seq,
             wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
             ..Default::default()
         }
-    }
-
-    /// The `seq` of the next request.
-    pub fn next_seq(&self) -> u64 {
-        self.seq + 1
     }
 }
 
@@ -185,18 +170,19 @@ impl Lane {
     }
 }
 
-/// Acquires leases on all of `invoices` in one call. Returns their tokens in the same order.
+/// Acquires leases on all of `invoices` in one call.
 pub async fn acquire_all(
     leases: &mut Leases,
     session: &mut Session,
     invoices: &[String],
-) -> Result<Vec<u64>> {
+) -> Result<()> {
     use acquire_leases_response::item::Result as Acquired;
-    let done_below = session.next_seq();
-    let items = invoices
-        .iter()
-        .map(|invoice| session.acquire_beside(invoice, Duration::ZERO, done_below))
-        .collect();
+    let done_below = session.seq + 1;
+    let item = |invoice: &String| v1::AcquireLeaseRequest {
+        done_below,
+        ..session.acquire(invoice, Duration::ZERO)
+    };
+    let items = invoices.iter().map(item).collect();
     let request = v1::AcquireLeasesRequest { items };
     let acquired = leases.acquire_leases(request).await?.into_inner();
     ensure!(
@@ -205,14 +191,11 @@ pub async fn acquire_all(
         acquired.items.len(),
         invoices.len()
     );
-    acquired
-        .items
-        .into_iter()
-        .map(
-            |item| match item.result.context("an item without a result")? {
-                Acquired::Granted(granted) => token(granted),
-                Acquired::Error(error) => bail!("refused: {}", error.message),
-            },
-        )
-        .collect()
+    for item in acquired.items {
+        match item.result.context("an item without a result")? {
+            Acquired::Granted(granted) => token(granted)?,
+            Acquired::Error(error) => bail!("refused: {}", error.message),
+        };
+    }
+    Ok(())
 }
