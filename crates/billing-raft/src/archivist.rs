@@ -14,7 +14,7 @@ use billing_core::{
 use billing_store::{
     Archive, ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle, StoreError,
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -143,17 +143,13 @@ impl Archivist {
         &self.0.archive
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.0.waiting.lock()
-    }
-
     /// Queues the records that one log entry has archived. Call it before the ledger is unlocked, so
     /// that a copy of the ledger never lacks records.
     pub fn push(&self, invoices: Vec<ArchivedInvoice>, audit: Vec<ArchivedAudit>) {
         if invoices.is_empty() && audit.is_empty() {
             return;
         }
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.waiting.lock();
         let invoices = invoices.into_iter().map(Archived::Invoice);
         for archived in invoices.chain(audit.into_iter().map(Archived::Audit)) {
             for row in rows_of(archived) {
@@ -193,9 +189,9 @@ impl Archivist {
 
     /// Writes the records that are queued now. True: the index lags, and can be continued.
     async fn write_queued(&self) -> Result<bool, StoreError> {
-        let mut left = self.waiting().rows.len();
+        let mut left = self.0.waiting.lock().rows.len();
         loop {
-            let (rows, position) = self.waiting().take_page();
+            let (rows, position) = self.0.waiting.lock().take_page();
             left = left.saturating_sub(rows.len());
             if !rows.is_empty() {
                 self.0.archive.until_writable().await;
@@ -253,10 +249,10 @@ impl Archivist {
 
     /// Waits while too many records are queued.
     pub async fn room(&self) {
-        while self.waiting().bytes > WAITING_BYTES_MAX && !self.0.fail_stop.is_tripped() {
+        while self.0.waiting.lock().bytes > WAITING_BYTES_MAX && !self.0.fail_stop.is_tripped() {
             let mut written = self.0.written.subscribe();
             written.mark_unchanged();
-            if self.waiting().bytes > WAITING_BYTES_MAX && written.changed().await.is_err() {
+            if self.0.waiting.lock().bytes > WAITING_BYTES_MAX && written.changed().await.is_err() {
                 return;
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use billing_core::{ClusterTime, Stamp, WallTime, rule};
 use billing_env::{Clock, MonoTime};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::bounds::WALL_OFF_MAX_MS;
@@ -68,14 +68,6 @@ impl LeaderClock {
         }
     }
 
-    fn base(&self) -> MutexGuard<'_, Option<Base>> {
-        self.base.lock()
-    }
-
-    fn anchor(&self) -> MutexGuard<'_, Option<Anchor>> {
-        self.anchor.lock()
-    }
-
     /// Call this after an entry of `leadership` was applied, with the ledger's time. This node's
     /// first entry in a leadership fixes the base. Later entries must not: they are applied after
     /// they were stamped, and a new base would lose that time.
@@ -83,7 +75,7 @@ impl LeaderClock {
         if leadership.node_id != self.node {
             return;
         }
-        let mut base = self.base();
+        let mut base = self.base.lock();
         if !rule!(BaseTakenOncePerLeadership)
             || base.is_none_or(|base| base.leadership != leadership)
         {
@@ -99,14 +91,14 @@ impl LeaderClock {
 
     /// Call this after a snapshot was installed. The next leadership takes a new base.
     pub fn discard(&self) {
-        *self.base() = None;
+        *self.base.lock() = None;
         self.ready.send_replace(None);
     }
 
     /// The stamp for an entry that is proposed now in `leadership`, or `None` before that
     /// leadership has a base.
     pub fn stamp(&self, leadership: LeaderId) -> Option<Stamp> {
-        let base = (*self.base()).filter(|base| base.leadership == leadership)?;
+        let base = (*self.base.lock()).filter(|base| base.leadership == leadership)?;
         let now = self.clock.monotonic();
         let elapsed = now.since(base.at);
         let wall = self.wall();
@@ -120,14 +112,14 @@ impl LeaderClock {
 
     /// The cluster time that an entry would get now, or `None` as for [`LeaderClock::stamp`].
     pub fn time(&self, leadership: LeaderId) -> Option<ClusterTime> {
-        let base = (*self.base()).filter(|base| base.leadership == leadership)?;
+        let base = (*self.base.lock()).filter(|base| base.leadership == leadership)?;
         let elapsed_ms = self.clock.monotonic().since(base.at).as_millis();
         Some(base.time.plus(elapsed_ms.try_into().unwrap_or(u64::MAX)))
     }
 
     /// How far `wall` is ahead of the time that the last comparison predicts for now.
     fn wall_jumped_ms(&self, wall: WallTime, now: MonoTime) -> i64 {
-        let mut anchor = self.anchor();
+        let mut anchor = self.anchor.lock();
         let Some(anchor) = &mut *anchor else {
             return 0;
         };
@@ -180,7 +172,7 @@ impl LeaderClock {
     }
 
     fn compared_as(&self, stamped_ms: i64, other_ms: i64, read: Reading) {
-        let mut anchor = self.anchor();
+        let mut anchor = self.anchor.lock();
         self.wall_correction_ms.store(stamped_ms, Ordering::Relaxed);
         *anchor = Some(Anchor {
             reading: Reading {
@@ -202,7 +194,7 @@ impl LeaderClock {
 
     /// Whether the clocks were compared since this process began.
     pub fn compared(&self) -> bool {
-        self.anchor().is_some()
+        self.anchor.lock().is_some()
     }
 
     /// Changes when a leadership gets its base.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use billing_store::DiskSpace;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// The metadata of an answer. Absent: there is enough room. The first releases neither send nor
@@ -64,29 +64,27 @@ impl DiskRoom {
 pub struct DiskRooms(Arc<Mutex<BTreeMap<u64, Option<DiskRoom>>>>);
 
 impl DiskRooms {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Option<DiskRoom>>> {
-        self.0.lock()
-    }
-
     /// Call this with the metadata of each answer to an append.
     pub fn answered(&self, node: u64, metadata: &MetadataMap) {
-        self.all().insert(node, Some(DiskRoom::announced(metadata)));
+        self.0
+            .lock()
+            .insert(node, Some(DiskRoom::announced(metadata)));
     }
 
     /// Call this when `node` did not answer an append.
     pub fn did_not_answer(&self, node: u64) {
-        self.all().insert(node, None);
+        self.0.lock().insert(node, None);
     }
 
     /// The room of each node that was sent an append. `None`: it does not answer.
     pub fn known(&self) -> BTreeMap<u64, Option<DiskRoom>> {
-        self.all().clone()
+        self.0.lock().clone()
     }
 
     /// Whether any node said that it has little room.
     pub fn any_lacks(&self) -> bool {
         let lacks = |room: &Option<DiskRoom>| room.is_some_and(|room| room < DiskRoom::Enough);
-        self.all().values().any(lacks)
+        self.0.lock().values().any(lacks)
     }
 }
 

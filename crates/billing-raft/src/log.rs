@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::codec::{self, CodecError};
 use super::fail_stop::FailStop;
@@ -61,16 +61,12 @@ impl LogStore {
         }
     }
 
-    fn purging(&self) -> MutexGuard<'_, Purging> {
-        self.purging.lock()
-    }
-
     /// Purges in small steps until the target is reached, also when the target moves meanwhile.
     async fn purge_in_steps(&self) -> Result<(), StoreError> {
         loop {
             let purged = self.disk.state()?.purged.map(|purged| purged.index);
             let target = {
-                let mut purging = self.purging();
+                let mut purging = self.purging.lock();
                 match purging.through.filter(|target| purged < Some(target.index)) {
                     Some(target) => target,
                     None => {
@@ -117,12 +113,8 @@ impl LogStore {
         told
     }
 
-    fn recent(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
-        self.recent.lock()
-    }
-
     fn cached(&self, range: &Range<u64>) -> Option<Vec<Entry>> {
-        let recent = self.recent();
+        let recent = self.recent.lock();
         let found: Vec<Entry> = recent
             .range(range.clone())
             .map(|(_, entry)| entry.clone())
@@ -258,7 +250,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let purged: Option<LogId> =
             self.optional("purge marker", state.purged.map(|purged| purged.marker))?;
         // A purge counts from the moment that it was accepted, also while it is still running.
-        let purged = purged.max(self.purging().through);
+        let purged = purged.max(self.purging.lock().through);
         let last = match state.last {
             None => None,
             Some(index) if purged.is_some_and(|purged| purged.index == index) => purged,
@@ -329,7 +321,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut stored = Vec::new();
         {
-            let mut recent = self.recent();
+            let mut recent = self.recent.lock();
             for entry in entries {
                 let bytes = codec::encode_entry(&entry)?;
                 stored.push(billing_store::Entry {
@@ -357,7 +349,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_kept: Option<LogId>) -> Result<(), io::Error> {
         {
-            let mut recent = self.recent();
+            let mut recent = self.recent.lock();
             match last_kept {
                 Some(kept) => drop(recent.split_off(&(kept.index + 1))),
                 None => recent.clear(),
@@ -371,7 +363,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, through: LogId) -> Result<(), io::Error> {
         {
-            let mut recent = self.recent();
+            let mut recent = self.recent.lock();
             while recent
                 .first_key_value()
                 .is_some_and(|(&index, _)| index <= through.index)
@@ -397,7 +389,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // openraft need not wait. After a crash during the purge the log only has more entries than
         // necessary.
         let begins = {
-            let mut purging = self.purging();
+            let mut purging = self.purging.lock();
             purging.through = purging.through.max(Some(through));
             !std::mem::replace(&mut purging.under_way, true)
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use billing_core::{Rejection, Reply, Seq, SessionId, WaiterAnswer};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::bounds::WAITERS_MAX;
@@ -45,15 +45,11 @@ pub struct WaiterPlace {
 }
 
 impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
-    }
-
     /// Registers for the answer to (session, seq). Call this before the acquire is proposed: the
     /// answer may be applied before the proposer knows that the acquire was queued.
     pub fn register(&self, slot: Slot) -> Result<WaiterPlace, CallError> {
         let (answer, heard) = oneshot::channel();
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.count >= WAITERS_MAX {
             return Err(CallError::Overloaded {
                 bound: "acquires waiting on this node".to_owned(),
@@ -81,7 +77,7 @@ impl Waiters {
         if answers.is_empty() {
             return;
         }
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         for answer in answers {
             let callers = waiting
                 .slots
@@ -97,7 +93,7 @@ impl Waiters {
 
     /// Tells every waiting caller to ask the ledger again.
     pub fn skipped(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.count = 0;
         for (_, callers) in std::mem::take(&mut waiting.slots) {
             for (_, caller) in callers {
@@ -109,7 +105,7 @@ impl Waiters {
 
 impl Drop for WaiterPlace {
     fn drop(&mut self) {
-        let mut waiting = self.waiters.lock();
+        let mut waiting = self.waiters.waiting.lock();
         let Some(callers) = waiting.slots.get_mut(&self.slot) else {
             return;
         };

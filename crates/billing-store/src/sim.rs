@@ -130,21 +130,17 @@ struct FileBytes {
 
 impl Device {
     fn sync_takes(&self) -> Duration {
-        *locked(&self.sync_takes)
+        *self.sync_takes.lock()
     }
 
     fn bytes(&self) -> u64 {
-        let contents = locked(&self.contents);
+        let contents = self.contents.lock();
         let records = contents.records.iter();
         let records: usize = records.map(|(key, value)| key.len() + value.len()).sum();
         let files = contents.files.values();
-        let files: usize = files.map(|file| locked(file).bytes.len()).sum();
+        let files: usize = files.map(|file| file.lock().bytes.len()).sum();
         (records + files) as u64
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 fn change(records: &mut MemoryRecords, batches: impl IntoIterator<Item = RecordBatch>) {
@@ -175,7 +171,7 @@ impl Contents {
         }
         self.high = self.high_durable.clone();
         for file in self.files_durable.values() {
-            let mut file = locked(file);
+            let mut file = file.lock();
             let synced = file.synced;
             file.bytes.truncate(synced);
         }
@@ -236,7 +232,7 @@ impl SimDisk {
     /// Like [`crate::create`]. Call it on the tokio runtime of the simulated process.
     pub fn create(&self, identity: &Identity) -> Result<Disk, StoreError> {
         {
-            let mut contents = locked(&self.device.contents);
+            let mut contents = self.device.contents.lock();
             if let Some(found) = &contents.identity {
                 return Err(StoreError::AlreadyMade {
                     folder: "simulated".into(),
@@ -255,7 +251,7 @@ impl SimDisk {
     /// simulated process.
     pub fn open(&self, node: u64, cluster: Option<&[u8]>) -> Result<Disk, StoreError> {
         let (identity, number) = {
-            let mut contents = locked(&self.device.contents);
+            let mut contents = self.device.contents.lock();
             contents.crash(Crash::default());
             (contents.identity.clone(), contents.process)
         };
@@ -319,31 +315,31 @@ impl SimDisk {
 
     /// Ends the process that has the disk open. `crash` says which unsynced data survives.
     pub fn crash(&self, crash: Crash) {
-        locked(&self.device.contents).crash(crash);
+        self.device.contents.lock().crash(crash);
     }
 
     /// The number of unsynced batches.
     pub fn unsynced(&self) -> usize {
-        locked(&self.device.contents).unsynced.len()
+        self.device.contents.lock().unsynced.len()
     }
 
     /// The number of syncs so far, of all kinds.
     pub fn syncs(&self) -> u64 {
-        locked(&self.device.contents).syncs
+        self.device.contents.lock().syncs
     }
 
     /// Changes how long a sync takes.
     pub fn set_sync_takes(&self, sync_takes: Duration) {
-        *locked(&self.device.sync_takes) = sync_takes;
+        *self.device.sync_takes.lock() = sync_takes;
     }
 
     pub fn set_fault(&self, fault: Fault) {
-        locked(&self.device.contents).fault = fault;
+        self.device.contents.lock().fault = fault;
     }
 
     /// Flips one bit of durable data. Returns false if there is no data at `place`.
     pub fn flip(&self, target: FlipTarget, bit: usize) -> bool {
-        let mut contents = locked(&self.device.contents);
+        let mut contents = self.device.contents.lock();
         let flip = |bytes: &mut Vec<u8>| {
             let at = bit / 8 % bytes.len().max(1);
             bytes.get_mut(at).is_some_and(|byte| {
@@ -357,7 +353,7 @@ impl SimDisk {
             }
             FlipTarget::Snapshot(n) => {
                 let file = contents.files_durable.values().nth(n).cloned();
-                return file.is_some_and(|file| flip(&mut locked(&file).bytes));
+                return file.is_some_and(|file| flip(&mut file.lock().bytes));
             }
             FlipTarget::Log(n) => contents.log_keys().get(n).cloned(),
             FlipTarget::Vote => Some(KEY_VOTE.to_vec()),
@@ -374,7 +370,7 @@ impl SimDisk {
 
     /// Changes the bytes of the archive's file, also under a running process.
     pub fn damage_archive(&self, damage: impl Fn(&mut [u8])) {
-        let contents = &mut *locked(&self.device.contents);
+        let contents = &mut *self.device.contents.lock();
         for files in [&mut contents.archive, &mut contents.archive_durable] {
             if let Some(bytes) = files.get_mut(ARCHIVE) {
                 damage(bytes);
@@ -384,19 +380,19 @@ impl SimDisk {
 
     /// The number of records of the log.
     pub fn log_records(&self) -> usize {
-        locked(&self.device.contents).log_keys().len()
+        self.device.contents.lock().log_keys().len()
     }
 
     /// Removes the n-th record of the log.
     pub fn lose_record(&self, n: usize) -> bool {
-        let mut contents = locked(&self.device.contents);
+        let mut contents = self.device.contents.lock();
         let key = contents.log_keys().get(n).cloned();
         key.is_some_and(|key| contents.records_durable.remove(&key).is_some())
     }
 
     /// Exchanges the contents of two records of the log.
     pub fn exchange_records(&self, one: usize, other: usize) -> bool {
-        let mut contents = locked(&self.device.contents);
+        let mut contents = self.device.contents.lock();
         let keys = contents.log_keys();
         let (Some(one), Some(other)) = (keys.get(one), keys.get(other)) else {
             return false;
@@ -409,14 +405,14 @@ impl SimDisk {
     }
 
     pub fn image(&self) -> Image {
-        let contents = locked(&self.device.contents);
+        let contents = self.device.contents.lock();
         let files = contents.files_durable.iter();
         Image {
             identity: contents.identity.clone(),
             records: contents.records_durable.clone(),
             high: contents.high_durable.clone(),
             files: files
-                .map(|(name, file)| (name.clone(), locked(file).bytes.clone()))
+                .map(|(name, file)| (name.clone(), file.lock().bytes.clone()))
                 .collect(),
             archive: contents.archive_durable.clone(),
         }
@@ -425,7 +421,7 @@ impl SimDisk {
     /// Replaces only the log by that of an earlier image or another disk, as if the disk had lost
     /// its latest writes.
     pub fn put_back_log(&self, image: &Image) {
-        let mut contents = locked(&self.device.contents);
+        let mut contents = self.device.contents.lock();
         contents.process += 1;
         contents.unsynced.clear();
         contents.records_durable = image.records.clone();
@@ -433,7 +429,7 @@ impl SimDisk {
 
     /// Replaces everything by an earlier image.
     pub fn put_back(&self, image: &Image) {
-        let mut contents = locked(&self.device.contents);
+        let mut contents = self.device.contents.lock();
         let file = |bytes: &Vec<u8>| {
             Arc::new(Mutex::new(FileBytes {
                 bytes: bytes.clone(),
@@ -508,7 +504,7 @@ struct SimProcess {
 
 impl SimProcess {
     fn contents(&self, doing: &'static str) -> Result<MutexGuard<'_, Contents>, StoreError> {
-        let contents = locked(&self.device.contents);
+        let contents = self.device.contents.lock();
         contents.check(self.number, doing)?;
         Ok(contents)
     }
@@ -555,7 +551,7 @@ impl LogMedium for SimProcess {
     }
 
     fn journal_has_room(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
-        locked(&self.device.contents).journal_packs.len() + journal_packs.len() < JOURNAL_PACKS_MAX
+        self.device.contents.lock().journal_packs.len() + journal_packs.len() < JOURNAL_PACKS_MAX
     }
 
     fn write_batch_with_journal_packs(
@@ -735,19 +731,19 @@ impl SnapshotFiles for SimProcess {
 
     fn append(&self, handle: &mut SimFile, bytes: &[u8]) -> Result<(), StoreError> {
         let _checked = self.contents("writing")?;
-        locked(handle).bytes.extend_from_slice(bytes);
+        handle.lock().bytes.extend_from_slice(bytes);
         Ok(())
     }
 
     fn sync(&self, handle: &SimFile) -> Result<(), StoreError> {
         self.contents("syncing")?.syncs += 1;
-        let mut file = locked(handle);
+        let mut file = handle.lock();
         file.synced = file.bytes.len();
         Ok(())
     }
 
     fn length(&self, handle: &SimFile) -> Result<u64, StoreError> {
-        Ok(locked(handle).bytes.len() as u64)
+        Ok(handle.lock().bytes.len() as u64)
     }
 
     fn read_at(
@@ -759,7 +755,7 @@ impl SnapshotFiles for SimProcess {
         let _checked = self.contents("reading")?;
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let to = from.saturating_add(length);
-        Ok(locked(handle).bytes.get(from..to).map(<[u8]>::to_vec))
+        Ok(handle.lock().bytes.get(from..to).map(<[u8]>::to_vec))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
@@ -794,9 +790,9 @@ impl SnapshotFiles for SimProcess {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let before = locked(&self.device.contents).syncs;
+        let before = self.device.contents.lock().syncs;
         let outcome = work(self);
-        let synced = locked(&self.device.contents).syncs > before;
+        let synced = self.device.contents.lock().syncs > before;
         if synced {
             self.device.clock.sleep(self.device.sync_takes()).await;
         }

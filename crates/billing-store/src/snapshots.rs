@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::codec::{
     self, FieldReader, FolderSeed, KIND_SNAPSHOT, KIND_SNAPSHOT_CHUNK, KIND_SNAPSHOT_END, Unsealed,
@@ -108,10 +108,6 @@ struct State {
 const DAMAGED_REPORTS_MAX: usize = 16;
 
 impl<F: SnapshotFiles> Inner<F> {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn damaged(&self, id: SnapshotId, what: &str) -> StoreError {
         StoreError::SnapshotDamaged {
             what: what.to_owned(),
@@ -242,7 +238,7 @@ impl<F: SnapshotFiles> Inner<F> {
     fn open(&self, id: SnapshotId) -> Result<Reading<F::Handle>, StoreError> {
         let Some(handle) = self.files.open(&file_name(id))? else {
             // The store takes a snapshot from the list before it removes the file.
-            let is_listed = self.state().listed.iter().any(|info| info.id == id);
+            let is_listed = self.state.lock().listed.iter().any(|info| info.id == id);
             return Err(match is_listed {
                 true => self.damaged(id, "the file is missing"),
                 false => StoreError::NoSnapshot { id: id.to_string() },
@@ -288,11 +284,11 @@ impl<F: SnapshotFiles> Inner<F> {
     /// [`SnapshotStore::damaged`].
     fn set_aside(&self, id: SnapshotId, error: &StoreError) {
         tracing::error!(%error, "a damaged snapshot is not used any more");
-        self.state().listed.retain(|info| info.id != id);
+        self.state.lock().listed.retain(|info| info.id != id);
         if let Err(error) = self.files.rename(&file_name(id), SET_ASIDE) {
             tracing::warn!(%error, "the damaged snapshot could not be renamed");
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.damaged.len() < DAMAGED_REPORTS_MAX {
             state.damaged.push(error.clone());
         }
@@ -334,7 +330,7 @@ impl<F: SnapshotFiles> Inner<F> {
     /// Lists a complete snapshot, and removes all but the newest [`SNAPSHOTS_KEPT`].
     fn list_and_prune(&self, info: SnapshotInfo) -> Result<(), StoreError> {
         let old = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.listed.push(info);
             state.listed.sort_by_key(|info| std::cmp::Reverse(info.id));
             let kept = state.listed.len().min(SNAPSHOTS_KEPT);
@@ -379,7 +375,7 @@ impl<F: SnapshotFiles> Snapshots<F> {
                 continue;
             };
             {
-                let mut state = inner.state();
+                let mut state = inner.state.lock();
                 state.serial_last = state.serial_last.max(id.serial);
             }
             match inner.open(id) {
@@ -394,11 +390,11 @@ impl<F: SnapshotFiles> Snapshots<F> {
 
 impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
     fn list(&self) -> Vec<SnapshotInfo> {
-        self.inner.state().listed.clone()
+        self.inner.state.lock().listed.clone()
     }
 
     fn damaged(&self) -> Vec<StoreError> {
-        self.inner.state().damaged.clone()
+        self.inner.state.lock().damaged.clone()
     }
 
     fn check_room(&self, bytes: u64) -> Result<(), StoreError> {
@@ -414,7 +410,7 @@ impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
                 )));
             }
             let serial = {
-                let mut state = self.inner.state();
+                let mut state = self.inner.state.lock();
                 state.serial_last += 1;
                 state.serial_last
             };

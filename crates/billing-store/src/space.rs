@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The most space that is reserved for the log: it can write for a while, and start again.
 const LOG_RESERVE_MAX: u64 = 12 * 1024 * 1024;
@@ -77,7 +77,7 @@ impl SpaceMeter {
     /// `entry_bytes` is the size of all entries in the log.
     pub(crate) fn space(&self, entry_bytes: u64) -> Option<DiskSpace> {
         let space = DiskSpace::of(&self.folder)?;
-        self.samples().note(Instant::now(), space.free);
+        self.samples.lock().note(Instant::now(), space.free);
         let sled_has = std::fs::metadata(&self.sled_file).map_or(0, |file| file.len());
         let to_spare = sled_has.saturating_sub(sled_needs(entry_bytes));
         Some(DiskSpace {
@@ -89,11 +89,7 @@ impl SpaceMeter {
     /// When the disk will be full at the rate of the last hour. `None` if it does not fill, or the
     /// rate is not known yet. Calls of [`SpaceMeter::space`] measure the rate.
     pub(crate) fn full_in(&self, space: DiskSpace) -> Option<Duration> {
-        self.samples().full_in(Instant::now(), space.free)
-    }
-
-    fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock()
+        self.samples.lock().full_in(Instant::now(), space.free)
     }
 }
 
