@@ -97,30 +97,24 @@ pub struct ArchivePage {
 }
 
 fn rows_of(archived: Archived) -> Vec<ArchiveRow> {
-    let row = |table, number, name, tag, value| ArchiveRow {
-        table,
-        number,
-        name,
-        tag,
-        value,
-    };
     match archived {
-        Archived::Invoice(one) => {
-            let name = one.invoice.as_str().as_bytes().to_vec();
-            vec![row(
-                ArchiveTable::Invoices,
-                one.number,
-                name,
-                one.status as u8,
-                one.record,
-            )]
-        }
-        Archived::Audit(records) => {
-            let filter = (ArchiveTable::AuditFilters, records.filter);
-            let records_of = (ArchiveTable::Audit, records.records);
-            [filter, records_of]
-                .map(|(table, value)| row(table, records.first, Vec::new(), 0, value))
-                .into()
+        Archived::Invoice(one) => vec![ArchiveRow {
+            table: ArchiveTable::Invoices,
+            number: one.number,
+            name: one.invoice.as_str().into(),
+            tag: one.status as u8,
+            value: one.record,
+        }],
+        Archived::Audit(chunk) => {
+            let row = |table, value| ArchiveRow {
+                table,
+                number: chunk.first,
+                name: Vec::new(),
+                tag: 0,
+                value,
+            };
+            let filter = row(ArchiveTable::AuditFilters, chunk.filter);
+            vec![filter, row(ArchiveTable::Audit, chunk.records)]
         }
     }
 }

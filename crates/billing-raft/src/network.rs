@@ -212,6 +212,10 @@ pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConf
     }
 }
 
+fn append_answer(message: Result<Payload, Status>) -> Rpc<StreamAppendResult<TypeConfig>> {
+    body("append answer", &message.map_err(failure)?).map_err(failure)
+}
+
 /// After Unreachable openraft backs off. After any other error it tries again soon.
 fn failure(status: Status) -> RPCError<TypeConfig> {
     match status.code() {
@@ -296,11 +300,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             let only = payload("append", &rpc).map_err(failure)?;
             let mut answers = self.open(futures::stream::iter([only])).await?;
             match answers.next().await {
-                Some(answer) => answer
-                    .and_then(|answer| {
-                        body::<StreamAppendResult<TypeConfig>>("append answer", &answer)
-                    })
-                    .map_err(failure),
+                Some(answer) => append_answer(answer),
                 None => Err(RPCError::Network(NetworkError::from_string(
                     "the stream ended without an answer",
                 ))),
@@ -370,11 +370,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                             Err(_) if !waiting => continue,
                             Err(_) => return Some((Err(timeout), None)),
                         };
-                        let result = next
-                            .and_then(|answer| {
-                                body::<StreamAppendResult<TypeConfig>>("append answer", &answer)
-                            })
-                            .map_err(failure);
+                        let result = append_answer(next);
                         if let (Ok(Ok(Some(matching))), Some(&vote)) = (&result, vote.get()) {
                             let index = matching.index;
                             acknowledged.record(target, Reached { vote, index });

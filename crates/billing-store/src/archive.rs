@@ -373,11 +373,9 @@ impl Archive {
                 break;
             };
             filters.remove(number)?;
-            let record = stored.remove(number)?;
-            let derived = match &record {
-                Some(record) => {
-                    self.derived(ArchiveTable::Audit, number, record.value(), derive)?
-                }
+            let table = ArchiveTable::Audit;
+            let derived = match stored.remove(number)? {
+                Some(record) => derive(table, self.unseal(table, number, record.value())?),
                 None => None,
             };
             for (name, _) in derived.unwrap_or_default().names(number) {
@@ -403,7 +401,7 @@ impl Archive {
         for row in stored.range(last + 1..)?.take(max) {
             let (number, record) = row?;
             let number = number.value();
-            let Some(derived) = self.derived(table, number, record.value(), derive)? else {
+            let Some(derived) = derive(table, self.unseal(table, number, record.value())?) else {
                 if !self.is_stuck.swap(true, Ordering::Relaxed) {
                     let what = "the archive cannot be indexed: this release cannot read a record";
                     tracing::error!(?table, after = last, "{what}");
@@ -436,17 +434,6 @@ impl Archive {
         }
         indexed.insert(table as u8, last)?;
         Ok(count)
-    }
-
-    /// `None`: the row is intact, but `derive` cannot read it.
-    fn derived(
-        &self,
-        table: ArchiveTable,
-        number: u64,
-        record: &[u8],
-        derive: Derive,
-    ) -> Result<Option<Derived>, redb::Error> {
-        Ok(derive(table, self.unseal(table, number, record)?))
     }
 
     fn open_sum(&self, name: &[u8], record: &[u8]) -> Result<ArchiveSum, redb::Error> {
@@ -566,12 +553,8 @@ impl Archive {
                     return Ok((found, Some(examined)));
                 }
                 examined = number.value();
-                if matches(
-                    record
-                        .value()
-                        .get(codec::ENVELOPE_BYTES..)
-                        .unwrap_or_default(),
-                ) {
+                let value = record.value().get(codec::ENVELOPE_BYTES..);
+                if matches(value.unwrap_or_default()) {
                     found.push(number.value());
                 }
             }
@@ -592,14 +575,8 @@ impl Archive {
             let [from, to] = [oldest.min(before), before].map(|at| name_key(Some(key), &[], at));
             let mut numbers = Vec::new();
             for found in names.range(from.as_slice()..to.as_slice())?.rev().take(max) {
-                numbers.extend(
-                    found?
-                        .0
-                        .value()
-                        .last_chunk()
-                        .copied()
-                        .map(u64::from_be_bytes),
-                );
+                let (name, _) = found?;
+                numbers.extend(name.value().last_chunk().copied().map(u64::from_be_bytes));
             }
             Ok(numbers)
         })

@@ -54,6 +54,17 @@ pub(crate) fn lock(folder: &Path) -> Result<Arc<FileLock>, StoreError> {
     }
 }
 
+/// The names in a folder, sorted.
+pub(crate) fn names(folder: &Path) -> Result<Vec<String>, StoreError> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(io("reading", folder))? {
+        let name = entry.map_err(io("reading", folder))?.file_name();
+        names.push(name.to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
+}
+
 /// Makes new, renamed and removed names in the folder durable.
 pub(crate) fn sync_folder(path: &Path) -> Result<(), StoreError> {
     File::open(path)

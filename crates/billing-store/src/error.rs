@@ -29,12 +29,8 @@ impl fmt::Display for Mebibytes {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
     /// Acknowledged data is missing or changed. This folder cannot be used again.
-    #[error("{location} is damaged: {what}; {advice}")]
-    Damaged {
-        what: String,
-        location: String,
-        advice: &'static str,
-    },
+    #[error("{location} is damaged: {what}; {}", REJOIN)]
+    Damaged { what: String, location: String },
 
     /// A snapshot file is damaged. The node still works.
     #[error("snapshot {location} is damaged: {what}; {}", FETCH_AGAIN)]
@@ -160,7 +156,6 @@ impl StoreError {
         Self::Damaged {
             what: what.into(),
             location: location.into(),
-            advice: REJOIN,
         }
     }
 

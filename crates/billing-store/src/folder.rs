@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use crate::archive_folder::{ARCHIVE, ARCHIVE_SUMS, ARCHIVE_TEMPORARY};
 use crate::codec::FORMAT;
-use crate::durable_files::{FileLock, LOCK_FILE, lock, sync_folder, write_durably};
+use crate::durable_files::{FileLock, LOCK_FILE, lock, names, sync_folder, write_durably};
 use crate::error::io;
 use crate::identity::{self, CLUSTER_BYTES_MAX, IDENTITY_FILE, Identity};
 use crate::journal::JOURNAL_BYTES;
@@ -58,16 +58,6 @@ fn read_identity(folder: &Path) -> Result<Option<(Identity, u32)>, StoreError> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StoreError::io("reading", &path, error)),
     }
-}
-
-fn names(folder: &Path) -> Result<Vec<String>, StoreError> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(folder).map_err(io("reading", folder))? {
-        let name = entry.map_err(io("reading", folder))?.file_name();
-        names.push(name.to_string_lossy().into_owned());
-    }
-    names.sort();
-    Ok(names)
 }
 
 /// Creates a node's folder, with its parents, and opens it.

@@ -15,7 +15,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::StoreError;
-use crate::codec::{self, FieldReader, FolderSeed, KIND_JOURNAL_HEAD, KIND_JOURNAL_RECORD};
+use crate::codec::{
+    self, ENVELOPE_BYTES, FieldReader, FolderSeed, KIND_JOURNAL_HEAD, KIND_JOURNAL_RECORD,
+};
 use crate::durable_files::write_durably;
 use crate::high::{SLOT_BYTES, SLOT_STRIDE, SLOTS};
 use crate::log_medium::RecordBatch;
@@ -33,7 +35,6 @@ const _: () = assert!(RECORDS_OFFSET.is_multiple_of(SECTOR_BYTES));
 const _: () = assert!(JOURNAL_BYTES.is_multiple_of(SECTOR_BYTES));
 
 const KEY_RECORD: &[u8] = b"journal";
-const ENVELOPE_BYTES: usize = 6;
 /// Checksum, version, kind, epoch, sequence number, length of the body.
 pub(crate) const RECORD_HEAD_BYTES: usize = ENVELOPE_BYTES + 8 + 8 + 4;
 const REMOVE: u8 = 0;

@@ -115,7 +115,7 @@ impl LogCheck {
 
     /// Keeps the first such damage. Returns an error that is no damage.
     fn note_unrepaired(&self, error: StoreError) -> Result<(), StoreError> {
-        let StoreError::Damaged { location, what, .. } = error else {
+        let StoreError::Damaged { location, what } = error else {
             return Err(error);
         };
         let mut health = self.health.lock();

@@ -71,13 +71,8 @@ impl SnapshotFiles for FolderFiles {
     type Handle = File;
 
     fn names(&self) -> Result<Vec<String>, StoreError> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.folder).map_err(|error| self.error("reading", "", error))? {
-            let entry = entry.map_err(|error| self.error("reading", "", error))?;
-            names.push(entry.file_name().to_string_lossy().into_owned());
-        }
-        names.sort();
-        Ok(names)
+        // With a slash at its end, as in the other errors about this folder.
+        durable_files::names(&self.folder.join(""))
     }
 
     fn create(&self, name: &str) -> Result<File, StoreError> {

@@ -10,7 +10,8 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
 use crate::codec::{
-    self, FieldReader, FolderSeed, KIND_SNAPSHOT, KIND_SNAPSHOT_CHUNK, KIND_SNAPSHOT_END, Unsealed,
+    self, ENVELOPE_BYTES, FieldReader, FolderSeed, KIND_SNAPSHOT, KIND_SNAPSHOT_CHUNK,
+    KIND_SNAPSHOT_END, Unsealed,
 };
 use crate::error::is_lost;
 use crate::snapshot_files::SnapshotFiles;
@@ -26,7 +27,6 @@ const SET_ASIDE: &str = "damaged";
 
 const KEY_HEAD: &[u8] = b"head";
 const KEY_END: &[u8] = b"end";
-const ENVELOPE_BYTES: usize = 6;
 const END_FRAME_BYTES: u64 = (4 + ENVELOPE_BYTES + 8 + 8 + 4) as u64;
 const FRAME_BYTES_MAX: usize = SNAPSHOT_META_BYTES_MAX + 1024;
 const _: () = assert!(SNAPSHOT_CHUNK_BYTES + ENVELOPE_BYTES < FRAME_BYTES_MAX);
