@@ -7,7 +7,7 @@
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use billing_store::{Entry, Identity, LogDisk, StoreError};
@@ -19,9 +19,9 @@ const ROUNDS: usize = 7;
 /// Appends in flight for the second figure.
 const IN_FLIGHT: usize = 64;
 
-fn rate(
-    mut one: impl FnMut() -> Result<u64, Box<dyn std::error::Error>>,
-) -> Result<f64, Box<dyn std::error::Error>> {
+type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+
+fn rate(mut one: impl FnMut() -> Outcome<u64>) -> Outcome<f64> {
     let begun = Instant::now();
     let mut done = 0;
     while begun.elapsed() < ROUND_LASTS {
@@ -56,25 +56,17 @@ async fn append(log: &dyn LogDisk, next: &mut u64, count: usize) -> Result<u64, 
     Ok(count as u64)
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Outcome<()> {
     let mut arguments = std::env::args().skip(1);
-    let folder = arguments
-        .next()
-        .map(PathBuf::from)
-        .ok_or("usage: append_rate FOLDER [ROUNDS]")?;
-    let rounds = arguments
-        .next()
-        .map_or(Ok(ROUNDS), |rounds| rounds.parse())?
-        .max(1);
+    let usage = "usage: append_rate FOLDER [ROUNDS]";
+    let folder = arguments.next().ok_or(usage)?;
+    let rounds = arguments.next().map_or(Ok(ROUNDS), |text| text.parse())?;
     std::fs::create_dir_all(&folder)?;
-    let work = folder.join(format!("append-rate-{}", std::process::id()));
-    std::fs::create_dir(&work)?;
-    let outcome = measure(&work, rounds);
-    std::fs::remove_dir_all(&work)?;
-    outcome
+    let work = tempfile::tempdir_in(&folder)?;
+    measure(work.path(), rounds.max(1))
 }
 
-fn measure(work: &Path, rounds: usize) -> Result<(), Box<dyn std::error::Error>> {
+fn measure(work: &Path, rounds: usize) -> Outcome<()> {
     let identity = Identity {
         cluster: Bytes::from_static(b"rate"),
         node: 1,
@@ -110,12 +102,7 @@ fn measure(work: &Path, rounds: usize) -> Result<(), Box<dyn std::error::Error>>
         })?);
     }
     runtime.block_on(disk.log.close())?;
-    let (alone, many, grown, rewritten) = (
-        median(alone),
-        median(many),
-        median(grown),
-        median(rewritten),
-    );
+    let [alone, many, grown, rewritten] = [alone, many, grown, rewritten].map(median);
     println!("entry_bytes={ENTRY_BYTES} rounds={rounds}");
     println!("log_alone={alone:.0}/s log_{IN_FLIGHT}_in_flight={many:.0}/s");
     println!("file_growing={grown:.0}/s file_rewritten={rewritten:.0}/s");

@@ -508,8 +508,9 @@ mod tests {
     const SEED: FolderSeed = FolderSeed(0x5eed);
     const SMALL: u64 = 64 * 1024;
 
-    fn made(folder: &Path, journal_bytes: u64) -> SledMedium {
-        create(folder, SEED, journal_bytes).expect("creates");
+    fn made(folder: &Path) -> SledMedium {
+        fs::create_dir_all(folder).expect("creates");
+        create(folder, SEED, SMALL).expect("creates");
         opened(folder).0
     }
 
@@ -550,8 +551,9 @@ mod tests {
         assert_eq!(hint, expected, "{when}");
     }
 
-    /// Copies the folder as a kill at this moment leaves it.
+    /// Replaces `to` by the folder as a kill at this moment leaves it.
     fn copied(from: &Path, to: &Path) {
+        fs::remove_dir_all(to).ok();
         fs::create_dir_all(to).expect("creates");
         for entry in fs::read_dir(from).expect("reads") {
             let entry = entry.expect("reads");
@@ -566,37 +568,31 @@ mod tests {
     #[test]
     fn sled_gets_a_change_only_after_it_is_durable_in_the_journal() {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut medium = made(folder.path(), SMALL);
+        let mut medium = made(folder.path());
+        let in_sled = |medium: &SledMedium| {
+            let record = medium.reader.get(KEY_VOTE).expect("reads");
+            record.map(|record| record.to_vec())
+        };
         medium.write_batch(vote(1)).expect("applies");
-        assert_eq!(medium.reader.get(KEY_VOTE).expect("reads"), None);
+        assert_eq!(in_sled(&medium), None);
         // The second write first finishes the first one, so that a crash can tear only one record.
         medium.write_batch(vote(2)).expect("applies");
-        assert_eq!(
-            medium.reader.get(KEY_VOTE).expect("reads").as_deref(),
-            vote(1)[KEY_VOTE].as_deref()
-        );
+        assert_eq!(in_sled(&medium), vote(1)[KEY_VOTE]);
         block_on(medium.sync()).expect("syncs");
         medium.make_readable().expect("settles");
-        assert_eq!(
-            medium.reader.get(KEY_VOTE).expect("reads").as_deref(),
-            vote(2)[KEY_VOTE].as_deref()
-        );
+        assert_eq!(in_sled(&medium), vote(2)[KEY_VOTE]);
         // The committed hint is written without a sync, and finished with the `high` file's next
         // sync.
         medium.write_batch(vote(3)).expect("applies");
         block_on(medium.sync_high()).expect("syncs");
-        assert_eq!(
-            medium.reader.get(KEY_VOTE).expect("reads").as_deref(),
-            vote(3)[KEY_VOTE].as_deref()
-        );
+        assert_eq!(in_sled(&medium), vote(3)[KEY_VOTE]);
     }
 
     #[test]
     fn a_crash_between_any_two_steps_of_a_checkpoint_loses_nothing() {
         let folder = tempfile::tempdir().expect("a folder");
         let (node, crashed) = (folder.path().join("node"), folder.path().join("crashed"));
-        fs::create_dir(&node).expect("creates");
-        let mut medium = made(&node, SMALL);
+        let mut medium = made(&node);
         write(&mut medium, 1..=21);
         let read = |file: &str| fs::read(node.join(file)).expect("reads");
         let (db_before, journal_before) = (read("log/db"), read(JOURNAL_FILE));
@@ -622,23 +618,21 @@ mod tests {
         let begins = *changed.peek().expect("something changed");
         changed.for_each(|at| last = at);
 
-        let check_at = |db: &[u8], journal: &[u8], n: u64, when: &str| {
-            fs::remove_dir_all(&crashed).ok();
+        let crash_with = |db: &[u8], journal: &[u8]| {
             copied(&node, &crashed);
             fs::write(crashed.join("log/db"), db).expect("writes");
             fs::write(crashed.join(JOURNAL_FILE), journal).expect("writes");
+        };
+        let check_at = |db: &[u8], journal: &[u8], n: u64, when: &str| {
+            crash_with(db, journal);
             check(&crashed, n, when);
         };
         check_at(&db_before, &journal_before, 21, "before the checkpoint");
         for cut in (begins..last).step_by((last - begins).div_ceil(24)) {
             let mut torn = db_before.clone();
             torn[..cut].copy_from_slice(&db_after[..cut]);
-            check_at(
-                &torn,
-                &journal_before,
-                21,
-                &format!("sled's write torn at {cut}"),
-            );
+            let when = format!("sled's write torn at {cut}");
+            check_at(&torn, &journal_before, 21, &when);
         }
         check_at(&db_after, &journal_before, 21, "sled is synced");
         check_at(&db_after, &torn_slot, 21, "the new epoch is torn");
@@ -647,10 +641,7 @@ mod tests {
         check_at(&db_after, &journal_later, 22, "it has a record");
         // The new epoch without the checkpoint's sync of sled must lose data, or this test could
         // not fail.
-        fs::remove_dir_all(&crashed).ok();
-        copied(&node, &crashed);
-        fs::write(crashed.join("log/db"), &db_before).expect("writes");
-        fs::write(crashed.join(JOURNAL_FILE), &journal_after).expect("writes");
+        crash_with(&db_before, &journal_after);
         assert_ne!(opened(&crashed).1.vote_sequence, 21, "the check can fail");
     }
 
@@ -658,35 +649,23 @@ mod tests {
     fn a_batch_larger_than_the_journal_is_durable_and_not_overwritten_by_a_replay() {
         let folder = tempfile::tempdir().expect("a folder");
         let (node, crashed) = (folder.path().join("node"), folder.path().join("crashed"));
-        fs::create_dir(&node).expect("creates");
-        let mut medium = made(&node, SMALL);
+        let mut medium = made(&node);
         write(&mut medium, 1..=5);
         let mut large = vote(7);
-        let key = codec::log_key(1, 0);
-        for part in 0..3 {
-            let entry = crate::Entry {
-                index: 1,
-                bytes: Bytes::from(vec![1; 150_000]),
-            };
-            let records = codec::split(SEED, SEED.origin(), &entry).1;
-            let (key, record) = records[part].clone();
+        let entry = crate::Entry {
+            index: 1,
+            bytes: Bytes::from(vec![1; 150_000]),
+        };
+        for (key, record) in codec::split(SEED, SEED.origin(), &entry).1 {
             large.insert(key, Some(record));
         }
         medium.write_batch(large).expect("applies");
         block_on(medium.sync()).expect("syncs");
         copied(&node, &crashed);
         check(&crashed, 7, "after the large one");
-        assert!(
-            opened(&crashed)
-                .0
-                .reader
-                .get(&key)
-                .expect("reads")
-                .is_some(),
-            "the entry came along"
-        );
+        let first_part = opened(&crashed).0.reader.get(&codec::log_key(1, 0));
+        assert!(first_part.expect("reads").is_some(), "the entry came along");
         write(&mut medium, 8..=9);
-        fs::remove_dir_all(&crashed).expect("removes");
         copied(&node, &crashed);
         check(&crashed, 9, "after smaller ones behind it");
     }
@@ -694,7 +673,7 @@ mod tests {
     #[test]
     fn closing_empties_the_journal() {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut medium = made(folder.path(), SMALL);
+        let mut medium = made(folder.path());
         write(&mut medium, 1..=5);
         medium.close().expect("closes");
         drop(medium);

@@ -10,22 +10,18 @@ use super::*;
 
 type Steps = Arc<Mutex<Vec<&'static str>>>;
 
-fn step(steps: &Steps, name: &'static str) {
-    let mut steps = steps.lock();
-    steps.push(name);
-}
-
 /// Records which calls the writer makes, in order.
+#[derive(Default)]
 struct RecordingMedium {
     steps: Steps,
     /// The call that fails.
     fails: Option<&'static str>,
-    now: Arc<Mutex<Duration>>,
+    now: Duration,
 }
 
 impl RecordingMedium {
     fn step(&self, name: &'static str) -> Result<(), StoreError> {
-        step(&self.steps, name);
+        self.steps.lock().push(name);
         match self.fails {
             Some(fails) if fails == name => Err(StoreError::io(
                 name,
@@ -88,28 +84,16 @@ impl LogMedium for RecordingMedium {
     }
 
     fn now(&self) -> Duration {
-        *self.now.lock()
+        self.now
     }
 }
 
 struct Scene {
     writer: Writer<RecordingMedium>,
-    steps: Steps,
-    now: Arc<Mutex<Duration>>,
 }
 
 impl Scene {
     fn new() -> Self {
-        Self::failing(None)
-    }
-
-    fn failing(fails: Option<&'static str>) -> Self {
-        let (steps, now) = (Steps::default(), Arc::new(Mutex::new(Duration::ZERO)));
-        let medium = RecordingMedium {
-            steps: Arc::clone(&steps),
-            fails,
-            now: Arc::clone(&now),
-        };
         let records = LogRecords {
             reader: Arc::new(MemoryRecords::new()),
             seed: FolderSeed(7),
@@ -118,12 +102,12 @@ impl Scene {
         let high = [HighMark::OF_NEW_LOG.encode(records.seed, 0), vec![]];
         let mut empty = load::load(&records, &high).expect("an empty log");
         let shared = Arc::new(SharedLog::new(&mut empty));
-        let writer = Writer::new(medium, records, shared, empty);
-        Self { writer, steps, now }
+        let writer = Writer::new(RecordingMedium::default(), records, shared, empty);
+        Self { writer }
     }
 
-    fn later(&self, by: Duration) {
-        *self.now.lock() += by;
+    fn later(&mut self, by: Duration) {
+        self.writer.medium.now += by;
     }
 
     /// The calls for this change, with `acknowledged` or `refused` where its caller was
@@ -136,10 +120,10 @@ impl Scene {
     async fn execute_all(&mut self, all: Vec<LogChange>) -> Result<bool, StoreError> {
         let queue = Arc::new(Semaphore::new(all.len()));
         let request = |change| {
-            let steps = Arc::clone(&self.steps);
+            let steps = Arc::clone(&self.writer.medium.steps);
             let done = Box::new(move |outcome: Result<(), StoreError>| match outcome {
-                Ok(()) => step(&steps, "acknowledged"),
-                Err(_) => step(&steps, "refused"),
+                Ok(()) => steps.lock().push("acknowledged"),
+                Err(_) => steps.lock().push("refused"),
             });
             let permit = Arc::clone(&queue).try_acquire_owned();
             let caller = WaitingCaller {
@@ -153,7 +137,7 @@ impl Scene {
     }
 
     fn done(&self) -> Vec<&'static str> {
-        std::mem::take(&mut *self.steps.lock())
+        std::mem::take(&mut *self.writer.medium.steps.lock())
     }
 }
 
@@ -176,37 +160,16 @@ async fn an_append_is_acknowledged_as_soon_as_it_is_durable() -> Result<(), Stor
 }
 
 #[tokio::test]
-async fn a_vote_is_acknowledged_after_it_is_in_the_high_file() -> Result<(), StoreError> {
-    let mut scene = Scene::new();
-    let steps = scene
-        .execute(LogChange::Vote(Bytes::from_static(b"v")))
-        .await?;
-    let expected = [
-        "write batch",
-        "sync",
-        "make readable",
-        "write high",
-        "sync high",
-        "acknowledged",
-    ];
-    assert_eq!(steps, expected);
-    Ok(())
-}
-
-#[tokio::test]
-async fn an_append_together_with_a_vote_waits_for_the_high_file() -> Result<(), StoreError> {
-    let mut scene = Scene::new();
-    let vote = LogChange::Vote(Bytes::from_static(b"v"));
-    scene.execute_all(vec![entry(1), vote, entry(2)]).await?;
-    let steps = scene.done();
-    let synced = [
-        "write batch",
-        "sync",
-        "make readable",
-        "write high",
-        "sync high",
-    ];
-    assert_eq!(steps, [&synced[..], &["acknowledged"; 3]].concat());
+async fn a_vote_and_the_appends_with_it_wait_for_the_high_file() -> Result<(), StoreError> {
+    let vote = || LogChange::Vote(Bytes::from_static(b"v"));
+    for changes in [vec![vote()], vec![entry(1), vote(), entry(2)]] {
+        let mut expected = vec!["write batch", "sync", "make readable"];
+        expected.extend(["write high", "sync high"]);
+        expected.extend(changes.iter().map(|_| "acknowledged"));
+        let mut scene = Scene::new();
+        scene.execute_all(changes).await?;
+        assert_eq!(scene.done(), expected);
+    }
     Ok(())
 }
 
@@ -241,7 +204,8 @@ async fn a_failure_answers_every_caller_that_was_not_acknowledged() {
             &["write batch", "sync", "acknowledged", "make readable"],
         ),
     ] {
-        let mut scene = Scene::failing(Some(fails));
+        let mut scene = Scene::new();
+        scene.writer.medium.fails = Some(fails);
         let outcome = scene.execute_all(vec![entry(1)]).await;
         assert!(outcome.is_err(), "{fails}");
         assert_eq!(scene.done(), expected, "{fails}");
