@@ -281,24 +281,16 @@ async fn measure(
     };
     let runs = if kind == Fault::Busy { 1 } else { args.runs };
     for run in 1..=runs {
-        let fall = site.fall(&mut callers, kind, args).await?;
+        let (before, after) = site.fall(&mut callers, args, &mut figure).await?;
         if let Servers::Billingd(cluster) = &site.servers {
             figure.leases_checked += callers.check_leases(&cluster.client).await?;
         }
+        let gap_ms = figure.gaps_ms[figure.runs - 1];
         eprintln!(
-            "{who}, {kind}, {run} of {runs}: {:.0} ms, node {} after node {}",
-            ms(fall.gap),
-            fall.after,
-            fall.before
+            "{who}, {kind}, {run} of {runs}: {gap_ms:.0} ms, node {after} after node {before}"
         );
-        figure.runs += 1;
-        figure.gaps_ms.push(ms(fall.gap));
-        figure.calm_pause_ms = figure.calm_pause_ms.max(ms(fall.pause_before));
-        figure.leaders_changed += fall.terms;
     }
-    let done = callers.stop().await?;
-    figure.acquired = done.acquired;
-    figure.failed = done.failed;
+    (figure.acquired, figure.failed) = callers.stop().await?;
     figure.gap_ms = median(&figure.gaps_ms);
     if let Servers::Billingd(cluster) = &mut site.servers {
         cluster.stop().await?;
@@ -321,15 +313,6 @@ fn ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }
 
-/// Result of one fault.
-struct Recovery {
-    before: usize,
-    after: usize,
-    gap: Duration,
-    pause_before: Duration,
-    terms: u64,
-}
-
 /// The servers, with the network where links are cut and the disks where syncs are slow.
 struct Site<'a> {
     servers: Servers,
@@ -338,11 +321,17 @@ struct Site<'a> {
 }
 
 impl Site<'_> {
-    async fn fall(&mut self, callers: &mut Callers, kind: Fault, args: &Args) -> Result<Recovery> {
+    /// Adds one fault to `figure`. Returns the leader before and after it.
+    async fn fall(
+        &mut self,
+        callers: &mut Callers,
+        args: &Args,
+        figure: &mut Figure,
+    ) -> Result<(usize, usize)> {
         let (before, term) = self.servers.settled().await?;
         let began = Instant::now();
         let broken = calm(callers).await?;
-        match kind {
+        match figure.kind {
             Fault::Kill => self.servers.process(before)?.kill()?,
             Fault::Stop => self.servers.process(before)?.signal(Signal::STOP)?,
             Fault::Link => self.lan.context("no network to cut")?.disconnect(before)?,
@@ -353,21 +342,19 @@ impl Site<'_> {
             }
         }
         let over = calm(callers).await?;
-        let gap = callers.longest_pause(broken, over);
-        match kind {
+        figure.gaps_ms.push(ms(callers.longest_pause(broken, over)));
+        match figure.kind {
             Fault::Kill => self.servers.restart(before)?,
             Fault::Stop => self.servers.process(before)?.signal(Signal::CONT)?,
             Fault::Link => self.lan.context("no network to mend")?.reconnect(before)?,
             Fault::Busy => {}
         }
         let (after, term_after) = self.servers.settled().await?;
-        Ok(Recovery {
-            before,
-            after,
-            gap,
-            pause_before: callers.longest_pause(began, broken),
-            terms: term_after - term,
-        })
+        let pause_before = callers.longest_pause(began, broken);
+        figure.calm_pause_ms = figure.calm_pause_ms.max(ms(pause_before));
+        figure.leaders_changed += term_after - term;
+        figure.runs += 1;
+        Ok((before, after))
     }
 }
 

@@ -58,12 +58,6 @@ struct Log {
     keep_none: bool,
 }
 
-/// Totals of all callers.
-pub struct Done {
-    pub acquired: u64,
-    pub failed: u64,
-}
-
 impl Log {
     fn note_grant(&mut self, at: Instant) {
         self.acquired += 1;
@@ -153,7 +147,8 @@ impl Callers {
         Ok(checked)
     }
 
-    pub async fn stop(self) -> Result<Done> {
+    /// Returns how many leases were acquired, and how many calls failed.
+    pub async fn stop(self) -> Result<(u64, u64)> {
         let kept = {
             let mut log = self.log.lock();
             log.keep_none = true;
@@ -166,10 +161,7 @@ impl Callers {
             Source::Python(callers) => callers.stop()?,
         }
         let log = self.log.lock();
-        Ok(Done {
-            acquired: log.acquired,
-            failed: log.failed,
-        })
+        Ok((log.acquired, log.failed))
     }
 }
 
