@@ -51,6 +51,12 @@ pub fn load_averages() -> Result<Vec<f64>> {
     words.map(|word| Ok(word.parse()?)).collect()
 }
 
+/// Formats the result of [`load_averages`] as `/proc/loadavg` does.
+pub fn show_load(averages: &[f64]) -> String {
+    let words: Vec<_> = averages.iter().map(|one| format!("{one:.2}")).collect();
+    words.join(" ")
+}
+
 /// Reads a line such as `MemTotal: 1024 kB`.
 pub fn bytes(path: &str, name: &str) -> Result<u64> {
     let kilobytes: u64 = field(path, name)?.trim_end_matches(" kB").parse()?;

@@ -117,7 +117,7 @@ async fn run(args: &Args) -> Result<()> {
     std::fs::create_dir_all(&common.folder)
         .with_context(|| format!("cannot make {}", common.folder.display()))?;
     let (machine, before) = (machine::Machine::now()?, machine::load_averages()?);
-    println!("{machine}; load average {before:.2?}");
+    println!("{machine}; load average {}", machine::show_load(&before));
     let (mut figures, mut failed) = (serde_json::Map::new(), Vec::new());
     if let Bench::All = args.command {
         // A missing tool or a busy moment must not cost the other figures.
@@ -141,7 +141,7 @@ async fn run(args: &Args) -> Result<()> {
         figures = report.json;
     }
     let after = machine::load_averages()?;
-    println!("\nload average {after:.2?}");
+    println!("\nload average {}", machine::show_load(&after));
     if let Some(path) = &common.json {
         let whole = serde_json::json!({
             "machine": machine,

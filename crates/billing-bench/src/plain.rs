@@ -53,7 +53,10 @@ pub async fn callers(
             let acquired = next_node().acquire_lease(acquire).await?.into_inner();
             let release = wire::release(&invoice, wire::token(acquired)?);
             let released = next_node().release_lease(release).await?.into_inner();
-            ensure!(released.was_current, "the lease had ended already");
+            ensure!(
+                released.was_current,
+                "the lease had ended before its release"
+            );
             anyhow::Ok(Operation::Done(1))
         });
     }

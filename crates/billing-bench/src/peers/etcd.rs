@@ -190,7 +190,10 @@ pub async fn callers(leader: String, invoices: Invoices, size: Size) -> Result<V
                 let key = locked.into_inner().key;
                 locks.unlock(UnlockRequest { key }).await?;
             } else {
-                ensure!(create(&mut keys, &name, lease).await?, "the key existed");
+                ensure!(
+                    create(&mut keys, &name, lease).await?,
+                    "the key existed already"
+                );
                 ensure!(delete(&mut keys, &name).await?, "the key was gone");
             }
             anyhow::Ok(Operation::Done(1))
