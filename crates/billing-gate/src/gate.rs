@@ -145,9 +145,9 @@ enum Finding {
 }
 
 /// One charge of one bill, with its attempt.
-struct ChargeJob<'a, L, H> {
+struct ChargeJob<'a, L> {
     ledger: &'a L,
-    lease: &'a H,
+    lease: &'a dyn HeldLease,
     bill: &'a Bill,
     params: &'a ChargeParams,
     /// The provider's id of the customer, if the payer has one.
@@ -157,11 +157,11 @@ struct ChargeJob<'a, L, H> {
     send_until: BootTime,
 }
 
-impl<'a, L, H> ChargeJob<'a, L, H> {
+impl<'a, L> ChargeJob<'a, L> {
     /// A job whose send window is closed, so that it cannot move money.
     fn without_sends(
         ledger: &'a L,
-        lease: &'a H,
+        lease: &'a dyn HeldLease,
         bill: &'a Bill,
         params: &'a ChargeParams,
         attempt: &'a Attempt,
@@ -602,7 +602,7 @@ impl Gate {
     }
 
     /// The proof for "not charged" when this gate has sent no charge.
-    fn finality_unsent<L, H>(&self, job: &ChargeJob<'_, L, H>) -> Finality {
+    fn finality_unsent<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
         match () {
             () if self.config.profile.single_use_object && job.attempt.object.is_none() => {
                 Finality::NoObject
@@ -615,7 +615,7 @@ impl Gate {
 
     /// The strongest proof that a decline is final, after `sends` requests of this gate with the
     /// key. The ledger checks it.
-    fn finality<L, H>(&self, job: &ChargeJob<'_, L, H>, sends: u32) -> Finality {
+    fn finality<L>(&self, job: &ChargeJob<'_, L>, sends: u32) -> Finality {
         let profile = &self.config.profile;
         match () {
             // The next attempt confirms the same object, and at most one charge succeeds on it.

@@ -12,7 +12,7 @@ use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;
 use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::port::{Attempt, HeldLease, LedgerPort, read_or_empty};
+use crate::port::{Attempt, LedgerPort, read_or_empty};
 use crate::provider::{CallContext, ChargeParams, ProviderAnswer, Refusal};
 
 /// What became of an object that had to be closed.
@@ -90,9 +90,9 @@ impl Gate {
 
     /// Fails if the attempt has ended or was withdrawn since it began, and then ends its payment.
     /// Only for a job that has sent no charge. `other`: a payment that this job has just recorded.
-    pub(super) async fn check_still_due<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn check_still_due(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         other: Option<Charged>,
     ) -> Result<(), Finding> {
         let recorded = self.read_balance(job).await?;
@@ -118,10 +118,7 @@ impl Gate {
     }
 
     /// Whether the ledger shows that the attempt may still be sent.
-    pub(super) async fn may_send_again<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> bool {
+    pub(super) async fn may_send_again(&self, job: &ChargeJob<'_, impl LedgerPort>) -> bool {
         let read = self.read_balance(job).await;
         read.is_ok_and(|recorded| {
             recorded.invoice.is_none_or(|read| {
@@ -132,10 +129,7 @@ impl Gate {
     }
 
     /// Handles an attempt that was withdrawn before this lease began.
-    pub(super) async fn continue_withdrawn<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> Finding {
+    pub(super) async fn continue_withdrawn(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let completed = self.complete_balance(job.ledger, &job.bill.invoice).await;
         let outdated = completed == Ok(true);
         match (self.end_withdrawn(job, outdated, false).await, completed) {
@@ -165,9 +159,9 @@ impl Gate {
 
     /// `outdated`: the amount has changed; otherwise an operator has cancelled the invoice. `sole`:
     /// this job has opened the attempt, so no gate has sent its charge.
-    async fn end_withdrawn<L: LedgerPort, H>(
+    async fn end_withdrawn(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         outdated: bool,
         sole: bool,
     ) -> Finding {
@@ -274,9 +268,9 @@ impl Gate {
         }
     }
 
-    async fn read_balance<L: LedgerPort, H: HeldLease>(
+    async fn read_balance(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<v1::InvoiceBalance, Finding> {
         let read = job.ledger.balance(&job.bill.invoice).await;
         read.map_err(|failure| self.try_later(job, format!("cannot read what is due: {failure}")))
@@ -299,8 +293,8 @@ fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<
 }
 
 /// The ledger's view of the job's attempt. None: it has ended.
-fn open_attempt_of<'a, L, H>(
-    job: &ChargeJob<'_, L, H>,
+fn open_attempt_of<'a, L>(
+    job: &ChargeJob<'_, L>,
     read: &'a v1::GetInvoiceResponse,
 ) -> Option<&'a v1::ChargeAttempt> {
     let open = read.open_attempt.as_ref();

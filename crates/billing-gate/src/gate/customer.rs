@@ -103,9 +103,9 @@ impl Gate {
         Err(self.settle(&job, finding).await)
     }
 
-    async fn payment_form<L: LedgerPort, H: HeldLease>(
+    async fn payment_form(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<PaymentForm, Finding> {
         let object = match (self.prepare_object(job).await, &job.attempt.object) {
             (Ok((object, _)), _) => object,

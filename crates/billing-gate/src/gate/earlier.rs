@@ -20,7 +20,7 @@ use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
 use crate::books::{ChargeState, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::port::{HeldLease, LedgerPort};
+use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::entries;
 use crate::webhooks::{EventError, try_later};
@@ -117,16 +117,16 @@ impl Gate {
     }
 
     /// The provider lists payments by customer. Only test cards are charged without one.
-    fn customer_to_check<'a, L, H>(&self, job: &ChargeJob<'a, L, H>) -> Option<&'a str> {
+    fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
             .filter(|_| self.looks_for_payments() && rule!(EarlierPaymentsChecked))
     }
 
     /// Awaits the creation of the attempt's object, and returns it with the result of
     /// `check_no_other_payment`. Only the list of objects has to follow the creation.
-    pub(super) async fn check_around<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn check_around(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         creation: impl Future<Output = Result<ObjectId, Finding>>,
     ) -> Result<(ObjectId, Result<(), Finding>), Finding> {
         let creation = Box::pin(creation);
@@ -153,9 +153,9 @@ impl Gate {
     /// Records the invoice's other payments. Fails if that changes what is due, or if one is being
     /// processed. `ours` is this attempt's object. With one, cancels the invoice's other
     /// unconfirmed objects if billingd created them.
-    pub(super) async fn check_no_other_payment<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn check_no_other_payment(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         ours: Option<&ObjectId>,
     ) -> Result<(), Finding> {
         let Some(customer) = self.customer_to_check(job) else {
@@ -171,9 +171,9 @@ impl Gate {
         self.check_payments(job, ours, payments).await
     }
 
-    async fn check_payments<L: LedgerPort, H: HeldLease>(
+    async fn check_payments(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         ours: Option<&ObjectId>,
         payments: Result<Vec<Payment>, NotListed>,
     ) -> Result<(), Finding> {
@@ -241,9 +241,9 @@ impl Gate {
     }
 
     /// Records the payment with its refunds and disputes. False: the ledger had all of it.
-    async fn record_other<L: LedgerPort, H: HeldLease>(
+    async fn record_other(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
     ) -> Result<bool, Finding> {
         let (invoice, id) = (&job.bill.invoice, &charged.reference);
@@ -300,14 +300,14 @@ impl Gate {
         }
     }
 
-    fn unreadable<L, H>(&self, job: &ChargeJob<'_, L, H>, why: String) -> Finding {
+    fn unreadable<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.try_later(job, format!("cannot check another payment: {why}"))
     }
 
     /// Whether the ledger has struck the payment, and counts it under neither of its ids.
-    async fn is_struck<L: LedgerPort, H: HeldLease>(
+    async fn is_struck(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         recorded: &v1::InvoiceBalance,
         FoundPayment { charge, .. }: &FoundPayment,
     ) -> Result<bool, Finding> {
@@ -324,9 +324,9 @@ impl Gate {
         Ok(false)
     }
 
-    async fn cancel_other_payment<L: LedgerPort, H: HeldLease>(
+    async fn cancel_other_payment(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         other: &ObjectId,
     ) -> Result<(), Finding> {
         // The other object may have another amount.
@@ -349,26 +349,22 @@ impl Gate {
     }
 
     /// Waits without using up an attempt, because a bank debit takes days.
-    fn other_payment_processing<L, H>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-        other: &ObjectId,
-    ) -> Finding {
+    fn other_payment_processing<L>(&self, job: &ChargeJob<'_, L>, other: &ObjectId) -> Finding {
         let why = format!("{other}, another payment of this invoice, is being processed");
         self.held_back(job, obstacle(why, self.pending_wait(job.bill)))
     }
 
-    pub(super) fn try_later<L, H>(&self, job: &ChargeJob<'_, L, H>, why: String) -> Finding {
+    pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
     }
 
-    fn held_back<L, H>(&self, job: &ChargeJob<'_, L, H>, obstacle: Obstacle) -> Finding {
+    fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }
 
     /// An attempt that another gate may have confirmed stays open. Ending it here would lose its
     /// decline.
-    fn finality_held_back<L, H>(&self, job: &ChargeJob<'_, L, H>) -> Finality {
+    fn finality_held_back<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
         match job.attempt.taken_over && job.attempt.object.is_some() {
             true => Finality::None,
             false => self.finality_unsent(job),

@@ -11,7 +11,7 @@ use super::{ChargeJob, Gate};
 use crate::http::{HttpRequest, HttpResponse, NoResponse};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::pace::{PacedRequest, WINDOW};
-use crate::port::{HeldLease, LedgerPort};
+use crate::port::LedgerPort;
 use crate::provider::{
     CallContext, MoneyCall, ProviderAnswer, ProviderCall, Refusal, ResponseHints, SafeCall,
 };
@@ -71,9 +71,9 @@ impl Gate {
     }
 
     /// For every request that can lead to a charge. Needs a valid lease and an open send window.
-    pub(super) async fn send_under_lease<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn send_under_lease(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         call: MoneyCall<'_>,
     ) -> Result<ProviderReply, NotCarriedOut> {
         self.exchange(ProviderCall::Money(call), job.context(), || {

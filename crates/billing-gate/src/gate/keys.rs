@@ -6,14 +6,11 @@ use billing_core::{Finality, ObjectId};
 
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, SENDS_MAX};
-use crate::port::{Attempt, HeldLease, LedgerPort};
+use crate::port::{Attempt, LedgerPort};
 use crate::provider::{CallContext, MoneyCall, ProviderAnswer, RetryAdvice, SafeCall};
 
 impl Gate {
-    pub(super) async fn charge_by_key<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> Finding {
+    pub(super) async fn charge_by_key(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let profile = &self.config.profile;
         if let Some(object) = &job.attempt.object {
             // An earlier attempt went through another API of the same provider. Its object may
@@ -46,7 +43,7 @@ impl Gate {
 
     /// Sends the charge. After an unclear answer looks it up, and sends it again with the same key
     /// if the provider keeps keys.
-    async fn send_by_key<L: LedgerPort, H: HeldLease>(&self, job: &ChargeJob<'_, L, H>) -> Finding {
+    async fn send_by_key(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let profile = &self.config.profile;
         let mut why = String::new();
         for sends in 0..SENDS_MAX {

@@ -8,16 +8,13 @@ use billing_proto::Failure;
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::port::{Attempt, HeldLease, LedgerPort};
+use crate::port::{Attempt, LedgerPort};
 use crate::provider::{CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall};
 
 const KEY_USED: &str = "the attempt's key was used for another request, as after a restore";
 
 impl Gate {
-    pub(super) async fn charge_by_object<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> Finding {
+    pub(super) async fn charge_by_object(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let (object, refused) = match self.prepare_object(job).await {
             Ok(prepared) => prepared,
             Err(Finding::ChargedEarlier(other)) => return self.adopt(job, other).await,
@@ -28,9 +25,9 @@ impl Gate {
 
     /// Returns the object to confirm, and its decline if another gate has confirmed it in this
     /// attempt.
-    pub(super) async fn prepare_object<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn prepare_object(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<(ObjectId, Option<Refusal>), Finding> {
         let object = match &job.attempt.object {
             Some(object) => object.clone(),
@@ -70,9 +67,9 @@ impl Gate {
 
     /// Cancels an object of the payer's former customer, so that the next attempt creates a new
     /// one. Later attempts do not know that customer, so this looks for its payments first.
-    async fn leave_customer<L: LedgerPort, H: HeldLease>(
+    async fn leave_customer(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         object: &ObjectId,
         former: Option<&str>,
     ) -> Finding {
@@ -91,7 +88,7 @@ impl Gate {
 
     /// Cancels the recorded object before another payment ends the invoice. Otherwise the customer
     /// or a late confirmation could still complete it, and no gate would look at it again.
-    pub(super) async fn adopt<L, H>(&self, job: &ChargeJob<'_, L, H>, other: Charged) -> Finding {
+    pub(super) async fn adopt<L>(&self, job: &ChargeJob<'_, L>, other: Charged) -> Finding {
         let object = job.attempt.object.as_ref();
         let Some(object) = object.filter(|_| self.config.profile.cancel) else {
             return Finding::ChargedEarlier(other);
@@ -108,9 +105,9 @@ impl Gate {
 
     /// Returns the object that the ledger has recorded. If another gate's object was recorded
     /// first, ours is cancelled.
-    async fn create_and_attach<L: LedgerPort, H: HeldLease>(
+    async fn create_and_attach(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<ObjectId, Finding> {
         // The invoice may be waiting for another payment. Each try would leave a cancelled object.
         if job.attempt.key.number != AttemptNumber::FIRST {
@@ -127,10 +124,7 @@ impl Gate {
         self.attach(job, object).await
     }
 
-    async fn create<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-    ) -> Result<ObjectId, Finding> {
+    async fn create(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Result<ObjectId, Finding> {
         let mut params = job.params.clone();
         let mut why = String::new();
         for sends in 0..SENDS_MAX {
@@ -183,9 +177,9 @@ impl Gate {
         )))
     }
 
-    async fn attach<L: LedgerPort, H: HeldLease>(
+    async fn attach(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         ours: ObjectId,
     ) -> Result<ObjectId, Finding> {
         let mut tries = 0;
@@ -238,9 +232,9 @@ impl Gate {
     }
 
     /// `refused`: the decline of the last confirmation, if another gate made it in this attempt.
-    async fn confirm<L: LedgerPort, H: HeldLease>(
+    async fn confirm(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         object: &ObjectId,
         refused: Option<Refusal>,
     ) -> Finding {
@@ -334,9 +328,9 @@ impl Gate {
 
     /// The first send with this key started the payment. If the object can be confirmed again, that
     /// payment has failed since.
-    async fn look_up_after_replay<L: LedgerPort, H: HeldLease>(
+    async fn look_up_after_replay(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         object: &ObjectId,
     ) -> Finding {
         match self.look_up_object(object, job.context()).await {

@@ -39,7 +39,7 @@ impl RecentRefusals {
     }
 
     /// Returns whether other customers' charges would be refused too.
-    pub fn add<L, H>(&self, job: &ChargeJob<'_, L, H>, refusal: &Refusal) -> bool {
+    pub fn add<L>(&self, job: &ChargeJob<'_, L>, refusal: &Refusal) -> bool {
         let number = job.attempt.key.number;
         if let Some(error) = refusal.error.clone().filter(|_| job.params.by_application) {
             let (attempt, mut errors) = (number.get(), self.errors.lock());

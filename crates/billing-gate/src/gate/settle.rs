@@ -16,7 +16,7 @@ use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
 use crate::books::BooksError;
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
-use crate::port::{Attempt, HeldLease, LedgerPort};
+use crate::port::{Attempt, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
 /// Tries to report a charge. A cluster without a leader usually has one again within seconds.
@@ -30,9 +30,9 @@ enum Report<'a> {
 }
 
 impl Gate {
-    pub(super) async fn settle<L: LedgerPort, H: HeldLease>(
+    pub(super) async fn settle(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         finding: Finding,
     ) -> Outcome {
         self.env.pauses.reach("before_settle").await;
@@ -67,9 +67,9 @@ impl Gate {
 
     /// Waits for a customer who may still be at the 3-D Secure page, and cancels the object after
     /// that. The clock only stops a payment here: the next one needs the provider's cancellation.
-    async fn challenged<L, H>(
+    async fn challenged<L>(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, L>,
         object: &ObjectId,
         created: u64,
     ) -> Finding {
@@ -95,9 +95,9 @@ impl Gate {
     }
 
     /// `other`: another payment of the invoice that this job has recorded.
-    async fn settle_finding<L: LedgerPort, H: HeldLease>(
+    async fn settle_finding(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         finding: Finding,
         other: Option<Charged>,
     ) -> Outcome {
@@ -216,9 +216,9 @@ impl Gate {
         }
     }
 
-    async fn settle_refused<L: LedgerPort, H: HeldLease>(
+    async fn settle_refused(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         mut refusal: Refusal,
         finality: Finality,
     ) -> Outcome {
@@ -284,11 +284,7 @@ impl Gate {
         }))
     }
 
-    async fn settle_unclear<L: LedgerPort, H: HeldLease>(
-        &self,
-        job: &ChargeJob<'_, L, H>,
-        why: String,
-    ) -> Outcome {
+    async fn settle_unclear(&self, job: &ChargeJob<'_, impl LedgerPort>, why: String) -> Outcome {
         let detail = bounded_detail(&why);
         self.report(job, Settlement::Unknown { detail }, |_| Outcome::InDoubt {
             why,
@@ -298,9 +294,9 @@ impl Gate {
     }
 
     /// Reports a payment that may be old, with its date, refunds and disputes.
-    async fn settle_found<L: LedgerPort, H: HeldLease>(
+    async fn settle_found(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
     ) -> Outcome {
         let found = match self.look_up_own(charged).await {
@@ -330,9 +326,9 @@ impl Gate {
         }
     }
 
-    async fn settle_charged<L: LedgerPort, H: HeldLease>(
+    async fn settle_charged(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
         report: Report<'_>,
     ) -> Outcome {
@@ -358,9 +354,9 @@ impl Gate {
 
     /// Reports an outcome other than a charge. `outcome` makes the result after the ledger has
     /// recorded it.
-    async fn report<L: LedgerPort, H: HeldLease>(
+    async fn report(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         settlement: Settlement,
         outcome: impl FnOnce(InvoiceStatus) -> Outcome,
     ) -> Outcome {
@@ -381,9 +377,9 @@ impl Gate {
 
     /// Repeats the report while its answer is lost. A charge that is reported twice changes
     /// nothing. Any other outcome counts only with the token and the key of the attempt.
-    async fn repeat_settle<L: LedgerPort, H: HeldLease>(
+    async fn repeat_settle(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         report: Report<'_>,
         tries_max: u32,
     ) -> Result<InvoiceStatus, Failure> {

@@ -68,9 +68,9 @@ fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
 
 impl Gate {
     /// Whether the provider has refused the customer or the method in this way for `PAYER_AWAITED`.
-    pub(super) async fn has_waited_for_payer<L: LedgerPort, H>(
+    pub(super) async fn has_waited_for_payer(
         &self,
-        job: &ChargeJob<'_, L, H>,
+        job: &ChargeJob<'_, impl LedgerPort>,
         refusal: &Refusal,
     ) -> bool {
         if refusal.retry != RetryAdvice::CorrectPayer || self.overdue(job.bill) < PAYER_AWAITED {
