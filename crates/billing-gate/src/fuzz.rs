@@ -26,7 +26,7 @@ const AMOUNT: u64 = 1_500;
 static PROVIDERS: LazyLock<[Box<dyn Provider>; 2]> = LazyLock::new(|| {
     ["stripe", "stripe-charges"].map(|name| {
         let profile = Profile::named(name, SHIPPED).expect("it is shipped");
-        provider::for_profile(name, &profile).expect("it is shipped")
+        provider::for_profile(name, &profile, None).expect("it is shipped")
     })
 });
 

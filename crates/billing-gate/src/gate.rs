@@ -226,7 +226,7 @@ impl Gate {
             source,
         })?;
         let invoice_key = looks.invoice_key.clone();
-        let provider = provider::with_invoice_key(&config.provider, &config.profile, invoice_key)?;
+        let provider = provider::for_profile(&config.provider, &config.profile, invoice_key)?;
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,

@@ -249,7 +249,7 @@ impl Probe {
         config.profile.check(&config.provider)?;
         // A key that names no mode needs the provider's test URL.
         config.check_mode()?;
-        let provider = provider::for_profile(&config.provider, &config.profile)?;
+        let provider = provider::for_profile(&config.provider, &config.profile, None)?;
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Probe {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,

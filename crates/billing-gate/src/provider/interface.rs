@@ -374,18 +374,12 @@ impl Refusal {
     /// The amount exceeds the operator's `amount_max`.
     pub fn above_maximum(amount: u64, max: u64) -> Refusal {
         let what = format!("{amount} is more than amount_max {max} in the provider's profile");
-        Refusal {
-            message: bounded_detail(&what),
-            ..Refusal::new("amount_too_large", RetryAdvice::Stop)
-        }
+        Refusal::new("amount_too_large", RetryAdvice::Stop).with_message(&what)
     }
 
     /// The provider's unit cannot express the amount.
     pub fn not_chargeable(why: &str) -> Refusal {
-        Refusal {
-            message: bounded_detail(why),
-            ..Refusal::new("amount_not_chargeable", RetryAdvice::Stop)
-        }
+        Refusal::new("amount_not_chargeable", RetryAdvice::Stop).with_message(why)
     }
 
     /// A payment has failed, and the provider no longer shows why. The account's holder may have
@@ -396,6 +390,11 @@ impl Refusal {
             by_bank: true,
             ..Refusal::new("payment_failed", RetryAdvice::Stop)
         }
+    }
+
+    pub fn with_message(mut self, message: &str) -> Refusal {
+        self.message = bounded_detail(message);
+        self
     }
 
     /// Without a message, and not by a bank.

@@ -20,21 +20,18 @@ pub use stripe::{
 };
 
 /// Creates the provider for the profile's API. `name` is the profile's name, for errors.
-pub fn for_profile(name: &str, profile: &Profile) -> Result<Box<dyn Provider>, ProfileError> {
-    with_invoice_key(name, profile, None)
-}
-
-/// As `for_profile`, with a second metadata key that names an invoice.
-pub fn with_invoice_key(
+/// `key` is a second metadata key that names an invoice.
+pub fn for_profile(
     name: &str,
     profile: &Profile,
     key: Option<MetadataKey>,
 ) -> Result<Box<dyn Provider>, ProfileError> {
-    let keys = stripe::InvoiceKeys(key);
-    let api_version = profile.api_version.clone();
     Ok(match profile.api {
-        Api::PaymentIntents => Box::new(stripe::PaymentIntents { api_version, keys }),
-        Api::Charges => Box::new(stripe::Charges { api_version, keys }),
+        Api::PaymentIntents | Api::Charges => Box::new(stripe::Stripe {
+            has_intents: profile.api == Api::PaymentIntents,
+            api_version: profile.api_version.clone(),
+            keys: stripe::InvoiceKeys(key),
+        }),
         // A JSON API may copy Stripe's response headers, as the sandbox's does.
         Api::KeyedHttp | Api::None => {
             Box::new(keyed_http::KeyedHttp::new(name, profile, stripe::hints)?)

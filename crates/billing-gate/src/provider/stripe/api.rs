@@ -1,6 +1,6 @@
 //! The requests and responses that Stripe's two APIs, its books and its events have in common.
 
-use billing_core::{AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, Reference};
+use billing_core::{AmountMinor, Charged, Currency, IdempotencyKey, ObjectId, Reference};
 use bytes::Bytes;
 use form_urlencoded::Serializer;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -10,7 +10,6 @@ use serde::Deserialize;
 use super::amount;
 use super::declines::RawEnvelope;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
-use crate::profile::Api;
 use crate::provider::interface::{
     Payment, PaymentsPage, PaymentsQuery, ProviderAnswer, ProviderRead, ReadQuery, Refusal,
     ResponseHints, RetryAdvice, bounded_detail,
@@ -62,12 +61,6 @@ fn request_id(response: &HttpResponse) -> Option<&str> {
     response.header("request-id").filter(|id| id.len() <= 64)
 }
 
-/// The amount in Stripe's unit, or why Stripe cannot charge it.
-pub(super) fn stripe_amount(bill: &Bill) -> Result<u64, Refusal> {
-    amount::to_stripe(bill.amount.get(), bill.currency.as_str())
-        .map_err(|why| Refusal::not_chargeable(&why))
-}
-
 /// Adds the attempt's idempotency key to the payment's metadata.
 pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
     let mut body = Serializer::new(body.to_owned());
@@ -77,7 +70,7 @@ pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
 
 /// None: the key cannot be a header's value. The ledger issues no such key.
 pub(super) fn post(
-    path: String,
+    path: &str,
     body: &str,
     key: &IdempotencyKey,
     suffix: &str,
@@ -88,12 +81,12 @@ pub(super) fn post(
     Some(form(path, body, headers))
 }
 
-pub(super) fn form(path: String, body: &str, mut headers: HeaderMap) -> HttpRequest {
+pub(super) fn form(path: &str, body: &str, mut headers: HeaderMap) -> HttpRequest {
     let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
     headers.insert(CONTENT_TYPE, kind);
     HttpRequest {
         method: Method::POST,
-        path,
+        path: path.to_owned(),
         headers,
         body: Bytes::copy_from_slice(body.as_bytes()),
     }
@@ -135,19 +128,9 @@ pub(super) fn search_path(
     format!("{path}/search?limit={limit}&query={}", path_segment(&query))
 }
 
-/// Reads the response to `SafeCall::FindPayments`.
-pub(super) fn interpret_found<T: serde::de::DeserializeOwned>(
-    response: &HttpResponse,
-    payment: impl Fn(&T) -> Result<Payment, String>,
-) -> ProviderAnswer {
-    match response.status {
-        // Stripe offers no search to accounts in India, and test providers may have none.
-        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => ProviderAnswer::Refused(Refusal {
-            message: bounded_detail(&error_text(response)),
-            ..Refusal::new("search_refused", RetryAdvice::Unexplained)
-        }),
-        _ => interpret_payments(response, payment),
-    }
+pub(super) fn search_refused(response: &HttpResponse) -> ProviderAnswer {
+    let refusal = Refusal::new("search_refused", RetryAdvice::Unexplained);
+    ProviderAnswer::Refused(refusal.with_message(&error_text(response)))
 }
 
 pub(super) fn read(query: &ReadQuery) -> HttpRequest {
@@ -159,25 +142,25 @@ pub(super) fn read(query: &ReadQuery) -> HttpRequest {
     request
 }
 
-pub(super) fn interpret_read(response: &HttpResponse) -> ProviderAnswer {
-    match serde_json::from_slice(&response.body) {
-        Ok(body @ serde_json::Value::Object(_)) => ProviderAnswer::Read(ProviderRead {
-            status: response.status,
-            body,
-        }),
-        Ok(_) | Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
+pub(super) fn interpret_read(response: &HttpResponse) -> Result<ProviderAnswer, String> {
+    let (status, body) = (response.status, response.json::<serde_json::Value>()?);
+    match body.is_object() {
+        true => Ok(ProviderAnswer::Read(ProviderRead { status, body })),
+        false => Err(response.describe_unreadable()),
     }
 }
 
 /// Any JSON object proves that Stripe answered.
-pub(super) fn interpret_ping(response: &HttpResponse) -> ProviderAnswer {
-    match serde_json::from_slice::<serde_json::Map<_, _>>(&response.body) {
-        Ok(_) => ProviderAnswer::Ready,
-        Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
-    }
+pub(super) fn interpret_ping(response: &HttpResponse) -> Result<ProviderAnswer, String> {
+    response.json::<serde_json::Map<String, serde_json::Value>>()?;
+    Ok(ProviderAnswer::Ready)
 }
 
-pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) -> ProviderAnswer {
+pub(super) fn default_method(
+    response: &HttpResponse,
+    customer: &str,
+    has_intents: bool,
+) -> Result<ProviderAnswer, String> {
     #[derive(Deserialize)]
     struct RawCustomer {
         #[serde(default)]
@@ -193,25 +176,25 @@ pub(super) fn default_method(response: &HttpResponse, customer: &str, api: Api) 
         #[serde(default)]
         default_payment_method: serde_json::Value,
     }
-    if response.status == StatusCode::NOT_FOUND {
-        return ProviderAnswer::Refused(Refusal {
-            message: bounded_detail(&format!("the provider knows no customer {customer}")),
-            ..Refusal::new("customer_unknown", RetryAdvice::CorrectPayer)
-        });
-    }
-    match serde_json::from_slice::<RawCustomer>(&response.body) {
-        Ok(raw) if response.status == StatusCode::OK => {
-            let method = id_of(&raw.invoice_settings.default_payment_method);
-            let source = id_of(&raw.default_source);
-            // Stripe's own invoices prefer the payment method. The Charges API needs a source.
-            let method = match api == Api::Charges {
-                true => source.or(method),
-                false => method.or(source),
-            };
-            ProviderAnswer::DefaultMethod(method.filter(|_| !raw.deleted))
+    let raw: RawCustomer = match response.status {
+        StatusCode::OK => response.json()?,
+        StatusCode::NOT_FOUND => {
+            let refusal = Refusal::new("customer_unknown", RetryAdvice::CorrectPayer);
+            let message = format!("the provider knows no customer {customer}");
+            return Ok(ProviderAnswer::Refused(refusal.with_message(&message)));
         }
-        Ok(_) | Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
-    }
+        _ => return Err(response.describe_unreadable()),
+    };
+    let method = id_of(&raw.invoice_settings.default_payment_method);
+    let source = id_of(&raw.default_source);
+    // Stripe's own invoices prefer the payment method. The Charges API needs a source.
+    let method = match has_intents {
+        true => method.or(source),
+        false => source.or(method),
+    };
+    Ok(ProviderAnswer::DefaultMethod(
+        method.filter(|_| !raw.deleted),
+    ))
 }
 
 /// Stripe shows a related object by its id, or whole if the request expanded it.
@@ -225,35 +208,23 @@ pub(super) fn id_of(value: &serde_json::Value) -> Option<String> {
 pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
     response: &HttpResponse,
     payment: impl Fn(&T) -> Result<Payment, String>,
-) -> ProviderAnswer {
+) -> Result<ProviderAnswer, String> {
     if response.status != StatusCode::OK {
-        return match interpret_refusal(response) {
-            Ok(refusal)
-                if matches!(
-                    refusal.retry,
-                    RetryAdvice::CorrectPayer | RetryAdvice::CorrectAccount
-                ) =>
-            {
-                ProviderAnswer::Refused(refusal)
+        let refusal = interpret_refusal(response)?;
+        return match refusal.retry {
+            RetryAdvice::CorrectPayer | RetryAdvice::CorrectAccount => {
+                Ok(ProviderAnswer::Refused(refusal))
             }
-            Ok(_) | Err(_) => ProviderAnswer::Unclear(error_text(response)),
+            _ => Err(error_text(response)),
         };
     }
-    let list: RawList<T> = match serde_json::from_slice(&response.body) {
-        Ok(list) => list,
-        Err(_) => return ProviderAnswer::Unclear(response.describe_unreadable()),
-    };
-    let payments: Result<Vec<Payment>, String> = list.data.iter().map(payment).collect();
-    match payments {
-        Ok(payments) => ProviderAnswer::Payments(PaymentsPage {
-            more_after: payments
-                .last()
-                .filter(|_| list.has_more)
-                .map(|last| last.id.as_str().to_owned()),
-            payments,
-        }),
-        Err(why) => ProviderAnswer::Unclear(why),
-    }
+    let list: RawList<T> = response.json()?;
+    let payments: Vec<Payment> = list.data.iter().map(payment).collect::<Result<_, _>>()?;
+    let last = payments.last().filter(|_| list.has_more);
+    Ok(ProviderAnswer::Payments(PaymentsPage {
+        more_after: last.map(|last| last.id.as_str().to_owned()),
+        payments,
+    }))
 }
 
 pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
@@ -262,9 +233,7 @@ pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
 
 /// `Err` says why the response does not prove that nothing was charged.
 pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, String> {
-    let Ok(RawEnvelope { error }) = serde_json::from_slice(&response.body) else {
-        return Err(response.describe_unreadable());
-    };
+    let RawEnvelope { error } = response.json()?;
     let refusal = match response.status {
         StatusCode::PAYMENT_REQUIRED if error.merchant_advice().is_some() => error.declined(),
         StatusCode::PAYMENT_REQUIRED => error.declined().filter(|_| error.kind == "card_error"),
@@ -309,15 +278,10 @@ mod tests {
     fn a_web_page_instead_of_a_response_is_named() {
         let page = "<html><body>Please log in to the guest network</body></html>";
         for status in [200, 302, 404] {
-            let ProviderAnswer::Unclear(why) = interpret_ping(&HttpResponse::with(status, page))
-            else {
-                panic!("{status}")
-            };
+            let why = interpret_ping(&HttpResponse::with(status, page)).expect_err(page);
             assert!(why.contains("web page"), "{why}");
         }
-        assert_eq!(
-            interpret_ping(&HttpResponse::with(200, r#"{"data":[]}"#)),
-            ProviderAnswer::Ready
-        );
+        let ready = interpret_ping(&HttpResponse::with(200, r#"{"data":[]}"#));
+        assert_eq!(ready, Ok(ProviderAnswer::Ready));
     }
 }

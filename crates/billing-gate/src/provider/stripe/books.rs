@@ -18,7 +18,6 @@ use crate::books::{
 };
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::id_list::as_one_id;
-use crate::provider::interface::ProviderAnswer;
 
 const INTENT_PREFIX: &str = "pi_";
 /// `py_` begins the id of a charge without a card.
@@ -124,14 +123,14 @@ pub(super) fn interpret(
     query: &BooksQuery,
     response: &HttpResponse,
     keys: &InvoiceKeys,
-) -> ProviderAnswer {
+) -> Result<BooksAnswer, String> {
     // A proxy's 404 page does not prove that a charge is missing.
-    let by_stripe = || parse::<RawEnvelope>(response).is_ok();
-    let answer = match (response.status, query) {
+    let by_stripe = || response.json::<RawEnvelope>().is_ok();
+    match (response.status, query) {
         (StatusCode::OK, BooksQuery::Page(query)) => {
             page(query.list, response, keys).map(BooksAnswer::Page)
         }
-        (StatusCode::OK, BooksQuery::Object(_)) => parse(response).and_then(|raw| {
+        (StatusCode::OK, BooksQuery::Object(_)) => response.json().and_then(|raw| {
             Ok(BooksAnswer::Page(BooksPage {
                 objects: Vec::from_iter(open_object(&raw, keys)?),
                 ..BooksPage::default()
@@ -157,12 +156,7 @@ pub(super) fn interpret(
         }
         (StatusCode::BAD_REQUEST, _) => Ok(BooksAnswer::Rejected(error_text(response))),
         _ => Err(error_text(response)),
-    };
-    answer.map_or_else(ProviderAnswer::Unclear, ProviderAnswer::Books)
-}
-
-fn parse<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, String> {
-    serde_json::from_slice(&response.body).map_err(|_| response.describe_unreadable())
+    }
 }
 
 fn page(list: List, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
@@ -172,7 +166,7 @@ fn page(list: List, response: &HttpResponse, keys: &InvoiceKeys) -> Result<Books
         created: u64,
     }
     let mut page = BooksPage::default();
-    let items: RawList<RawItem> = parse(response)?;
+    let items: RawList<RawItem> = response.json()?;
     if items.has_more {
         let last = items.data.last().ok_or("an empty page announces more")?;
         page.more_after = Some((object_id(&last.id)?, last.created));
@@ -193,7 +187,7 @@ fn read_all<Raw: DeserializeOwned, T>(
     response: &HttpResponse,
     read: impl Fn(&Raw) -> Result<Option<T>, String>,
 ) -> Result<Vec<T>, String> {
-    let list: RawList<Raw> = parse(response)?;
+    let list: RawList<Raw> = response.json()?;
     list.data
         .iter()
         .filter_map(|raw| read(raw).transpose())
@@ -243,11 +237,11 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
 
 fn single(id: &str, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
     let found = if id.starts_with(INTENT_PREFIX) {
-        let raw: IntentWithCharge = parse(response)?;
+        let raw: IntentWithCharge = response.json()?;
         raw.latest_charge
             .map_or(Ok(None), |latest| charge(&latest, Some(&raw.intent), keys))?
     } else {
-        let raw: ChargeWithIntent = parse(response)?;
+        let raw: ChargeWithIntent = response.json()?;
         charge(&raw.charge, raw.payment_intent.as_ref(), keys)?
     };
     match found {
@@ -337,10 +331,7 @@ mod tests {
     const KEYS: &InvoiceKeys = &InvoiceKeys(None);
 
     fn answer(query: BooksQuery, status: u16, body: impl ToString) -> Option<BooksAnswer> {
-        match interpret(&query, &HttpResponse::with(status, body.to_string()), KEYS) {
-            ProviderAnswer::Books(answer) => Some(answer),
-            _ => None,
-        }
+        interpret(&query, &HttpResponse::with(status, body.to_string()), KEYS).ok()
     }
 
     /// Reads a successful charge with these changes.

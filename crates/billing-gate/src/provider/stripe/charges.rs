@@ -7,39 +7,18 @@ use std::collections::BTreeMap;
 use billing_core::{Bill, IdempotencyKey};
 use form_urlencoded::Serializer;
 use http::StatusCode;
-use http::header::HeaderMap;
 use serde::Deserialize;
 
 use super::amount::from_stripe;
-use super::api::{
-    self, KEY_IN_METADATA, RawList, charged, default_method, id_of, interpret_found,
-    interpret_payments, interpret_ping, interpret_refusal, object_id, payments_path, post,
-    search_path, stripe_amount, with_key,
-};
-use super::books;
+use super::api::{KEY_IN_METADATA, RawList, charged, id_of, interpret_refusal, object_id};
 use super::declines::RawError;
 use super::metadata::InvoiceKeys;
-use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::http::HttpResponse;
 use crate::payers::Payer;
-use crate::profile::Api;
-use crate::provider::interface::ProviderCall::{Money, Safe};
 use crate::provider::interface::{
-    CallContext, MoneyCall, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall, Refusal,
-    ResponseHints, SafeCall,
+    Payment, PaymentState, ProviderAnswer, ProviderCall, Refusal, SafeCall,
 };
 use crate::provider::params::ChargeParams;
-use crate::secret::SecretKey;
-use crate::webhooks::WebhookFormat;
-
-/// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
-/// looks.
-const FOUND_MAX: u32 = 100;
-
-/// The provider for `api = "charges"`.
-pub struct Charges {
-    pub api_version: String,
-    pub keys: InvoiceKeys,
-}
 
 #[derive(Deserialize)]
 pub(super) struct RawCharge {
@@ -73,109 +52,32 @@ struct RawOutcome {
     network_advice_code: Option<String>,
 }
 
-impl Provider for Charges {
-    fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
-        api::headers(key, &self.api_version)
+/// `amount` is in Stripe's unit.
+pub(super) fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
+    let currency = bill.currency.as_str();
+    let mut charge = Serializer::new(String::new());
+    charge
+        .append_pair("amount", &amount.to_string())
+        .append_pair("currency", &currency.to_lowercase())
+        .append_pair("source", payer.method_and_mandate().0)
+        .append_pair("metadata[invoice_id]", bill.invoice.as_str())
+        .append_pair("metadata[customer_id]", bill.customer.as_str());
+    if let Some(customer) = &payer.provider_customer {
+        charge.append_pair("customer", customer);
     }
+    ChargeParams::without_object(charge.finish(), amount, currency)
+}
 
-    fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let (amount, currency) = (stripe_amount(bill)?, bill.currency.as_str());
-        let mut charge = Serializer::new(String::new());
-        charge
-            .append_pair("amount", &amount.to_string())
-            .append_pair("currency", &currency.to_lowercase())
-            .append_pair("source", payer.method_and_mandate().0)
-            .append_pair("metadata[invoice_id]", bill.invoice.as_str())
-            .append_pair("metadata[customer_id]", bill.customer.as_str());
-        if let Some(customer) = &payer.provider_customer {
-            charge.append_pair("customer", customer);
-        }
-        Ok(ChargeParams::without_object(
-            charge.finish(),
-            amount,
-            currency,
-        ))
-    }
-
-    fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
-        Some(match call {
-            Safe(SafeCall::Ping) => HttpRequest::get("/v1/charges?limit=1".to_owned()),
-            // The suffix `:confirm` marks the request that moves money.
-            Money(MoneyCall::ChargeByKey) => {
-                let key = context.key?;
-                let body = with_key(&context.charge.confirm, key);
-                post("/v1/charges".to_owned(), &body, key, "confirm")?
-            }
-            Safe(SafeCall::Retrieve(id)) => {
-                HttpRequest::get(format!("/v1/charges/{}", path_segment(id.as_str())))
-            }
-            Safe(SafeCall::FindByKey) => {
-                let key = [context.key?];
-                HttpRequest::get(search_path(
-                    "/v1/charges",
-                    &[KEY_IN_METADATA],
-                    &key,
-                    FOUND_MAX,
-                ))
-            }
-            Safe(SafeCall::FindPayments(invoices, limit)) => {
-                HttpRequest::get(self.keys.search_path("/v1/charges", invoices, limit))
-            }
-            Safe(SafeCall::ListPayments(query)) => {
-                HttpRequest::get(payments_path("/v1/charges", query))
-            }
-            Safe(SafeCall::ReadBooks(query)) => books::request(query)?,
-            Safe(SafeCall::DefaultMethod(customer)) => {
-                HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
-            }
-            Money(MoneyCall::CreateObject | MoneyCall::ConfirmObject(_))
-            | Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..))
-            | Safe(SafeCall::CancelObject(_) | SafeCall::Read(_)) => return None,
-        })
-    }
-
-    fn error_text(&self, response: &HttpResponse) -> String {
-        api::error_text(response)
-    }
-
-    fn hints(&self, response: &HttpResponse) -> ResponseHints {
-        api::hints(response)
-    }
-
-    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
-        Some(&self.keys)
-    }
-
-    fn interpret(
-        &self,
-        call: ProviderCall<'_>,
-        context: CallContext<'_>,
-        response: &HttpResponse,
-    ) -> ProviderAnswer {
-        let key = match (call, context.key) {
-            (Safe(SafeCall::Ping), _) => return interpret_ping(response),
-
-            (Safe(SafeCall::ReadBooks(query)), _) => {
-                return books::interpret(query, response, &self.keys);
-            }
-            (Safe(SafeCall::DefaultMethod(customer)), _) => {
-                return default_method(response, customer, Api::Charges);
-            }
-            (Safe(SafeCall::ListPayments(_)), _) => {
-                return interpret_payments(response, |raw: &RawCharge| raw.payment(&self.keys));
-            }
-            (Safe(SafeCall::FindPayments(..)), _) => {
-                return interpret_found(response, |raw: &RawCharge| raw.payment(&self.keys));
-            }
-            (_, None) => {
-                return ProviderAnswer::Unclear("the call belongs to no charge attempt".to_owned());
-            }
-            (_, Some(key)) => key,
-        };
-        match call {
-            Safe(SafeCall::FindByKey) => interpret_search(response, key),
-            _ => interpret_charge(response, key),
-        }
+/// Reads the response to a charge, or to its look-up.
+pub(super) fn interpret(
+    call: ProviderCall<'_>,
+    key: Option<&IdempotencyKey>,
+    response: &HttpResponse,
+) -> Result<ProviderAnswer, String> {
+    let key = key.ok_or("the call belongs to no charge attempt")?;
+    match call {
+        ProviderCall::Safe(SafeCall::FindByKey) => interpret_search(response, key),
+        _ => interpret_charge(response, key),
     }
 }
 
@@ -230,7 +132,7 @@ impl RawCharge {
         unnamed.payment(&self.id, self.created, None, PaymentState::Ended)
     }
 
-    fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
+    pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, id_of(&self.customer).as_deref());
         let state = match self.state() {
             _ if names.invoice.is_empty() => PaymentState::Ended,
@@ -245,38 +147,36 @@ impl RawCharge {
     }
 }
 
-fn interpret_charge(response: &HttpResponse, key: &IdempotencyKey) -> ProviderAnswer {
+fn interpret_charge(
+    response: &HttpResponse,
+    key: &IdempotencyKey,
+) -> Result<ProviderAnswer, String> {
     if response.status != StatusCode::OK {
-        return interpret_refusal(response)
-            .map_or_else(ProviderAnswer::Unclear, ProviderAnswer::Refused);
+        return interpret_refusal(response).map(ProviderAnswer::Refused);
     }
-    match serde_json::from_slice::<RawCharge>(&response.body) {
-        Ok(raw) if raw.was_made_with(key) => raw.state().unwrap_or_else(ProviderAnswer::Unclear),
-        Ok(raw) => ProviderAnswer::Unclear(format!("{} was not made with the key {key}", raw.id)),
-        Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
+    let raw: RawCharge = response.json()?;
+    match raw.was_made_with(key) {
+        true => raw.state(),
+        false => Err(format!("{} was not made with the key {key}", raw.id)),
     }
 }
 
-fn interpret_search(response: &HttpResponse, key: &IdempotencyKey) -> ProviderAnswer {
+fn interpret_search(
+    response: &HttpResponse,
+    key: &IdempotencyKey,
+) -> Result<ProviderAnswer, String> {
     if response.status != StatusCode::OK {
-        return ProviderAnswer::Unclear(format!(
-            "the search ended with status {}",
-            response.status.as_u16()
-        ));
+        let status = response.status.as_u16();
+        return Err(format!("the search ended with status {status}"));
     }
-    let list: RawList<RawCharge> = match serde_json::from_slice(&response.body) {
-        Ok(list) => list,
-        Err(_) => return ProviderAnswer::Unclear(response.describe_unreadable()),
-    };
+    let list: RawList<RawCharge> = response.json()?;
     if list.has_more {
-        return ProviderAnswer::Unclear(
-            "the search found more than one page of charges with one key".to_owned(),
-        );
+        return Err("the search found more than one page of charges with one key".to_owned());
     }
     // Stripe's search ignores case, but keys differ by case.
     let ours = list.data.iter().filter(|charge| charge.was_made_with(key));
     let charges: Result<Vec<ProviderAnswer>, String> = ours.map(RawCharge::state).collect();
-    charges.map_or_else(ProviderAnswer::Unclear, ProviderAnswer::of_all_charges)
+    charges.map(ProviderAnswer::of_all_charges)
 }
 
 #[cfg(test)]
@@ -291,7 +191,7 @@ mod tests {
         IdempotencyKey::parse(KEY).expect("a key")
     }
 
-    fn answer(status: u16, body: &str) -> ProviderAnswer {
+    fn answer(status: u16, body: &str) -> Result<ProviderAnswer, String> {
         interpret_charge(&HttpResponse::with(status, body), &key())
     }
 
@@ -311,16 +211,11 @@ mod tests {
     #[test]
     fn only_a_charge_with_the_key_in_its_metadata_proves_a_charge() {
         let answered = answer(200, &charge("ch_1", "succeeded", KEY));
-        let ProviderAnswer::Charged(charged) = answered else {
+        let Ok(ProviderAnswer::Charged(charged)) = answered else {
             panic!("{answered:?}")
         };
-        assert_eq!(
-            (
-                charged.reference.as_str(),
-                charged.amount.map(AmountMinor::get)
-            ),
-            ("ch_1", Some(1500))
-        );
+        assert_eq!(charged.reference.as_str(), "ch_1");
+        assert_eq!(charged.amount.map(AmountMinor::get), Some(1500));
         for wrong in [
             charge("ch_1", "succeeded", "main.2.inv-1"),
             charge("ch_1", "succeeded", "MAIN.1.inv-1"),
@@ -331,11 +226,7 @@ mod tests {
             "{\"id\": \"ch_".to_owned(),
             String::new(),
         ] {
-            let answered = answer(200, &wrong);
-            assert!(
-                matches!(answered, ProviderAnswer::Unclear(_)),
-                "{wrong}: {answered:?}"
-            );
+            assert!(answer(200, &wrong).is_err(), "{wrong}");
         }
     }
 
@@ -344,27 +235,14 @@ mod tests {
         let decline = r#"{"error":{"type":"card_error","code":"card_declined","decline_code":"insufficient_funds"}}"#;
         let declined = answer(402, decline);
         assert!(
-            matches!(&declined, ProviderAnswer::Refused(refusal) if refusal.retry == RetryAdvice::TryLater),
+            matches!(&declined, Ok(ProviderAnswer::Refused(refusal)) if refusal.retry == RetryAdvice::TryLater),
             "{declined:?}"
         );
-        for (status, body) in [
-            (402, "<html>"),
-            (400, decline),
-            (
-                409,
-                r#"{"error":{"type":"idempotency_error","code":"idempotency_key_in_use"}}"#,
-            ),
-            (500, r#"{"error":{"type":"api_error"}}"#),
-        ] {
-            let answered = answer(status, body);
-            assert!(
-                matches!(answered, ProviderAnswer::Unclear(_)),
-                "{status}: {answered:?}"
-            );
-        }
+        // The tests of `intents.rs` have the other errors, which one function reads for both APIs.
+        assert!(answer(402, "<html>").is_err() && answer(400, decline).is_err());
         let stolen = answer(200, &charge("py_1", "failed", KEY));
         assert!(
-            matches!(&stolen, ProviderAnswer::Refused(refusal) if refusal.code.as_str() == "stolen_card" && refusal.retry == RetryAdvice::Stop),
+            matches!(&stolen, Ok(ProviderAnswer::Refused(refusal)) if refusal.code.as_str() == "stolen_card" && refusal.retry == RetryAdvice::Stop),
             "{stolen:?}"
         );
     }
@@ -372,12 +250,15 @@ mod tests {
     #[test]
     fn a_search_counts_only_charges_with_the_exact_key() {
         let found = |body: &str| interpret_search(&HttpResponse::with(200, body), &key());
-        assert_eq!(found(&page(&[], false)), ProviderAnswer::NothingFound);
+        assert_eq!(found(&page(&[], false)), Ok(ProviderAnswer::NothingFound));
         let others = [
             charge("ch_1", "succeeded", "main.1.INV-1"),
             charge("ch_2", "succeeded", "main.11.inv-1"),
         ];
-        assert_eq!(found(&page(&others, false)), ProviderAnswer::NothingFound);
+        assert_eq!(
+            found(&page(&others, false)),
+            Ok(ProviderAnswer::NothingFound)
+        );
         let several = [
             charge("ch_3", "succeeded", KEY),
             charge("ch_4", "pending", KEY),
@@ -386,7 +267,7 @@ mod tests {
         ];
         let all = found(&page(&several, false));
         assert!(
-            matches!(&all, ProviderAnswer::ChargedTwice { first, others } if first.reference.as_str() == "ch_6" && others.len() == 1),
+            matches!(&all, Ok(ProviderAnswer::ChargedTwice { first, others }) if first.reference.as_str() == "ch_6" && others.len() == 1),
             "{all:?}"
         );
         // A missing row could be the charge, so an incomplete answer is not `NothingFound`.
@@ -397,12 +278,9 @@ mod tests {
             "{}".to_owned(),
             String::new(),
         ] {
-            assert!(
-                matches!(found(&unreadable), ProviderAnswer::Unclear(_)),
-                "{unreadable}"
-            );
+            assert!(found(&unreadable).is_err(), "{unreadable}");
         }
         let failed = interpret_search(&HttpResponse::with(500, page(&[], false)), &key());
-        assert!(matches!(failed, ProviderAnswer::Unclear(_)));
+        assert!(failed.is_err());
     }
 }

@@ -7,41 +7,23 @@ use std::collections::BTreeMap;
 use billing_core::{Bill, ObjectId};
 use form_urlencoded::Serializer;
 use http::StatusCode;
-use http::header::HeaderMap;
 use serde::Deserialize;
 
 use super::amount::from_stripe;
-use super::api::{
-    self, charged, default_method, form, interpret_found, interpret_payments, interpret_ping,
-    interpret_refusal, object_id, payments_path, post, stripe_amount, with_key,
-};
-use super::books;
+use super::api::{charged, interpret_refusal, object_id};
 use super::charges::RawCharge;
 use super::declines::{RawEnvelope, RawError};
 use super::metadata::InvoiceKeys;
-use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::http::HttpResponse;
 use crate::payers::Payer;
-use crate::profile::Api;
-use crate::provider::interface::ProviderCall::{Money, Safe};
-use crate::provider::interface::{
-    CallContext, MoneyCall, Payment, PaymentState, Provider, ProviderAnswer, ProviderCall, Refusal,
-    ResponseHints, SafeCall,
-};
+use crate::provider::interface::{Payment, PaymentState, ProviderAnswer, Refusal};
 use crate::provider::params::ChargeParams;
-use crate::secret::SecretKey;
-use crate::webhooks::WebhookFormat;
 
 /// The next action of a PaymentIntent that waits for a bank transfer.
 const TRANSFER: &str = "display_bank_transfer_instructions";
 
-/// The provider for `api = "payment_intents"`.
-pub struct PaymentIntents {
-    pub api_version: String,
-    pub keys: InvoiceKeys,
-}
-
 #[derive(Deserialize)]
-struct RawIntent {
+pub(super) struct RawIntent {
     id: String,
     object: String,
     amount: u64,
@@ -63,112 +45,8 @@ struct RawIntent {
     latest_charge: serde_json::Value,
 }
 
-impl Provider for PaymentIntents {
-    fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
-        api::headers(key, &self.api_version)
-    }
-
-    fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        Ok(params(bill, payer, stripe_amount(bill)?))
-    }
-
-    fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
-        let charge = context.charge;
-        let intent =
-            |object: &ObjectId| format!("/v1/payment_intents/{}", path_segment(object.as_str()));
-        Some(match call {
-            Safe(SafeCall::Ping) => HttpRequest::get("/v1/payment_intents?limit=1".to_owned()),
-            Money(MoneyCall::CreateObject) => {
-                let key = context.key?;
-                let body = with_key(&charge.create, key);
-                post("/v1/payment_intents".to_owned(), &body, key, "create")?
-            }
-            Money(MoneyCall::ConfirmObject(object)) => {
-                let path = format!("{}/confirm", intent(object));
-                post(path, &charge.confirm, context.key?, "confirm")?
-            }
-            Safe(SafeCall::CancelObject(object)) => {
-                // Needs no idempotency key: cancelling twice changes nothing.
-                let path = format!("{}/cancel", intent(object));
-                form(path, "cancellation_reason=duplicate", HeaderMap::new())
-            }
-            Safe(SafeCall::Retrieve(object)) => {
-                HttpRequest::get(intent(object) + "?expand[]=latest_charge")
-            }
-            Safe(SafeCall::ListPayments(query)) => {
-                HttpRequest::get(payments_path("/v1/payment_intents", query))
-            }
-            Safe(SafeCall::FindPayments(invoices, limit)) => HttpRequest::get(
-                self.keys
-                    .search_path("/v1/payment_intents", invoices, limit),
-            ),
-            Safe(SafeCall::ListDirectCharges(query)) => {
-                HttpRequest::get(payments_path("/v1/charges", query))
-            }
-            Safe(SafeCall::FindDirectCharges(invoices, limit)) => {
-                HttpRequest::get(self.keys.search_path("/v1/charges", invoices, limit))
-            }
-            Safe(SafeCall::ReadBooks(query)) => books::request(query)?,
-            Safe(SafeCall::Read(query)) => api::read(query),
-            Safe(SafeCall::DefaultMethod(customer)) => {
-                HttpRequest::get(format!("/v1/customers/{}", path_segment(customer)))
-            }
-            Money(MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => return None,
-        })
-    }
-
-    fn error_text(&self, response: &HttpResponse) -> String {
-        api::error_text(response)
-    }
-
-    fn hints(&self, response: &HttpResponse) -> ResponseHints {
-        api::hints(response)
-    }
-
-    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
-        Some(&self.keys)
-    }
-
-    fn interpret(
-        &self,
-        call: ProviderCall<'_>,
-        context: CallContext<'_>,
-        response: &HttpResponse,
-    ) -> ProviderAnswer {
-        match call {
-            Safe(SafeCall::Ping) => interpret_ping(response),
-            Safe(SafeCall::Read(_)) => api::interpret_read(response),
-
-            Safe(SafeCall::ReadBooks(query)) => books::interpret(query, response, &self.keys),
-            Safe(SafeCall::DefaultMethod(customer)) => {
-                default_method(response, customer, Api::PaymentIntents)
-            }
-            Safe(SafeCall::ListPayments(_)) => {
-                interpret_payments(response, |raw: &RawIntent| raw.payment(&self.keys))
-            }
-            Safe(SafeCall::FindPayments(..)) => {
-                interpret_found(response, |raw: &RawIntent| raw.payment(&self.keys))
-            }
-            Safe(SafeCall::ListDirectCharges(_)) => {
-                interpret_payments(response, |raw: &RawCharge| raw.direct_payment(&self.keys))
-            }
-            Safe(SafeCall::FindDirectCharges(..)) => {
-                interpret_found(response, |raw: &RawCharge| raw.direct_payment(&self.keys))
-            }
-            Money(_) if key_has_other_parameters(response) => ProviderAnswer::OtherParameters,
-            Money(MoneyCall::CreateObject | MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => {
-                interpret_intent(response, None, context.charge)
-            }
-            Money(MoneyCall::ConfirmObject(object))
-            | Safe(SafeCall::CancelObject(object) | SafeCall::Retrieve(object)) => {
-                interpret_intent(response, Some(object), context.charge)
-            }
-        }
-    }
-}
-
 /// `amount` is in Stripe's unit.
-fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
+pub(super) fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
     let currency = bill.currency.as_str();
     let create = |name: &str, value: &str| {
         let mut create = Serializer::new(String::new());
@@ -240,7 +118,7 @@ impl RawIntent {
         }
     }
 
-    fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
+    pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, self.customer.as_deref());
         let state = match self.status.as_str() {
             // The gate only records payments that name an invoice, so the amount of others need not
@@ -265,32 +143,22 @@ impl RawIntent {
     }
 }
 
-/// `object`: the PaymentIntent that the response must describe.
-fn interpret_intent(
-    response: &HttpResponse,
-    object: Option<&ObjectId>,
-    charge: &ChargeParams,
-) -> ProviderAnswer {
-    if response.status == StatusCode::OK {
-        return match serde_json::from_slice::<RawIntent>(&response.body) {
-            Err(_) => ProviderAnswer::Unclear(response.describe_unreadable()),
-            Ok(raw) => intent(&raw, object, charge).unwrap_or_else(ProviderAnswer::Unclear),
-        };
-    }
-    interpret_refusal(response).map_or_else(ProviderAnswer::Unclear, ProviderAnswer::Refused)
-}
-
-fn key_has_other_parameters(response: &HttpResponse) -> bool {
+pub(super) fn key_has_other_parameters(response: &HttpResponse) -> bool {
     response.status == StatusCode::BAD_REQUEST
         && serde_json::from_slice(&response.body)
             .is_ok_and(|RawEnvelope { error }| error.kind == "idempotency_error")
 }
 
-fn intent(
-    raw: &RawIntent,
+/// `object`: the PaymentIntent that the response must describe.
+pub(super) fn interpret(
+    response: &HttpResponse,
     object: Option<&ObjectId>,
     charge: &ChargeParams,
 ) -> Result<ProviderAnswer, String> {
+    if response.status != StatusCode::OK {
+        return interpret_refusal(response).map(ProviderAnswer::Refused);
+    }
+    let raw: RawIntent = response.json()?;
     if raw.object != "payment_intent" {
         return Err(format!(
             "{} is a {}, not a payment_intent",
@@ -343,28 +211,16 @@ fn intent(
 mod tests {
     use super::*;
     use crate::provider::interface::RetryAdvice;
-    use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId, Priority, WallTime};
+    use crate::provider::stripe::api::interpret_payments;
+    use billing_core::AmountMinor;
 
-    fn charge() -> ChargeParams {
-        let bill = Bill {
-            invoice: InvoiceId::new("inv-1").expect("an id"),
-            customer: CustomerId::new("ana").expect("an id"),
-            amount: AmountMinor::new(1500).expect("an amount"),
-            currency: Currency::new("USD").expect("a currency"),
-            due_at: WallTime(0),
-            priority: Priority::default(),
-        };
-        let payer = Payer {
-            provider_customer: None,
-            payment_method: "pm_card_visa".to_owned(),
-        };
-        params(&bill, &payer, 1500)
-    }
-
-    fn answer(status: u16, body: &str) -> ProviderAnswer {
+    /// What the response to the confirmation of `pi_1` for 15.00 USD proves.
+    fn answer(status: u16, body: &str) -> Result<ProviderAnswer, String> {
         let response = HttpResponse::with(status, body);
         let object = ObjectId::new("pi_1").expect("an id");
-        interpret_intent(&response, Some(&object), &charge())
+        let mut charge = ChargeParams::NONE;
+        (charge.amount, charge.currency) = (1500, "USD".to_owned());
+        interpret(&response, Some(&object), &charge)
     }
 
     fn intent_json(id: &str, amount: u64, status: &str) -> String {
@@ -376,7 +232,7 @@ mod tests {
     #[test]
     fn only_the_requested_payment_intent_proves_a_charge() {
         let answered = answer(200, &intent_json("pi_1", 1500, "succeeded"));
-        let ProviderAnswer::Charged(charged) = answered else {
+        let Ok(ProviderAnswer::Charged(charged)) = answered else {
             panic!("{answered:?}");
         };
         assert_eq!(charged.amount.map(AmountMinor::get), Some(1500));
@@ -389,44 +245,34 @@ mod tests {
             "{\"id\": \"pi_".to_owned(),
             String::new(),
         ] {
-            assert!(
-                matches!(answer(200, &wrong), ProviderAnswer::Unclear(_)),
-                "{wrong}"
-            );
+            assert!(answer(200, &wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn only_a_parsed_error_proves_a_decline() {
         let decline = r#"{"error":{"type":"card_error","code":"card_declined","decline_code":"insufficient_funds","message":"no"}}"#;
-        let ProviderAnswer::Refused(refusal) = answer(402, decline) else {
+        let Ok(ProviderAnswer::Refused(refusal)) = answer(402, decline) else {
             panic!("{decline}")
         };
         assert_eq!(
             (refusal.code.as_str(), refusal.retry),
             ("insufficient_funds", RetryAdvice::TryLater)
         );
+        let in_use = r#"{"error":{"type":"idempotency_error","code":"idempotency_key_in_use"}}"#;
+        let reused = r#"{"error":{"type":"idempotency_error","message":"other parameters"}}"#;
+        let not_of_card = decline.replace("card_error", "api_error");
         for (status, body) in [
-            (402, "<html>payment required</html>".to_owned()),
-            (402, decline.replace("card_error", "api_error")),
-            (402, r#"{"error":{"type":"card_error"}}"#.to_owned()),
-            (400, decline.to_owned()),
-            (
-                409,
-                r#"{"error":{"type":"idempotency_error","code":"idempotency_key_in_use"}}"#
-                    .to_owned(),
-            ),
-            (
-                400,
-                r#"{"error":{"type":"idempotency_error","message":"other parameters"}}"#.to_owned(),
-            ),
-            (500, r#"{"error":{"type":"api_error"}}"#.to_owned()),
-            (503, String::new()),
+            (402, "<html>payment required</html>"),
+            (402, not_of_card.as_str()),
+            (402, r#"{"error":{"type":"card_error"}}"#),
+            (400, decline),
+            (409, in_use),
+            (400, reused),
+            (500, r#"{"error":{"type":"api_error"}}"#),
+            (503, ""),
         ] {
-            assert!(
-                matches!(answer(status, &body), ProviderAnswer::Unclear(_)),
-                "{status} {body}"
-            );
+            assert!(answer(status, body).is_err(), "{status} {body}");
         }
     }
 
@@ -438,26 +284,22 @@ mod tests {
             refused: None,
             customer: None,
         };
+        let processing = || ProviderAnswer::Processing(object.clone());
+        let challenged = ProviderAnswer::AwaitsCustomer {
+            object: object.clone(),
+            created: 0,
+            customer: None,
+        };
         for (status, expected) in [
-            ("processing", ProviderAnswer::Processing(object.clone())),
-            (
-                "requires_action",
-                ProviderAnswer::AwaitsCustomer {
-                    object: object.clone(),
-                    created: 0,
-                    customer: None,
-                },
-            ),
-            (
-                "requires_capture",
-                ProviderAnswer::Processing(object.clone()),
-            ),
+            ("processing", processing()),
+            ("requires_action", challenged),
+            ("requires_capture", processing()),
             ("requires_payment_method", confirmable()),
             ("requires_confirmation", confirmable()),
             ("canceled", ProviderAnswer::Cancelled(object.clone())),
         ] {
             let answered = answer(200, &intent_json("pi_1", 1500, status));
-            assert_eq!(answered, expected, "{status}");
+            assert_eq!(answered, Ok(expected), "{status}");
         }
     }
 
@@ -467,7 +309,7 @@ mod tests {
             "\"amount\"",
             r#""last_payment_error":{"type":"invalid_request_error","code":"payment_intent_payment_attempt_failed","decline_code":"account_closed","message":"The bank account has been closed."},"amount""#,
         );
-        let ProviderAnswer::Confirmable { refused, .. } = answer(200, &returned) else {
+        let Ok(ProviderAnswer::Confirmable { refused, .. }) = answer(200, &returned) else {
             panic!("{returned}")
         };
         let refused = refused.expect("a reason");
@@ -495,30 +337,17 @@ mod tests {
                 raw.payment(&InvoiceKeys::default())
             })
         };
-        let ProviderAnswer::Payments(listed) = read(&page) else {
+        let Ok(ProviderAnswer::Payments(listed)) = read(&page) else {
             panic!("{page}")
         };
-        let states: Vec<_> = listed
-            .payments
-            .iter()
-            .map(|payment| &payment.state)
-            .collect();
-        assert!(
-            matches!(
-                states[..],
-                [
-                    PaymentState::Charged(_),
-                    PaymentState::Ended,
-                    PaymentState::Confirmable
-                ]
-            ),
-            "{states:?}"
-        );
+        let [paid, cancelled, open] = &listed.payments[..] else {
+            panic!("{listed:?}")
+        };
+        assert!(matches!(paid.state, PaymentState::Charged(_)), "{paid:?}");
+        assert_eq!(cancelled.state, PaymentState::Ended);
+        assert_eq!(open.state, PaymentState::Confirmable);
         assert_eq!(listed.more_after.as_deref(), Some("pi_1"));
-        assert!(listed.payments[0].by_billingd && !listed.payments[2].by_billingd);
-        assert!(matches!(
-            read(&page.replace("requires_confirmation", "on_holiday")),
-            ProviderAnswer::Unclear(_)
-        ));
+        assert!(paid.by_billingd && !open.by_billingd);
+        assert!(read(&page.replace("requires_confirmation", "on_holiday")).is_err());
     }
 }

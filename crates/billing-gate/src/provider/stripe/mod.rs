@@ -16,10 +16,172 @@ mod recordings;
 mod signature;
 pub mod test_mode;
 
+use billing_core::{Bill, ObjectId};
+use http::header::HeaderMap;
+
+use self::api::{
+    KEY_IN_METADATA, form, interpret_payments, payments_path, post, search_path, with_key,
+};
+use self::charges::RawCharge;
+use self::intents::RawIntent;
+use super::interface::ProviderCall::{Money, Safe};
+use super::interface::{
+    CallContext, MoneyCall, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints,
+    SafeCall,
+};
+use super::params::ChargeParams;
+use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::payers::Payer;
+use crate::secret::SecretKey;
+use crate::webhooks::WebhookFormat;
+
 pub use amount::from_stripe as amount_from_stripe;
 pub use api::hints;
-pub use charges::Charges;
 pub use details::{BadDetail, ChargeDetails};
-pub use intents::PaymentIntents;
 pub use metadata::{InvoiceKeys, MetadataKey};
 pub use signature::BadSecrets;
+
+const INTENTS: &str = "/v1/payment_intents";
+const CHARGES: &str = "/v1/charges";
+/// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
+/// looks.
+const FOUND_MAX: u32 = 100;
+
+/// The provider for `api = "payment_intents"` and for `api = "charges"`.
+pub struct Stripe {
+    /// False: it charges through the older Charges API.
+    pub has_intents: bool,
+    pub api_version: String,
+    pub keys: InvoiceKeys,
+}
+
+impl Provider for Stripe {
+    fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
+        api::headers(key, &self.api_version)
+    }
+
+    fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
+        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str());
+        let amount = amount.map_err(|why| Refusal::not_chargeable(&why))?;
+        Ok(match self.has_intents {
+            true => intents::params(bill, payer, amount),
+            false => charges::params(bill, payer, amount),
+        })
+    }
+
+    fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
+        let (has_intents, charge) = (self.has_intents, context.charge);
+        let list = if has_intents { INTENTS } else { CHARGES };
+        let path_of = |id: &ObjectId| format!("{list}/{}", path_segment(id.as_str()));
+        let get = |path: String| Some(HttpRequest::get(path));
+        match call {
+            Money(MoneyCall::CreateObject) if has_intents => {
+                let key = context.key?;
+                post(INTENTS, &with_key(&charge.create, key), key, "create")
+            }
+            Money(MoneyCall::ConfirmObject(object)) if has_intents => {
+                let path = path_of(object) + "/confirm";
+                post(&path, &charge.confirm, context.key?, "confirm")
+            }
+            // The suffix `:confirm` marks the request that moves money.
+            Money(MoneyCall::ChargeByKey) if !has_intents => {
+                let key = context.key?;
+                post(CHARGES, &with_key(&charge.confirm, key), key, "confirm")
+            }
+            // Needs no idempotency key: cancelling twice changes nothing.
+            Safe(SafeCall::CancelObject(object)) if has_intents => {
+                let (path, body) = (path_of(object) + "/cancel", "cancellation_reason=duplicate");
+                Some(form(&path, body, HeaderMap::new()))
+            }
+            Safe(SafeCall::Retrieve(object)) if has_intents => {
+                get(path_of(object) + "?expand[]=latest_charge")
+            }
+            Safe(SafeCall::Retrieve(id)) => get(path_of(id)),
+            Safe(SafeCall::FindByKey) if !has_intents => {
+                let key = [context.key?];
+                get(search_path(CHARGES, &[KEY_IN_METADATA], &key, FOUND_MAX))
+            }
+            Safe(SafeCall::Ping) => get(format!("{list}?limit=1")),
+            Safe(SafeCall::ListPayments(query)) => get(payments_path(list, query)),
+            Safe(SafeCall::FindPayments(invoices, limit)) => {
+                get(self.keys.search_path(list, invoices, limit))
+            }
+            Safe(SafeCall::ListDirectCharges(query)) if has_intents => {
+                get(payments_path(CHARGES, query))
+            }
+            Safe(SafeCall::FindDirectCharges(invoices, limit)) if has_intents => {
+                get(self.keys.search_path(CHARGES, invoices, limit))
+            }
+            Safe(SafeCall::DefaultMethod(customer)) => {
+                get(format!("/v1/customers/{}", path_segment(customer)))
+            }
+            Safe(SafeCall::ReadBooks(query)) => books::request(query),
+            Safe(SafeCall::Read(query)) if has_intents => Some(api::read(query)),
+            // Only the other API has these.
+            Money(
+                MoneyCall::CreateObject | MoneyCall::ConfirmObject(_) | MoneyCall::ChargeByKey,
+            )
+            | Safe(SafeCall::CancelObject(_) | SafeCall::FindByKey | SafeCall::Read(_))
+            | Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..)) => None,
+        }
+    }
+
+    fn error_text(&self, response: &HttpResponse) -> String {
+        api::error_text(response)
+    }
+
+    fn hints(&self, response: &HttpResponse) -> ResponseHints {
+        api::hints(response)
+    }
+
+    fn webhooks(&self) -> Option<&dyn WebhookFormat> {
+        Some(&self.keys)
+    }
+
+    fn interpret(
+        &self,
+        call: ProviderCall<'_>,
+        context: CallContext<'_>,
+        response: &HttpResponse,
+    ) -> ProviderAnswer {
+        let (has_intents, keys) = (self.has_intents, &self.keys);
+        let answer = match call {
+            Safe(SafeCall::Ping) => api::interpret_ping(response),
+            Safe(SafeCall::Read(_)) => api::interpret_read(response),
+            Safe(SafeCall::ReadBooks(query)) => {
+                books::interpret(query, response, keys).map(ProviderAnswer::Books)
+            }
+            Safe(SafeCall::DefaultMethod(id)) => api::default_method(response, id, has_intents),
+            // Stripe offers no search to accounts in India, and test providers may have none.
+            Safe(SafeCall::FindPayments(..) | SafeCall::FindDirectCharges(..))
+                if matches!(response.status.as_u16(), 400 | 404) =>
+            {
+                Ok(api::search_refused(response))
+            }
+            Safe(SafeCall::ListPayments(_) | SafeCall::FindPayments(..)) => match has_intents {
+                true => interpret_payments(response, |raw: &RawIntent| raw.payment(keys)),
+                false => interpret_payments(response, |raw: &RawCharge| raw.payment(keys)),
+            },
+            Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..)) => {
+                interpret_payments(response, |raw: &RawCharge| raw.direct_payment(keys))
+            }
+            Money(_)
+            | Safe(SafeCall::FindByKey | SafeCall::CancelObject(_) | SafeCall::Retrieve(_))
+                if !has_intents =>
+            {
+                charges::interpret(call, context.key, response)
+            }
+            Money(_) if intents::key_has_other_parameters(response) => {
+                Ok(ProviderAnswer::OtherParameters)
+            }
+            Money(MoneyCall::CreateObject | MoneyCall::ChargeByKey) | Safe(SafeCall::FindByKey) => {
+                intents::interpret(response, None, context.charge)
+            }
+            Money(MoneyCall::ConfirmObject(object))
+            | Safe(SafeCall::CancelObject(object) | SafeCall::Retrieve(object)) => {
+                intents::interpret(response, Some(object), context.charge)
+            }
+        };
+        answer.unwrap_or_else(ProviderAnswer::Unclear)
+    }
+}

@@ -133,7 +133,7 @@ fn as_page(body: &Value) -> Value {
 /// The first word of `name` says which call of the gate would get this answer.
 fn gate_reads(name: &str, answer: &Answer) -> String {
     let profile = Profile::named("stripe", SHIPPED).expect("shipped");
-    let stripe = for_profile("stripe", &profile).expect("a provider");
+    let stripe = for_profile("stripe", &profile, None).expect("a provider");
     let response = |body: &Value| HttpResponse::with(answer.status, body.to_string());
     let read = |call: ProviderCall<'_>, body: &Value| {
         describe(stripe.interpret(call, CallContext::NO_CHARGE, &response(body)))

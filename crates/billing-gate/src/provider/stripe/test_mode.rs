@@ -41,7 +41,7 @@ impl Card {
 
 pub fn create_customer() -> HttpRequest {
     let body = "description=billing-worker+check-provider";
-    form("/v1/customers".to_owned(), body, HeaderMap::new())
+    form("/v1/customers", body, HeaderMap::new())
 }
 
 pub fn delete_customer(id: &str) -> HttpRequest {
@@ -65,7 +65,7 @@ pub fn refund(payment: &str, amount: Option<u64>) -> HttpRequest {
     };
     let amount = amount.map_or(String::new(), |amount| format!("&amount={amount}"));
     let body = format!("{name}={}{amount}", path_segment(payment));
-    form("/v1/refunds".to_owned(), &body, HeaderMap::new())
+    form("/v1/refunds", &body, HeaderMap::new())
 }
 
 /// The id of the object in a successful response.
