@@ -54,26 +54,20 @@ pub struct Profile {
     #[serde(deserialize_with = "duration")]
     pub pending_every: Duration,
     /// The largest amount that the operator allows, in the provider's own unit.
-    #[serde(default)]
     amount_max: Option<u64>,
     /// The provider may carry out a charge after it answered 5xx. None: true, except with
     /// single-use objects.
-    #[serde(default)]
     pub late_completion: Option<bool>,
     /// Requests per second in live mode. None: no limit.
-    #[serde(default)]
     pub rate_live: Option<u32>,
     /// Requests per second in test mode. None: no limit.
-    #[serde(default)]
     pub rate_test: Option<u32>,
     /// Requests per second to each operation of the API. None: no limit.
-    #[serde(default)]
     pub rate_each_operation: Option<u32>,
     /// When a declined charge is tried again.
     #[serde(default)]
     pub retries: Retries,
     /// Only with `api = "keyed_http"`.
-    #[serde(default)]
     pub http: Option<KeyedHttpApi>,
 }
 
@@ -98,22 +92,17 @@ pub struct KeyedHttpApi {
     #[serde(default)]
     pub decimals: BTreeMap<String, u32>,
     /// The URL of the provider's test system, at which no key moves real money.
-    #[serde(default)]
     pub test_url: Option<String>,
     /// The payment's id.
     pub reference: String,
     /// The payment's amount, as a whole number in the provider's unit. Without this or one of the
     /// next three fields, the gate compares the field that `body` uses, if the response has it.
     /// Empty: it compares nothing.
-    #[serde(default)]
     pub amount: Option<String>,
-    #[serde(default)]
     pub currency: Option<String>,
     /// Where the payment repeats `{invoice}`.
-    #[serde(default)]
     pub invoice: Option<String>,
     /// Where the payment repeats `{idempotency_key}`.
-    #[serde(default)]
     pub key: Option<String>,
     /// The payment's state. The next three fields list the provider's words for it.
     pub state: String,
@@ -133,7 +122,6 @@ pub struct KeyedHttpApi {
     #[serde(default)]
     pub final_codes: Vec<String>,
     /// The path of a GET that returns the payments made with `{idempotency_key}` and no others.
-    #[serde(default)]
     pub look_up: Option<String>,
     /// The list of payments in that response. Empty: the response is the payment itself, or 404.
     #[serde(default)]

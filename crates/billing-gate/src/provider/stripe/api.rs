@@ -161,14 +161,12 @@ pub(super) fn default_method(
     customer: &str,
     has_intents: bool,
 ) -> Result<ProviderAnswer, String> {
-    #[derive(Deserialize)]
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
     struct RawCustomer {
-        #[serde(default)]
         deleted: bool,
-        #[serde(default)]
         invoice_settings: RawSettings,
         /// A card or bank account that was saved through the older APIs.
-        #[serde(default)]
         default_source: serde_json::Value,
     }
     #[derive(Default, Deserialize)]

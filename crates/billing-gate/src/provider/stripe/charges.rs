@@ -35,11 +35,8 @@ pub(super) struct RawCharge {
     payment_intent: serde_json::Value,
     #[serde(default)]
     metadata: BTreeMap<String, String>,
-    #[serde(default)]
     failure_code: Option<String>,
-    #[serde(default)]
     failure_message: Option<String>,
-    #[serde(default)]
     outcome: Option<RawOutcome>,
     #[serde(default)]
     payment_method_details: serde_json::Value,

@@ -108,30 +108,21 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 
 /// Stripe's error object.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub struct RawError {
-    #[serde(rename = "type", default)]
+    #[serde(rename = "type")]
     pub kind: String,
-    #[serde(default)]
     pub code: Option<String>,
-    #[serde(default)]
     pub decline_code: Option<String>,
-    #[serde(default)]
     pub message: Option<String>,
-    #[serde(default)]
     pub param: Option<String>,
-    #[serde(default)]
     pub advice_code: Option<String>,
-    #[serde(default)]
     pub network_advice_code: Option<String>,
     /// The id of the failed charge.
-    #[serde(default)]
     pub charge: Value,
-    #[serde(default)]
     pub payment_intent: Value,
-    #[serde(default)]
     pub payment_method: Value,
     /// Stands for `payment_method` if that was saved through the older APIs.
-    #[serde(default)]
     pub source: Value,
 }
 

@@ -33,11 +33,9 @@ pub(super) struct RawIntent {
     created: u64,
     #[serde(default)]
     amount_received: u64,
-    #[serde(default)]
     last_payment_error: Option<RawError>,
     #[serde(default)]
     metadata: BTreeMap<String, String>,
-    #[serde(default)]
     customer: Option<String>,
     #[serde(default)]
     next_action: serde_json::Value,
