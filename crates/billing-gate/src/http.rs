@@ -2,7 +2,7 @@
 //! because the gate checks its lease between them. Never repeats a request and never follows a
 //! redirect.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use billing_env::{Env, MonoTime, VERSION, within};
@@ -14,7 +14,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::endpoint::Endpoint;
 use crate::https_proxy::HttpsProxy;
@@ -144,9 +144,9 @@ pub struct Connections {
     base_path: String,
     tls: Option<TlsHandshake>,
     proxy: Option<HttpsProxy>,
-    slots: Arc<Semaphore>,
+    slots: Semaphore,
     /// As many again for urgent requests, so that they wait for no charge run.
-    urgent_slots: Arc<Semaphore>,
+    urgent_slots: Semaphore,
     idle: Mutex<Vec<(SendRequest<Full<Bytes>>, MonoTime)>>,
 }
 
@@ -154,7 +154,7 @@ pub struct Connections {
 pub struct ReadyConnection<'a> {
     pool: &'a Connections,
     sender: SendRequest<Full<Bytes>>,
-    _slot: OwnedSemaphorePermit,
+    _slot: SemaphorePermit<'a>,
 }
 
 impl Connections {
@@ -172,8 +172,8 @@ impl Connections {
             base_path: endpoint.base_path.clone(),
             tls,
             proxy,
-            slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            urgent_slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            slots: Semaphore::new(CONNECTIONS_MAX),
+            urgent_slots: Semaphore::new(CONNECTIONS_MAX),
             idle: Mutex::new(Vec::new()),
         })
     }
@@ -183,7 +183,7 @@ impl Connections {
         CONNECTIONS_MAX - self.slots().available_permits()
     }
 
-    fn slots(&self) -> &Arc<Semaphore> {
+    fn slots(&self) -> &Semaphore {
         match is_urgent() {
             true => &self.urgent_slots,
             false => &self.slots,
@@ -193,19 +193,13 @@ impl Connections {
     /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
     /// byte of a request.
     pub async fn connect(&self) -> Result<ReadyConnection<'_>, NotConnected> {
-        match within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded()).await {
-            Some(result) => result,
-            None => Err(self.not_connected(format!("not within {CONNECT_TIMEOUT:?}"))),
-        }
+        let connected = within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded()).await;
+        let connected = connected.unwrap_or_else(|| Err(format!("not within {CONNECT_TIMEOUT:?}")));
+        connected.map_err(|cause| self.not_connected(cause))
     }
 
-    async fn connect_unbounded(&self) -> Result<ReadyConnection<'_>, NotConnected> {
-        let slot = self
-            .slots()
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(|error| self.not_connected(error.to_string()))?;
+    async fn connect_unbounded(&self) -> Result<ReadyConnection<'_>, String> {
+        let slot = self.slots().acquire().await.map_err(to_text)?;
         let sender = loop {
             let Some(mut sender) = self.take_idle() else {
                 break self.open().await?;
@@ -223,35 +217,24 @@ impl Connections {
         })
     }
 
-    async fn open(&self) -> Result<SendRequest<Full<Bytes>>, NotConnected> {
+    async fn open(&self) -> Result<SendRequest<Full<Bytes>>, String> {
         let net = &*self.env.net;
         let io = match &self.proxy {
-            Some(proxy) => proxy.connect(net).await,
-            None => net
-                .connect(&self.address)
-                .await
-                .map_err(|error| error.to_string()),
+            Some(proxy) => proxy.connect(net).await?,
+            None => net.connect(&self.address).await.map_err(to_text)?,
         };
-        let io = io.map_err(|cause| self.not_connected(cause))?;
         let io = match &self.tls {
             None => io,
-            Some(tls) => tls
-                .run(io)
-                .await
-                .map_err(|error| self.not_connected(explain_tls_error(&error)))?,
+            Some(tls) => tls.run(io).await.map_err(explain_tls_error)?,
         };
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(io))
-            .await
-            .map_err(|error| self.not_connected(error.to_string()))?;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(io));
+        let (mut sender, connection) = handshake.await.map_err(to_text)?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "connection to the provider ended");
             }
         });
-        sender
-            .ready()
-            .await
-            .map_err(|error| self.not_connected(error.to_string()))?;
+        sender.ready().await.map_err(to_text)?;
         Ok(sender)
     }
 
@@ -318,10 +301,8 @@ impl ReadyConnection<'_> {
                 body,
             })
         };
-        let answer = match within(&*env.clock, timeout, exchange).await {
-            Some(answer) => answer?,
-            None => return Err(NoResponse::TimedOut(timeout)),
-        };
+        let answer = within(&*env.clock, timeout, exchange).await;
+        let answer = answer.unwrap_or(Err(NoResponse::TimedOut(timeout)))?;
         // Only a connection whose response was read to its end is reused.
         let now = env.clock.monotonic();
         self.pool.idle.lock().push((self.sender, now));
@@ -329,8 +310,12 @@ impl ReadyConnection<'_> {
     }
 }
 
+fn to_text(error: impl ToString) -> String {
+    error.to_string()
+}
+
 /// The handshake's error, with a next step for the operator.
-fn explain_tls_error(error: &std::io::Error) -> String {
+fn explain_tls_error(error: std::io::Error) -> String {
     let advice = match error.to_string() {
         known if known.contains("UnknownIssuer") => {
             "; for a certificate of a private CA, name its file with --provider-ca"
