@@ -262,6 +262,18 @@ pub struct PageQuery {
     pub size: u32,
 }
 
+impl PageQuery {
+    /// The newest charges of the account. 100 is Stripe's largest page.
+    pub const FIRST: PageQuery = PageQuery {
+        list: List::Charges,
+        charge: None,
+        from: 0,
+        until: None,
+        after: None,
+        size: 100,
+    };
+}
+
 /// The answer to a `BooksQuery`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BooksAnswer {

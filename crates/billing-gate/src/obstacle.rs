@@ -47,13 +47,17 @@ pub fn is_obstacle(code: &str) -> bool {
 }
 
 impl Obstacle {
-    /// An obstacle that concerns only this attempt, so the next one may begin at once.
-    pub fn brief(kind: ObstacleKind, why: &str) -> Obstacle {
+    pub fn new(kind: ObstacleKind, why: String, retry_in: Duration) -> Obstacle {
         Obstacle {
             kind,
-            why: why.to_owned(),
-            retry_in: Duration::ZERO,
+            why,
+            retry_in,
         }
+    }
+
+    /// An obstacle that concerns only this attempt, so the next one may begin at once.
+    pub fn brief(kind: ObstacleKind, why: &str) -> Obstacle {
+        Obstacle::new(kind, why.to_owned(), Duration::ZERO)
     }
 
     pub fn key_refused(&self) -> bool {

@@ -11,7 +11,7 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use parking_lot::Mutex;
 
-use crate::books::{BooksAnswer, BooksQuery, List, PageQuery};
+use crate::books::{BooksAnswer, BooksQuery, PageQuery};
 use crate::config::{GateConfig, GateError};
 use crate::http::{Connections, HttpRequest, HttpResponse, ReadyConnection};
 use crate::https_proxy::HttpsProxy;
@@ -357,13 +357,9 @@ impl Probe {
     /// object would not show a second one.
     pub async fn count_charges(&self, attempt: &TestAttempt) -> Tested<usize> {
         let query = BooksQuery::Page(PageQuery {
-            list: List::Charges,
-            charge: None,
-            from: 0,
-            until: None,
-            after: None,
             // The newest ones, and more than an experiment makes.
             size: 10,
+            ..PageQuery::FIRST
         });
         let reply = self.ask(attempt, SafeCall::ReadBooks(&query)).await?;
         let ProviderAnswer::Books(BooksAnswer::Page(page)) = &reply.answer else {

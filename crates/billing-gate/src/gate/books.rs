@@ -17,15 +17,6 @@ use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
 
-/// 100 is Stripe's largest page.
-const FIRST_PAGE: PageQuery = PageQuery {
-    list: List::Charges,
-    charge: None,
-    from: 0,
-    until: None,
-    after: None,
-    size: 100,
-};
 /// Ranges of time that are listed concurrently.
 const LISTINGS_MAX: usize = 8;
 /// Tries of one read. A try that meets the rate limit does not count.
@@ -42,7 +33,7 @@ impl Gate {
 
     /// Fails if the provider has no list of charges. Sends nothing.
     pub fn check_lists_charges(&self) -> Result<(), BooksError> {
-        match self.provider_has(SafeCall::ReadBooks(&BooksQuery::Page(FIRST_PAGE))) {
+        match self.provider_has(SafeCall::ReadBooks(&BooksQuery::Page(PageQuery::FIRST))) {
             true => Ok(()),
             false => Err(BooksError::CannotList(self.config.provider.clone())),
         }
@@ -106,7 +97,7 @@ impl Gate {
         let query = PageQuery {
             list: List::Returns(kind),
             charge: Some(charge.id.clone()),
-            ..FIRST_PAGE
+            ..PageQuery::FIRST
         };
         let mut page = self.read_page(BooksQuery::Page(query)).await?;
         if page.more_after.is_some() {
@@ -211,7 +202,7 @@ impl Gate {
         let first = PageQuery {
             from: created.start,
             until: Some(created.end),
-            ..FIRST_PAGE
+            ..PageQuery::FIRST
         };
         let mut listings = FuturesUnordered::from_iter([read(first)]);
         while let Some((page, mut query)) = listings.next().await {
@@ -223,7 +214,7 @@ impl Gate {
             };
             let mut page = match page {
                 _ if has_no_ranges && query.until == Some(created.end) && query.after.is_none() => {
-                    listings.push(read(FIRST_PAGE));
+                    listings.push(read(PageQuery::FIRST));
                     continue;
                 }
                 page => page?,
@@ -244,7 +235,7 @@ impl Gate {
                 listings.push(read(PageQuery {
                     from: query.from,
                     until: Some(middle),
-                    ..FIRST_PAGE
+                    ..PageQuery::FIRST
                 }));
                 query.from = middle;
             }

@@ -378,9 +378,5 @@ fn not_recorded(other: &Charged, why: &str) -> String {
 }
 
 fn obstacle(why: String, retry_in: Duration) -> Obstacle {
-    Obstacle {
-        kind: ObstacleKind::EarlierPayments,
-        why,
-        retry_in,
-    }
+    Obstacle::new(ObstacleKind::EarlierPayments, why, retry_in)
 }

@@ -314,16 +314,11 @@ impl Gate {
         charge: Option<&ProviderCharge>,
     ) -> RecordEntry {
         RecordEntry {
-            invoice: invoice.clone(),
-            id: charged.reference.clone(),
-            kind: EntryKind::Payment,
             amount: charged.amount,
             currency: charged.currency,
             at: charge.map(|charge| date(charge.created)),
             test: !self.is_live(),
-            key: None,
-            token: FencingToken::NONE,
-            dispute: None,
+            ..RecordEntry::new(invoice, &charged.reference, EntryKind::Payment)
         }
     }
 
@@ -363,16 +358,11 @@ impl Gate {
             };
             self.env.pauses.reach("before_return").await;
             let entry = RecordEntry {
-                invoice: invoice.clone(),
-                id: reference(&back.id)?,
-                kind,
                 amount,
                 currency: Some(charge.currency),
                 at: Some(date(back.created)),
                 test: !self.is_live(),
-                key: None,
-                token: FencingToken::NONE,
-                dispute: None,
+                ..RecordEntry::new(invoice, &reference(&back.id)?, kind)
             };
             status = Some(ledger.record(entry).await?);
             tracing::info!(%invoice, id = %back.id, "recorded money that went back to the customer");

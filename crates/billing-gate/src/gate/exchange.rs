@@ -190,11 +190,7 @@ impl Gate {
                 let retry_in = self.pace.pause(None, CONNECT_PAUSE_MAX, &why);
                 let kind = ObstacleKind::NotConnected;
                 metrics.answers.count(kind.code());
-                return Err(E::from(Obstacle {
-                    kind,
-                    why,
-                    retry_in,
-                }));
+                return Err(E::from(Obstacle::new(kind, why, retry_in)));
             }
         };
         if call.moves_money() {
@@ -261,12 +257,7 @@ impl Gate {
                     .map_or(String::new(), |limit| format!(" ({limit})"));
                 let why = format!("the provider limits the rate{limit}: {error}");
                 let retry_in = self.pace.pause(response.retry_after(), Duration::MAX, &why);
-                let kind = ObstacleKind::RateLimited;
-                Some(Obstacle {
-                    kind,
-                    why,
-                    retry_in,
-                })
+                Some(Obstacle::new(ObstacleKind::RateLimited, why, retry_in))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Some(Obstacle {
                 kind: ObstacleKind::KeyRefused,

@@ -167,11 +167,7 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
     }
     let query = PageQuery {
         list,
-        charge: None,
-        from: 0,
-        until: None,
-        after: None,
-        size: 100,
+        ..PageQuery::FIRST
     };
     books(BooksQuery::Page(query), &as_page(body))
 }
