@@ -106,37 +106,20 @@ mod tests {
 
     #[test]
     fn urls_are_read_as_people_type_them() {
-        for (typed, address, host, tls) in [
-            (
-                "https://api.pay.example",
-                "api.pay.example:443",
-                "api.pay.example",
-                true,
-            ),
-            (
-                "https://api.pay.example/",
-                "api.pay.example:443",
-                "api.pay.example",
-                true,
-            ),
-            (
-                "http://127.0.0.1:7301",
-                "127.0.0.1:7301",
-                "127.0.0.1:7301",
-                false,
-            ),
-            (
-                "https://pay.example:8443/v2/",
-                "pay.example:8443",
-                "pay.example:8443",
-                true,
-            ),
-            ("http://[::1]:9", "[::1]:9", "[::1]:9", false),
-            ("http://pay.example", "pay.example:80", "pay.example", false),
+        for (typed, address, host) in [
+            ("https://pay.example", "pay.example:443", "pay.example"),
+            ("https://pay.example/", "pay.example:443", "pay.example"),
+            ("http://127.0.0.1:7301", "127.0.0.1:7301", "127.0.0.1:7301"),
+            ("https://a.test:8443/v2/", "a.test:8443", "a.test:8443"),
+            ("http://[::1]:9", "[::1]:9", "[::1]:9"),
+            ("http://pay.example", "pay.example:80", "pay.example"),
         ] {
             let endpoint: Endpoint = typed.parse().expect(typed);
-            let seen = (endpoint.address(), endpoint.host_header(), endpoint.tls);
-            assert_eq!(seen, (address.to_owned(), host.to_owned(), tls), "{typed}");
+            assert_eq!(
+                [endpoint.address(), endpoint.host_header()],
+                [address, host]
+            );
+            assert_eq!(endpoint.tls, typed.starts_with("https:"), "{typed}");
         }
         let based: Endpoint = "https://pay.example/v2/".parse().expect("a path");
         assert_eq!(

@@ -30,10 +30,10 @@ static PROVIDERS: LazyLock<[Box<dyn Provider>; 2]> = LazyLock::new(|| {
     })
 });
 
-/// The charge that every response is interpreted for.
-fn charge(provider: &dyn Provider, currency: &str) -> ChargeParams {
+/// A charge of `AMOUNT`. Every response is interpreted for one.
+pub(crate) fn charge(provider: &dyn Provider, invoice: &str, currency: &str) -> ChargeParams {
     let bill = Bill {
-        invoice: InvoiceId::new("inv-1").expect("an id"),
+        invoice: InvoiceId::new(invoice).expect("an id"),
         customer: CustomerId::new("ana").expect("an id"),
         amount: AmountMinor::new(AMOUNT).expect("an amount"),
         currency: Currency::new(currency).expect("a currency"),
@@ -61,7 +61,7 @@ pub fn answer(bytes: &[u8]) {
     };
     for provider in PROVIDERS.iter() {
         for currency in ["USD", "JPY", "KWD", "ISK"] {
-            let charge = charge(provider.as_ref(), currency);
+            let charge = charge(provider.as_ref(), "inv-1", currency);
             let context = CallContext {
                 charge: &charge,
                 key: Some(&key),

@@ -343,11 +343,6 @@ mod tests {
 
     #[test]
     fn a_profile_without_keys_is_taken_when_it_promises_nothing_that_needs_them() {
-        let none = |profile: &mut Profile| {
-            profile.key_retention = Duration::ZERO;
-            profile.sticky_declines = false;
-            profile.stored_errors = false;
-        };
         type Change = fn(&mut Profile);
         let changes: [(Change, &str); 6] = [
             (|_| {}, ""),
@@ -368,7 +363,9 @@ mod tests {
         ];
         for (change, refused) in changes {
             let mut profile = Profile::named("stripe-charges", SHIPPED).expect("shipped");
-            none(&mut profile);
+            profile.key_retention = Duration::ZERO;
+            profile.sticky_declines = false;
+            profile.stored_errors = false;
             change(&mut profile);
             let said = match profile.check("keyless") {
                 Ok(()) => String::new(),
@@ -397,29 +394,16 @@ mod tests {
 
     #[test]
     fn a_profile_that_outlives_the_providers_memory_is_refused() {
-        let longer = SHIPPED.replace("valid_for = \"30m\"", "valid_for = \"24h\"");
-        let refused = Profile::named("stripe", &longer)
-            .expect_err("too long")
-            .to_string();
-        assert!(
-            refused.contains("must stay below key_retention"),
-            "{refused}"
-        );
-        let slower = SHIPPED.replace("request_timeout = \"80s\"", "request_timeout = \"11m\"");
-        assert!(Profile::named("stripe", &slower).is_err());
-        let endless = SHIPPED.replace(
-            "in_flight_max = \"10m\"",
-            "in_flight_max = \"18446744073709551615s\"",
-        );
-        assert!(
-            Profile::named("stripe", &endless).is_err(),
-            "no sum of times overflows"
-        );
-        let rarely = SHIPPED.replace("pending_every = \"1h\"", "pending_every = \"31d\"");
-        let refused = Profile::named("stripe", &rarely)
-            .expect_err("too rare")
-            .to_string();
-        assert!(refused.contains("pending_every"), "{refused}");
+        let refusal = |field: &str, shipped: &str, changed: &str| {
+            let [from, to] = [shipped, changed].map(|time| format!("{field} = \"{time}\""));
+            let refused = Profile::named("stripe", &SHIPPED.replace(&from, &to));
+            refused.expect_err(field).to_string()
+        };
+        assert!(refusal("valid_for", "30m", "24h").contains("must stay below key_retention"));
+        assert!(refusal("request_timeout", "80s", "11m").contains("must cover"));
+        assert!(refusal("pending_every", "1h", "31d").contains("pending_every"));
+        // No sum of times overflows.
+        refusal("in_flight_max", "10m", "18446744073709551615s");
         let typo = SHIPPED.replace("look_up_lag", "lookup_lag");
         assert!(matches!(
             Profile::named("stripe", &typo),

@@ -364,7 +364,8 @@ impl Provider for KeyedHttp {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use billing_core::{AmountMinor, CustomerId, IdempotencyKey, InvoiceId, Priority, WallTime};
+    use crate::fuzz::charge;
+    use billing_core::IdempotencyKey;
 
     /// An example profile for a JSON API.
     pub const ACME: &str = r#"
@@ -409,33 +410,49 @@ pub(crate) mod tests {
     const PAID: &str =
         r#"{"id":"p-1","status":"paid","amount":1500,"currency":"eur","order":"inv-1"}"#;
 
-    fn acme() -> KeyedHttp {
-        described_by(ACME)
-    }
-
     fn described_by(table: &str) -> KeyedHttp {
         let profile = Profile::named("acme", table).expect("a profile");
         KeyedHttp::new("acme", &profile, |_| ResponseHints::default()).expect("a provider")
     }
 
-    fn charge(invoice: &str) -> ChargeParams {
-        charge_by(&acme(), invoice)
+    /// The request that charges 15.00 EUR, and its body.
+    fn sent(table: &str, invoice: &str, key: &str) -> (HttpRequest, Value) {
+        let provider = described_by(table);
+        let key = IdempotencyKey::parse(key).expect("a key");
+        let context = CallContext {
+            charge: &charge(&provider, invoice, "EUR"),
+            key: Some(&key),
+        };
+        let request = provider.request(Money(MoneyCall::ChargeByKey), context);
+        let request = request.expect("it charges");
+        let body = serde_json::from_slice(&request.body).expect("JSON");
+        (request, body)
     }
 
-    fn charge_by(provider: &KeyedHttp, invoice: &str) -> ChargeParams {
-        let bill = Bill {
-            invoice: InvoiceId::new(invoice).expect("an id"),
-            customer: CustomerId::new("ana").expect("an id"),
-            amount: AmountMinor::new(1500).expect("an amount"),
-            currency: Currency::new("EUR").expect("a currency"),
-            due_at: WallTime(0),
-            priority: Priority::default(),
+    /// What a response proves about the charge of 15.00 EUR for `inv-1`.
+    fn read(table: &str, call: ProviderCall<'_>, status: u16, body: &str) -> ProviderAnswer {
+        let provider = described_by(table);
+        let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
+        let context = CallContext {
+            charge: &charge(&provider, "inv-1", "EUR"),
+            key: Some(&key),
         };
-        let payer = Payer {
-            provider_customer: None,
-            payment_method: "card-1".to_owned(),
-        };
-        provider.params(&bill, &payer).expect("it can be charged")
+        provider.interpret(call, context, &HttpResponse::with(status, body))
+    }
+
+    fn summary(answer: ProviderAnswer) -> String {
+        match answer {
+            ProviderAnswer::Charged(charged) => {
+                let (amount, currency) = charged.amount.zip(charged.currency).expect("a sum");
+                format!("{} {currency}", amount.get())
+            }
+            ProviderAnswer::ChargedTwice { .. } => "charged twice".to_owned(),
+            ProviderAnswer::Processing(_) => "processing".to_owned(),
+            ProviderAnswer::Refused(refusal) => format!("{:?}", refusal.retry),
+            ProviderAnswer::NothingFound => "not charged".to_owned(),
+            ProviderAnswer::Unclear(_) => "nothing".to_owned(),
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]
@@ -448,21 +465,10 @@ pub(crate) mod tests {
 
     #[test]
     fn an_invoice_id_cannot_add_fields_to_the_body() {
-        let charge = charge(r#"a","amount":1,"x":"{idempotency_key}{amount}"#);
-        let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
-        let context = CallContext {
-            charge: &charge,
-            key: Some(&key),
-        };
-        let request = acme()
-            .request(Money(MoneyCall::ChargeByKey), context)
-            .expect("it charges");
-        let body: Value = serde_json::from_slice(&request.body).expect("JSON");
+        let invoice = r#"a","amount":1,"x":"{idempotency_key}{amount}"#;
+        let (request, body) = sent(ACME, invoice, "main.1.inv-1");
         assert_eq!(body["amount"], 1500);
-        assert_eq!(
-            body["memo"],
-            r#"invoice a","amount":1,"x":"{idempotency_key}{amount}"#
-        );
+        assert_eq!(body["memo"], format!("invoice {invoice}"));
         assert_eq!(request.headers["idempotency-key"], "main.1.inv-1");
     }
 
@@ -472,96 +478,40 @@ pub(crate) mod tests {
             "memo = \"invoice {invoice}\"",
             "key = \"{idempotency_key}\"",
         );
-        let acme = described_by(&table);
-        let key = IdempotencyKey::parse(r#"main.1.a","amount":"1\""#).expect("a key");
-        let charge = charge_by(&acme, r"Nº \u0001");
-        let context = CallContext {
-            charge: &charge,
-            key: Some(&key),
-        };
-        let request = acme
-            .request(Money(MoneyCall::ChargeByKey), context)
-            .expect("it charges");
-        let body: Value = serde_json::from_slice(&request.body).expect("JSON");
-        assert_eq!(body["key"], key.to_string());
+        let key = r#"main.1.a","amount":"1\""#;
+        let (_, body) = sent(&table, r"Nº \u0001", key);
+        assert_eq!(body["key"], key);
         assert_eq!(body["order"], r"Nº \u0001");
         assert_eq!(body["amount"], 1500);
     }
 
     #[test]
     fn only_states_and_statuses_of_the_profile_prove_an_outcome() {
-        let charge = charge("inv-1");
-        let context = CallContext {
-            charge: &charge,
-            key: None,
-        };
-        let read = |status, body: &str| {
-            acme().interpret(
-                Money(MoneyCall::ChargeByKey),
-                context,
-                &HttpResponse::with(status, body),
-            )
-        };
-        let paid = read(201, PAID);
-        assert!(matches!(paid, ProviderAnswer::Charged(_)), "{paid:?}");
-        let processing = read(201, r#"{"id":"p-1","status":"processing"}"#);
-        assert!(
-            matches!(processing, ProviderAnswer::Processing(_)),
-            "{processing:?}"
-        );
-        for (code, retry) in [
-            ("stolen", RetryAdvice::Stop),
-            ("funds", RetryAdvice::TryLater),
+        let stolen = r#"{"error":{"code":"stolen","message":"no"}}"#;
+        let no_funds = r#"{"error":{"code":"funds","message":"no"}}"#;
+        for (status, body, expected) in [
+            (201, PAID, "1500 EUR"),
+            (201, r#"{"id":"p-1","status":"processing"}"#, "processing"),
+            (402, stolen, "Stop"),
+            (402, no_funds, "TryLater"),
+            (200, r#"{"id":"p-1","status":"new"}"#, "nothing"),
+            (200, r#"{"status":"paid"}"#, "nothing"),
+            (200, "<html>", "nothing"),
+            (400, stolen, "nothing"),
+            (500, "{}", "nothing"),
         ] {
-            let declined = read(
-                402,
-                &format!(r#"{{"error":{{"code":"{code}","message":"no"}}}}"#),
-            );
-            assert!(
-                matches!(&declined, ProviderAnswer::Refused(refusal) if refusal.retry == retry),
-                "{declined:?}"
-            );
-        }
-        for (status, body) in [
-            (200, r#"{"id":"p-1","status":"new"}"#),
-            (200, r#"{"status":"paid"}"#),
-            (200, "<html>"),
-            (400, r#"{"error":{"code":"stolen"}}"#),
-            (500, "{}"),
-        ] {
-            let unclear = read(status, body);
-            assert!(
-                matches!(unclear, ProviderAnswer::Unclear(_)),
-                "{status} {body}: {unclear:?}"
-            );
+            let proven = read(ACME, Money(MoneyCall::ChargeByKey), status, body);
+            assert_eq!(summary(proven), expected, "{status} {body}");
         }
     }
 
-    /// What a response to the charge of 15.00 EUR for `inv-1` proves. A look-up that lists the
-    /// payment must prove the same.
+    /// What the payment proves as the response to the charge. A look-up that lists it must prove
+    /// the same.
     fn proven(table: &str, payment: &str) -> String {
-        let provider = described_by(table);
-        let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
-        let context = CallContext {
-            charge: &charge_by(&provider, "inv-1"),
-            key: Some(&key),
-        };
-        let read =
-            |call, body: &str| provider.interpret(call, context, &HttpResponse::with(200, body));
-        let answer = read(Money(MoneyCall::ChargeByKey), payment);
+        let proven = read(table, Money(MoneyCall::ChargeByKey), 200, payment);
         let list = format!(r#"{{"data":[{payment}]}}"#);
-        assert_eq!(read(Safe(SafeCall::FindByKey), &list), answer);
-        match answer {
-            ProviderAnswer::Charged(Charged {
-                amount: Some(amount),
-                currency: Some(currency),
-                ..
-            }) => {
-                format!("{} {currency}", amount.get())
-            }
-            ProviderAnswer::Unclear(_) => "nothing".to_owned(),
-            other => panic!("{other:?}"),
-        }
+        assert_eq!(read(table, Safe(SafeCall::FindByKey), 200, &list), proven);
+        summary(proven)
     }
 
     /// The example without the fields that the first release did not have.
@@ -612,31 +562,16 @@ pub(crate) mod tests {
 
     #[test]
     fn only_a_readable_look_up_proves_that_nothing_was_charged() {
-        let charge = charge("inv-1");
-        let context = CallContext {
-            charge: &charge,
-            key: None,
-        };
-        let find = |status, body: &str| {
-            acme().interpret(
-                Safe(SafeCall::FindByKey),
-                context,
-                &HttpResponse::with(status, body),
-            )
-        };
-        assert_eq!(find(200, r#"{"data":[]}"#), ProviderAnswer::NothingFound);
-        let one = find(200, &format!(r#"{{"data":[{PAID}]}}"#));
-        assert!(matches!(one, ProviderAnswer::Charged(_)), "{one:?}");
-        let two = find(200, &format!(r#"{{"data":[{PAID},{PAID}]}}"#));
-        assert!(
-            matches!(two, ProviderAnswer::ChargedTwice { .. }),
-            "{two:?}"
-        );
-        for (status, body) in [(200, "{}"), (404, "{}"), (500, r#"{"data":[]}"#)] {
-            assert!(
-                matches!(find(status, body), ProviderAnswer::Unclear(_)),
-                "{status} {body}"
-            );
+        let twice = format!(r#"{{"data":[{PAID},{PAID}]}}"#);
+        for (status, body, expected) in [
+            (200, r#"{"data":[]}"#, "not charged"),
+            (200, twice.as_str(), "charged twice"),
+            (200, "{}", "nothing"),
+            (404, "{}", "nothing"),
+            (500, r#"{"data":[]}"#, "nothing"),
+        ] {
+            let proven = read(ACME, Safe(SafeCall::FindByKey), status, body);
+            assert_eq!(summary(proven), expected, "{status} {body}");
         }
     }
 }
