@@ -109,21 +109,6 @@ async fn a_guests_payment_counts_unless_it_names_another_customer() {
 }
 
 #[tokio::test]
-async fn an_account_without_search_is_charged_and_a_failed_search_is_repeated() {
-    for (status, expected) in [
-        (400, "charged: PAID"),
-        (403, "charged: PAID"),
-        (500, "not handled"),
-    ] {
-        let (world, customer, _) = invoiced(false).await;
-        let error = serde_json::json!({ "type": "invalid_request_error" });
-        let proxy = Proxy::start(&world, Script::Reject("/search", status, error)).await;
-        let gate = proxy.gate(&world, "stripe", &customer, VISA);
-        world.check(&gate, "inv-1", expected).await;
-    }
-}
-
-#[tokio::test]
 async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
     let (world, customer, gate) = invoiced(false).await;
     let paid = pay(&world, &customer, 1500, "").await;
@@ -271,13 +256,8 @@ async fn an_unknown_invoice_gets_only_a_payment_with_this_ledgers_key() {
         ("test.1.inv-1", true),
     ] {
         let world = World::new().await;
-        let paid = pay(
-            &world,
-            "",
-            1500,
-            &format!("&metadata[idempotency_key]={key}"),
-        )
-        .await;
+        let metadata = format!("&metadata[idempotency_key]={key}");
+        let paid = pay(&world, "", 1500, &metadata).await;
         record(&world, &paid).await;
         let status = world.desk.view(&id("inv-1")).map(|view| view.status);
         assert_eq!(status, known.then_some(Status::Waiting), "{key}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_core::InvoiceStatus;
 use billing_env::Env;
-use billing_gate::{Endpoint, Gate, GateConfig, GateError, Outcome, Payers, Profile};
+use billing_gate::{Endpoint, Gate, GateConfig, Outcome, Payers, Profile};
 use billing_gate::{SHIPPED, SecretKey};
 
 use crate::world::{VISA, World, everyone};
@@ -109,22 +109,15 @@ async fn a_profile_without_a_provider_and_a_live_key_in_plain_text_are_refused()
     };
     // A new gate connects to nothing.
     let (plain, encrypted) = ("http://127.0.0.1:1", "https://127.0.0.1:1");
-    assert!(matches!(
-        make("manual", "sk_test_x", false, plain),
-        Err(GateError::NoProvider(_))
-    ));
-    assert!(matches!(
-        make("stripe", "sk_live_x", false, plain),
-        Err(GateError::LiveKeyWithoutLive)
-    ));
-    assert!(matches!(
-        make("stripe", "sk_live_x", true, plain),
-        Err(GateError::LiveKeyInPlain(_))
-    ));
-    assert!(matches!(
-        make("stripe", "sk_test_x", true, encrypted),
-        Err(GateError::TestKeyWithLive)
-    ));
+    for (provider, key, live, url, refusal) in [
+        ("manual", "sk_test_x", false, plain, "NoProvider"),
+        ("stripe", "sk_live_x", false, plain, "LiveKeyWithoutLive"),
+        ("stripe", "sk_live_x", true, plain, "LiveKeyInPlain"),
+        ("stripe", "sk_test_x", true, encrypted, "TestKeyWithLive"),
+    ] {
+        let error = make(provider, key, live, url).expect_err(refusal);
+        assert!(format!("{error:?}").starts_with(refusal), "{error:?}");
+    }
     assert!(make("stripe", "sk_live_x", true, encrypted).is_ok());
 }
 

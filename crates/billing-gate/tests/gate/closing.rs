@@ -184,11 +184,8 @@ async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hou
     retry(&world);
     let waits = world.run(&gate, "inv-1").await;
     assert!(matches!(waits, Outcome::NotHandled { .. }), "{waits:?}");
+    world.assert_reason("inv-1", "has not completed 3-D Secure");
     let reason = world.view("inv-1").reason.expect("a reason");
-    assert!(
-        reason.as_str().contains("has not completed 3-D Secure"),
-        "{reason}"
-    );
     assert!(
         reason.as_str().ends_with('Z'),
         "it names the deadline: {reason}"

@@ -95,27 +95,9 @@ async fn the_look_and_an_event_agree_on_which_payment_counts() {
 }
 
 #[tokio::test]
-async fn at_the_rate_limit_a_direct_charge_is_found_whether_it_is_new_or_old() {
-    for age_s in [0, 7_200] {
-        let (world, gate) = shop(600, Some(200.0)).await;
-        let invoices = Vec::from_iter((2..14).map(|number| format!("inv-{number}")));
-        for invoice in &invoices {
-            world.submit(invoice);
-            pay(&world, "charges", &format!("cus_ana order_id={invoice}")).await;
-        }
-        world.clock.advance(Duration::from_secs(age_s));
-        let outcomes = join_all(invoices.iter().map(|it| world.run(&gate, it))).await;
-        assert_eq!(
-            Vec::from_iter(outcomes.iter().map(summary)),
-            ["charged earlier: PAID"; 12]
-        );
-    }
-}
-
-#[tokio::test]
-async fn at_the_rate_limit_a_direct_charge_is_found_behind_many_newer_charges() {
-    // The second count needs more pages than one charge reads.
-    for newer in [110, 410] {
+async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_many_others() {
+    // The last count needs more pages than one charge reads.
+    for (age_s, newer) in [(0, 0), (7_200, 0), (0, 110), (0, 410)] {
         let (world, gate) = shop(600, Some(200.0)).await;
         let invoices = Vec::from_iter((2..14).map(|number| format!("inv-{number}")));
         for invoice in &invoices {
@@ -125,11 +107,10 @@ async fn at_the_rate_limit_a_direct_charge_is_found_behind_many_newer_charges() 
         for _ in 0..newer {
             pay(&world, "charges", "cus_ben").await;
         }
+        world.clock.advance(Duration::from_secs(age_s));
         let outcomes = join_all(invoices.iter().map(|it| world.run(&gate, it))).await;
-        assert_eq!(
-            Vec::from_iter(outcomes.iter().map(summary)),
-            ["charged earlier: PAID"; 12]
-        );
+        let outcomes = Vec::from_iter(outcomes.iter().map(summary));
+        assert_eq!(outcomes, ["charged earlier: PAID"; 12], "{age_s} {newer}");
     }
 }
 

@@ -1,17 +1,14 @@
 //! Charges through a JSON API that a profile describes.
 
-use billing_core::{
-    AccountId, Fingerprint, InFlightMs, InvoiceStatus, ProviderId, Terms, ValidForMs,
-};
+use billing_core::InvoiceStatus;
 use billing_env::Env;
-use billing_gate::{
-    Endpoint, Gate, GateConfig, HeldLease, LedgerPort, Outcome, Profile, SecretKey,
-};
+use billing_gate::{Endpoint, Gate, GateConfig, Outcome, Profile, SecretKey};
 use billing_testkit::http::Request;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};
-use crate::world::{World, id};
+use crate::released;
+use crate::world::World;
 
 /// The sandbox's JSON API, with the fields of the first release.
 const RELEASED_PROFILE: &str = r#"
@@ -120,25 +117,7 @@ async fn an_attempt_of_the_first_release_continues() {
         let body = format!(
             r#"{{"amount":1500,"currency":"{currency}","invoice":"inv-1","source":"pm_card_visa"}}"#
         );
-        let mut hasher = blake3::Hasher::new();
-        for part in ["", body.as_str()] {
-            hasher.update(&(part.len() as u64).to_le_bytes());
-            hasher.update(part.as_bytes());
-        }
-        let fingerprint = [b"key:", &hasher.finalize().as_bytes()[..]].concat();
-        let terms = Terms {
-            provider: ProviderId::new("acme").expect("a name"),
-            account: AccountId::new("default").expect("a name"),
-            live: false,
-            fingerprint: Fingerprint::new(&fingerprint).expect("a hash"),
-            valid_for: ValidForMs::new(1_800_000).expect("a time"),
-            in_flight_max: InFlightMs::new(600_000).expect("a time"),
-            can_look_up: true,
-            sticky: false,
-        };
-        let held = world.lease("inv-1");
-        let begun = world.desk.begin(&id("inv-1"), held.token(), &terms).await;
-        begun.expect("begun");
+        let held = released::begin(&world, "acme", b"key:", ["", &body]).await;
         if was_sent {
             let request = Request::new("POST /json/payments").body("application/json", &body);
             world

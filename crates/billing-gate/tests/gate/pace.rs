@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::{AmountMinor, Command, Currency, InvoiceStatus, SubmitInvoice};
+use billing_core::InvoiceStatus;
 use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net, RandomSource};
 use billing_gate::{CONNECTIONS_MAX, Gate, Payer, Payers, urgently};
 use billing_sandbox::{CreatePayers, Settings, Witness};
@@ -114,14 +114,7 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
 
     let ends = RefCell::new(Vec::new());
     let charge = async |gate: &Gate, id: &str| {
-        world.desk.accept(Command::SubmitInvoice(SubmitInvoice {
-            invoice: id.parse().expect("an id"),
-            customer: id.parse().expect("an id"),
-            amount: AmountMinor::new(1500).expect("an amount"),
-            currency: Currency::new("EUR").expect("a currency"),
-            due_at: None,
-            priority: Default::default(),
-        }));
+        world.submit_for(id, id, 1500, "EUR");
         while world.status(id) != InvoiceStatus::Paid {
             world.run(gate, id).await;
         }

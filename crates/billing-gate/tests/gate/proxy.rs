@@ -2,7 +2,7 @@
 //! does not have.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_gate::{Endpoint, Gate, GateConfig, Profile, SHIPPED};
@@ -11,6 +11,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, sync::Notify};
 
@@ -84,7 +85,7 @@ impl Proxy {
     }
 
     pub fn requests(&self) -> Vec<Value> {
-        self.requests.lock().expect("the requests").clone()
+        self.requests.lock().clone()
     }
 
     async fn answer(
@@ -96,7 +97,7 @@ impl Proxy {
         let race = head.headers.remove("sandbox-race");
         let race = race.as_ref().and_then(|it| it.to_str().ok());
         let body = body.collect().await.expect("a body").to_bytes();
-        self.requests.lock().expect("the requests").push(json!({
+        self.requests.lock().push(json!({
             "method": head.method.as_str(),
             "url": head.uri.to_string(),
             "body": String::from_utf8_lossy(&body),
@@ -110,18 +111,14 @@ impl Proxy {
             let requests = self.requests();
             if requests.iter().filter(|it| it["race"] == race).count() > 1 {
                 let error = json!({ "error": { "type": "invalid_request_error", "code": code } });
-                let response = Response::builder().status(429).body(error.to_string());
-                return Ok(response.expect("a status"));
+                return Ok(respond(429, error.to_string()));
             }
             // The first request is still at work when the others arrive.
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         if head.uri.to_string().contains("+OR+") {
             match self.script {
-                Script::RejectSharedSearches => {
-                    let response = Response::builder().status(400).body(String::new());
-                    return Ok(response.expect("a status"));
-                }
+                Script::RejectSharedSearches => return Ok(respond(400, String::new())),
                 Script::StallSharedSearch if self.shared_searches().len() == 1 => {
                     self.stalled.notify_one();
                     std::future::pending::<()>().await;
@@ -133,10 +130,7 @@ impl Proxy {
             && (head.method == "POST" || path.ends_with("/search") || path.ends_with("/disputes"))
             && head.uri.path().ends_with(path)
         {
-            let response = Response::builder().status(*status);
-            return Ok(response
-                .body(json!({ "error": error }).to_string())
-                .expect("a status"));
+            return Ok(respond(*status, json!({ "error": error }).to_string()));
         }
         let response = self.sandbox.answer(Request::from_parts(head, body.into()));
         let (mut head, body) = response.await.expect("no reply is lost").into_parts();
@@ -148,4 +142,9 @@ impl Proxy {
         head.headers.remove("content-length");
         Ok(Response::from_parts(head, answer.to_string()))
     }
+}
+
+fn respond(status: u16, body: String) -> Response<String> {
+    let response = Response::builder().status(status).body(body);
+    response.expect("a status")
 }

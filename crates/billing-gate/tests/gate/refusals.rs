@@ -78,7 +78,7 @@ async fn no_message_of_the_provider_reaches_the_ledger() {
         let proxy = Proxy::start(&world, Script::Reject(path, status, error)).await;
         let gate = proxy.gate(&world, "stripe", &world.customer("").await, VISA);
         world.run(&gate, "inv-1").await;
-        let stored = format!("{:?}", world.desk.reports.lock().expect("the reports"));
+        let stored = format!("{:?}", world.desk.reports.lock());
         let is_clean = stored.contains("some_code") && !stored.contains("Ana Lima");
         assert!(is_clean, "{status}: {stored}");
     }

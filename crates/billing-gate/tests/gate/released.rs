@@ -6,7 +6,7 @@ use billing_gate::{HeldLease, LedgerPort};
 use billing_proto::v1;
 use billing_testkit::http::Request;
 
-use crate::world::{VISA, World, id, summary};
+use crate::world::{Held, VISA, World, id, summary};
 
 const CREATE: &str = "amount=1500&currency=eur&automatic_payment_methods%5Benabled%5D=true\
     &automatic_payment_methods%5Ballow_redirects%5D=never\
@@ -20,45 +20,45 @@ enum Step {
     Confirm,
 }
 
-fn terms(confirm: &str) -> Terms {
+/// Opens an attempt for `inv-1` with these two bodies. `prefix` begins its fingerprint.
+pub async fn begin(world: &World, provider: &str, prefix: &[u8], bodies: [&str; 2]) -> Held {
     let mut hasher = blake3::Hasher::new();
-    for body in [CREATE, confirm] {
+    for body in bodies {
         hasher.update(&(body.len() as u64).to_le_bytes());
         hasher.update(body.as_bytes());
     }
-    Terms {
-        provider: ProviderId::new("stripe").expect("a name"),
+    let fingerprint = [prefix, &hasher.finalize().as_bytes()[..]].concat();
+    let terms = Terms {
+        provider: ProviderId::new(provider).expect("a name"),
         account: AccountId::new("default").expect("a name"),
         live: false,
-        fingerprint: Fingerprint::new(hasher.finalize().as_bytes()).expect("a hash"),
+        fingerprint: Fingerprint::new(&fingerprint).expect("a hash"),
         valid_for: ValidForMs::new(1_800_000).expect("a time"),
         in_flight_max: InFlightMs::new(600_000).expect("a time"),
         can_look_up: true,
-        sticky: true,
-    }
+        sticky: provider == "stripe",
+    };
+    let held = world.lease("inv-1");
+    let begun = world.desk.begin(&id("inv-1"), held.token(), &terms).await;
+    begun.expect("begun");
+    held
 }
 
 async fn released_worker_dies_after(last: Step, method: &str) -> World {
-    let world = World::new().await;
+    let world = World::with_invoice().await;
     world.create("/_config/customers", "id=cus_ana").await;
-    world.submit("inv-1");
-    let (invoice, held) = (id("inv-1"), world.lease("inv-1"));
     let post = |path: &str, step: &str, form: &str| {
         let request = Request::new(&format!("POST {path}")).form(form);
         world.call(request.header("Idempotency-Key", &format!("test.1.inv-1:{step}")))
     };
     let confirm = format!("payment_method={method}&off_session=true");
-    let begun = world
-        .desk
-        .begin(&invoice, held.token(), &terms(&confirm))
-        .await;
-    begun.expect("begun");
+    let held = begin(&world, "stripe", b"", [CREATE, &confirm]).await;
     if last >= Step::Create {
         let body = format!("{CREATE}&metadata%5Bidempotency_key%5D=test.1.inv-1");
         let made = post("/v1/payment_intents", "create", &body).await;
         let object = ObjectId::new(made["id"].as_str().expect("created")).expect("an id");
         if last >= Step::Attach {
-            let attached = world.desk.attach(&invoice, held.token(), &object).await;
+            let attached = world.desk.attach(&id("inv-1"), held.token(), &object).await;
             attached.expect("attached");
         }
         if last >= Step::Confirm {

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::Location;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use billing_core::{
@@ -21,6 +21,7 @@ use billing_gate::{
 use billing_proto::Failure;
 use billing_sandbox::{Faults, Sandbox, Settings, Witness};
 use billing_testkit::http::Request;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -86,7 +87,7 @@ pub struct Places(Mutex<BTreeMap<&'static str, VecDeque<BoxFuture<'static, ()>>>
 impl Places {
     /// Runs `surprise` when a gate next reaches `place`.
     pub fn once(&self, place: &'static str, surprise: impl Future<Output = ()> + Send + 'static) {
-        let mut places = self.0.lock().expect("places");
+        let mut places = self.0.lock();
         places
             .entry(place)
             .or_default()
@@ -108,7 +109,7 @@ impl Places {
 
 impl PausePoints for Places {
     fn reach(&self, at: &'static str) -> BoxFuture<'static, ()> {
-        let mut places = self.0.lock().expect("places");
+        let mut places = self.0.lock();
         let next = places.get_mut(at).and_then(VecDeque::pop_front);
         next.unwrap_or_else(|| Box::pin(std::future::ready(())))
     }
@@ -141,7 +142,7 @@ impl Desk {
             wall_jumped_ms: 0,
         };
         let actor = Actor::new("test").expect("an actor");
-        let mut ledger = self.ledger.lock().expect("the ledger");
+        let mut ledger = self.ledger.lock();
         let applied = ledger.apply(stamp, &[(actor, command)]);
         applied.results.into_iter().next().expect("one result")
     }
@@ -150,7 +151,7 @@ impl Desk {
 impl LocalLedger for Desk {
     fn execute(&self, command: Command) -> Result<Reply, Failure> {
         let sent = command.clone();
-        self.reports.lock().expect("the reports").push(sent);
+        self.reports.lock().push(sent);
         let result = self.apply(command);
         let one_less = |left: u64| left.checked_sub(1);
         let lose = self
@@ -163,14 +164,11 @@ impl LocalLedger for Desk {
     }
 
     fn view(&self, invoice: &InvoiceId) -> Option<InvoiceView> {
-        self.ledger
-            .lock()
-            .expect("the ledger")
-            .invoice_view(invoice)
+        self.ledger.lock().invoice_view(invoice)
     }
 
     fn audit_records(&self, invoice: &InvoiceId) -> Vec<AuditRecord> {
-        self.ledger.lock().expect("the ledger").history(invoice)
+        self.ledger.lock().history(invoice)
     }
 
     fn boottime(&self) -> BootTime {
@@ -639,7 +637,7 @@ impl World {
     }
 
     pub fn alarms(&self) -> u64 {
-        self.desk.ledger.lock().expect("the ledger").charge_alarms()
+        self.desk.ledger.lock().charge_alarms()
     }
 
     pub fn attempts(&self, invoice: &str) -> u32 {
