@@ -108,15 +108,17 @@ pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer
     let Some(traits) = cards::by_name(id).filter(|_| context.provider.method(id).is_err()) else {
         return context.provider.method(id);
     };
-    let (fresh, now) = (context.id("pm"), context.now);
-    Ok((context.provider).create_method(fresh, traits, Default::default(), now))
+    let fresh = context.id("pm");
+    Ok(context
+        .provider
+        .create_method(fresh, traits, Default::default()))
 }
 
 pub fn attach_method(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let customer = params.require("customer")?;
     params.finish()?;
     let fresh = context.id("pm");
-    context.provider.attach(id, &customer, fresh, context.now)
+    context.provider.attach(id, &customer, fresh)
 }
 
 pub fn detach_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
@@ -150,7 +152,7 @@ pub fn confirm_intent(context: &mut Context<'_>, id: &str, mut params: Params) -
     let (charge, fresh) = (context.id("ch"), context.id("pm"));
     context
         .provider
-        .confirm(id, &confirm, details, charge, fresh, context.now)
+        .confirm(id, &confirm, details, charge, fresh)
 }
 
 fn check_client_secret(
@@ -179,7 +181,7 @@ pub fn capture_intent(context: &mut Context<'_>, id: &str, params: Params) -> An
 pub fn cancel_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let reason = params.take("cancellation_reason");
     params.finish()?;
-    context.provider.cancel(id, reason, context.now)
+    context.provider.cancel(id, reason)
 }
 
 pub fn search_charges(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
@@ -211,7 +213,7 @@ pub fn refund(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer 
         metadata: params.take_map("metadata")?,
     };
     params.finish()?;
-    context.provider.refund(refund, context.now)
+    context.provider.refund(refund)
 }
 
 pub fn forget_objects(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
@@ -238,27 +240,21 @@ pub fn end_debit(context: &mut Context<'_>, id: &str, mut params: Params) -> Ans
 pub fn authenticate(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let passes = outcome(&mut params)?;
     let charge = context.id("ch");
-    context
-        .provider
-        .authenticate(id, passes, charge, context.now)
+    context.provider.authenticate(id, passes, charge)
 }
 
 pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let amount = params.take_integer("amount")?.unwrap_or(u64::MAX);
     params.finish()?;
     let charge = context.id("ch");
-    context
-        .provider
-        .receive_transfer(id, amount, charge, context.now)
+    context.provider.receive_transfer(id, amount, charge)
 }
 
 pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
     let (status, amount) = (params.take("status"), params.take_integer("amount")?);
     params.finish()?;
     let status = status.as_deref().unwrap_or("lost");
-    context
-        .provider
-        .return_charge(id, status, amount, context.now)
+    context.provider.return_charge(id, status, amount)
 }
 
 pub fn fail_refund(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
@@ -298,7 +294,7 @@ pub fn objects(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
 }
 
 pub fn take_events(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
-    Ok(context.provider.take_events(context.now))
+    Ok(context.provider.take_events())
 }
 
 pub fn books(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
@@ -318,7 +314,7 @@ fn new_customer(id: String, mut params: Params, context: &mut Context<'_>) -> An
         is_source,
         change,
     };
-    context.provider.create_customer(new, context.now)
+    context.provider.create_customer(new)
 }
 
 /// Takes an id that can be part of a path, as all Stripe ids can.
@@ -363,9 +359,7 @@ pub fn create_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
     params.ignore("billing_details");
     params.finish()?;
     let id = context.id("pm");
-    Ok(context
-        .provider
-        .create_method(id, traits, metadata, context.now))
+    Ok(context.provider.create_method(id, traits, metadata))
 }
 
 /// Creates a card with an id of the caller's choice. Its charges succeed.
@@ -377,9 +371,7 @@ pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
         return Err(ApiError::invalid("resource_already_exists", "id", message));
     }
     let visa = cards::by_number("4242424242424242")?;
-    Ok(context
-        .provider
-        .create_method(id, visa, Default::default(), context.now))
+    Ok(context.provider.create_method(id, visa, Default::default()))
 }
 
 pub fn list_methods(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
@@ -445,9 +437,7 @@ pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -
     }
     params.finish()?;
     let (id, fresh) = (context.id("ch"), context.id("pm"));
-    context
-        .provider
-        .charge_directly(id, new, fresh, context.now)
+    context.provider.charge_directly(id, new, fresh)
 }
 
 pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
@@ -491,9 +481,7 @@ pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> 
         None
     };
     let (id, fresh) = (context.id("pi"), context.id("pm"));
-    context
-        .provider
-        .create_intent(id, new, confirm, fresh, context.now)
+    context.provider.create_intent(id, new, confirm, fresh)
 }
 
 fn confirm(params: &mut Params, context: &mut Context<'_>) -> Result<Confirm, ApiError> {

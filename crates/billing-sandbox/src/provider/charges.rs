@@ -4,7 +4,7 @@
 use http::StatusCode;
 use serde_json::Value;
 
-use super::{INVOICE_KEY, Moment, NO_INVOICE, Provider, missing_customer};
+use super::{INVOICE_KEY, NO_INVOICE, Provider, missing_customer};
 use crate::cards::{AUTHENTICATION_REQUIRED, Behaviour, Decline, Ending, INJECTED};
 use crate::details::Details;
 use crate::error::ApiError;
@@ -36,14 +36,13 @@ impl Provider {
         id: String,
         new: DirectCharge,
         fresh_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
         {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));
         }
-        let method = self.usable_method(&new.source, new.customer.as_deref(), fresh_id, now)?;
+        let method = self.usable_method(&new.source, new.customer.as_deref(), fresh_id)?;
         let behaviour = match self.methods.get(&method) {
             _ if new.injected_decline => Behaviour::Declines(INJECTED),
             Some(method) => method.traits.behaviour,
@@ -62,8 +61,8 @@ impl Provider {
         };
         let position = self.book(Charge {
             id: id.clone(),
-            created: now.unix_s,
-            created_at: now.mono,
+            created: self.now.unix_s,
+            created_at: self.now.mono,
             amount: new.amount,
             currency: new.currency,
             customer: new.customer,
@@ -81,10 +80,9 @@ impl Provider {
             return Err(decline.error().of_charge(&id));
         }
         if let Behaviour::Processes(Ending::Succeeds | Ending::Fails(_)) = behaviour {
-            self.processing.push_back((
-                now.mono + self.processing_for,
-                PendingDebit::Charge(position),
-            ));
+            let due = self.now.mono + self.processing_for;
+            self.processing
+                .push_back((due, PendingDebit::Charge(position)));
         }
         Ok(self.charges[position].to_json())
     }

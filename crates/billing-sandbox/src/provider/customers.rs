@@ -4,7 +4,7 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Moment, Page, Provider, missing_customer, missing_method};
+use super::{Page, Provider, missing_customer, missing_method};
 use crate::cards::{Behaviour, Traits};
 use crate::error::ApiError;
 use crate::objects::{Customer, Metadata, Method, changed_metadata};
@@ -33,7 +33,7 @@ pub struct CustomerChange {
 
 impl Provider {
     /// Creates a customer and attaches the payment method. Creates no customer if that fails.
-    pub fn create_customer(&mut self, new: NewCustomer, now: Moment) -> Result<Value, ApiError> {
+    pub fn create_customer(&mut self, new: NewCustomer) -> Result<Value, ApiError> {
         let NewCustomer {
             id,
             method,
@@ -44,11 +44,11 @@ impl Provider {
             let message = "Customer already exists.";
             return Err(ApiError::invalid("resource_already_exists", "id", message));
         }
-        let customer = Customer::new(id.clone(), now.unix_s);
+        let customer = Customer::new(id.clone(), self.now.unix_s);
         self.customers.insert(id.clone(), customer);
         let created = match method {
             None => self.update_customer(&id, change),
-            Some((name, fresh_id)) => self.attach(&name, &id, fresh_id, now).and_then(|method| {
+            Some((name, fresh_id)) => self.attach(&name, &id, fresh_id).and_then(|method| {
                 if is_source {
                     change.default_source = method["id"].as_str().map(str::to_owned);
                 }
@@ -153,16 +153,10 @@ impl Provider {
         Ok(json!({ "object": "list", "url": url, "has_more": has_more, "data": data }))
     }
 
-    pub fn create_method(
-        &mut self,
-        id: String,
-        traits: Traits,
-        metadata: Metadata,
-        now: Moment,
-    ) -> Value {
+    pub fn create_method(&mut self, id: String, traits: Traits, metadata: Metadata) -> Value {
         let method = Method {
             id: id.clone(),
-            created: now.unix_s,
+            created: self.now.unix_s,
             traits,
             customer: None,
             metadata,
@@ -200,13 +194,12 @@ impl Provider {
         id: &str,
         customer: &str,
         fresh_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         if !self.customers.contains_key(customer) {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));
         }
         let id = self
-            .find_or_create_method(id, fresh_id, now)
+            .find_or_create_method(id, fresh_id)
             .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
         let Some(method) = self.methods.get_mut(&id) else {
             return Err(missing_method(&id, StatusCode::NOT_FOUND));

@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::{Moment, Provider};
+use super::Provider;
 use crate::objects::{IntentStatus, ReturnKind};
 
 impl Provider {
     /// Returns an event for each outcome that no earlier call has returned. Derives the events from
     /// the current state, so a sandbox that is never asked stores none.
-    pub fn take_events(&mut self, now: Moment) -> Value {
+    pub fn take_events(&mut self) -> Value {
         let mut events = Vec::new();
         let mut reported = std::mem::take(&mut self.reported);
         let json_of = |kind, position| self.return_json(kind, position);
@@ -17,7 +17,7 @@ impl Provider {
             if reported.insert(format!("{kind} {cause}")) {
                 events.push(json!({
                     "id": format!("evt_{}", reported.len()), "object": "event", "type": kind,
-                    "created": now.unix_s, "livemode": false, "data": { "object": object() },
+                    "created": self.now.unix_s, "livemode": false, "data": { "object": object() },
                 }));
             }
         };

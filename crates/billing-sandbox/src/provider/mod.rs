@@ -36,7 +36,7 @@ pub use returns::NewRefund;
 use returns::Returns;
 
 /// The current time, as the caller read it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Moment {
     pub mono: MonoTime,
     pub unix_s: u64,
@@ -73,6 +73,8 @@ pub struct Confirm {
 /// The state of the provider.
 #[derive(Default)]
 pub struct Provider {
+    /// The time of the current request, from `advance`.
+    now: Moment,
     processing_for: Duration,
     customers: HashMap<String, Customer>,
     deleted_customers: HashSet<String>,
@@ -112,16 +114,13 @@ impl Provider {
         self.intent_index.hide_all()
     }
 
-    /// Ends the bank debits that are due. Runs before every request.
+    /// Sets the time, and ends the bank debits that are due. Runs before every request.
     pub fn advance(&mut self, now: Moment) {
-        while self
-            .processing
-            .front()
-            .is_some_and(|(due, _)| *due <= now.mono)
+        self.now = now;
+        while let Some(&(due, debit)) = self.processing.front()
+            && due <= now.mono
         {
-            let Some((_, debit)) = self.processing.pop_front() else {
-                return;
-            };
+            self.processing.pop_front();
             match debit {
                 PendingDebit::Intent(position) => {
                     let ending = self.ending_of(self.intents[position].method.as_deref());
@@ -177,7 +176,6 @@ impl Provider {
         new: NewIntent,
         confirm: Option<(Confirm, String)>,
         fresh_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
@@ -186,7 +184,7 @@ impl Provider {
         }
         let method = match &new.method {
             None => None,
-            Some(name) => Some(self.usable_method(name, new.customer.as_deref(), fresh_id, now)?),
+            Some(name) => Some(self.usable_method(name, new.customer.as_deref(), fresh_id)?),
         };
         if confirm.is_some() && method.is_none() {
             return Err(ApiError::missing("payment_method"));
@@ -201,8 +199,8 @@ impl Provider {
         self.intent_index.add(&id, customer, &new.details.metadata);
         self.intents.push(Intent {
             id,
-            created: now.unix_s,
-            created_at: now.mono,
+            created: self.now.unix_s,
+            created_at: self.now.mono,
             amount: new.amount,
             currency: new.currency,
             customer: new.customer,
@@ -220,7 +218,7 @@ impl Provider {
         });
         match confirm {
             None => Ok(self.intents[position].to_json()),
-            Some((confirm, charge_id)) => self.confirm_at(position, &confirm, charge_id, now),
+            Some((confirm, charge_id)) => self.confirm_at(position, &confirm, charge_id),
         }
     }
 
@@ -262,7 +260,6 @@ impl Provider {
         details: Details,
         charge_id: String,
         fresh_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         let position = self.position(id)?;
         let intent = &self.intents[position];
@@ -287,7 +284,7 @@ impl Provider {
         }
         if let Some(name) = &confirm.method {
             let customer = intent.customer.clone();
-            let method = self.usable_method(name, customer.as_deref(), fresh_id, now)?;
+            let method = self.usable_method(name, customer.as_deref(), fresh_id)?;
             self.intents[position].method = Some(method);
         } else if intent.method.is_none() {
             let message =
@@ -298,15 +295,10 @@ impl Provider {
             ));
         }
         self.intents[position].details = details;
-        self.confirm_at(position, confirm, charge_id, now)
+        self.confirm_at(position, confirm, charge_id)
     }
 
-    pub fn cancel(
-        &mut self,
-        id: &str,
-        reason: Option<String>,
-        now: Moment,
-    ) -> Result<Value, ApiError> {
+    pub fn cancel(&mut self, id: &str, reason: Option<String>) -> Result<Value, ApiError> {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
         match intent.status {
@@ -322,7 +314,7 @@ impl Provider {
                     self.changed_charges.push(charge);
                 }
                 intent.status = IntentStatus::Canceled;
-                intent.canceled = Some(now.unix_s);
+                intent.canceled = Some(self.now.unix_s);
                 intent.cancellation_reason = reason;
                 Ok(intent.to_json())
             }
@@ -365,12 +357,11 @@ impl Provider {
         id: &str,
         amount: u64,
         charge_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         match &mut self.intents[position].action {
             Action::Transfer { remaining } if amount < *remaining => *remaining -= amount,
-            Action::Transfer { .. } => self.succeed(position, charge_id, now),
+            Action::Transfer { .. } => self.succeed(position, charge_id),
             Action::Challenge | Action::Redirect => {
                 return Err(ApiError::malformed(
                     "This PaymentIntent awaits no transfer.",
@@ -386,16 +377,13 @@ impl Provider {
         id: &str,
         passes: bool,
         charge_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         let then = self.traits_of(position).map(|traits| traits.behaviour);
         match then {
             Some(Behaviour::RequiresAction { then }) if passes => match then {
-                Behaviour::Declines(decline) => {
-                    drop(self.refuse(position, decline, charge_id, now))
-                }
-                _ => self.succeed(position, charge_id, now),
+                Behaviour::Declines(decline) => drop(self.refuse(position, decline, charge_id)),
+                _ => self.succeed(position, charge_id),
             },
             _ => self.decline_intent(position, &AUTHENTICATION_FAILED),
         }
@@ -443,17 +431,12 @@ impl Provider {
 
     /// Returns the id of the payment method. The name of a test method (`pm_card_visa`) creates a
     /// new method, as at Stripe.
-    fn find_or_create_method(
-        &mut self,
-        name: &str,
-        fresh_id: String,
-        now: Moment,
-    ) -> Option<String> {
+    fn find_or_create_method(&mut self, name: &str, fresh_id: String) -> Option<String> {
         if self.methods.contains_key(name) {
             return Some(name.to_owned());
         }
         let traits = cards::by_name(name)?;
-        self.create_method(fresh_id.clone(), traits, Metadata::new(), now);
+        self.create_method(fresh_id.clone(), traits, Metadata::new());
         Some(fresh_id)
     }
 
@@ -462,10 +445,9 @@ impl Provider {
         name: &str,
         customer: Option<&str>,
         fresh_id: String,
-        now: Moment,
     ) -> Result<String, ApiError> {
         let id = self
-            .find_or_create_method(name, fresh_id, now)
+            .find_or_create_method(name, fresh_id)
             .ok_or_else(|| missing_method(name, StatusCode::BAD_REQUEST))?;
         let method = &self.methods[&id];
         match method.customer.as_deref() {
@@ -482,7 +464,6 @@ impl Provider {
         position: usize,
         confirm: &Confirm,
         charge_id: String,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         let Some(traits) = self.traits_of(position) else {
             return Err(ApiError::missing("payment_method"));
@@ -509,14 +490,14 @@ impl Provider {
         };
         self.intents[position].last_error = None;
         match behaviour {
-            Behaviour::Succeeds => self.succeed(position, charge_id, now),
+            Behaviour::Succeeds => self.succeed(position, charge_id),
             Behaviour::Declines(decline) => {
-                return Err(self.refuse(position, &decline, charge_id, now));
+                return Err(self.refuse(position, &decline, charge_id));
             }
             Behaviour::RequiresAction { .. }
                 if confirm.off_session || confirm.error_on_requires_action =>
             {
-                return Err(self.refuse(position, &AUTHENTICATION_REQUIRED, charge_id, now));
+                return Err(self.refuse(position, &AUTHENTICATION_REQUIRED, charge_id));
             }
             Behaviour::RequiresAction { .. } | Behaviour::AwaitsTransfer => {
                 let intent = &mut self.intents[position];
@@ -531,20 +512,19 @@ impl Provider {
             }
             Behaviour::Detached => return Err(ApiError::detached_method()),
             Behaviour::Processes(ending) => {
-                self.charge(position, ChargeStatus::Pending, None, charge_id, now);
+                self.charge(position, ChargeStatus::Pending, None, charge_id);
                 self.intents[position].status = IntentStatus::Processing;
                 if ending != Ending::Never {
-                    self.processing.push_back((
-                        now.mono + self.processing_for,
-                        PendingDebit::Intent(position),
-                    ));
+                    let due = self.now.mono + self.processing_for;
+                    self.processing
+                        .push_back((due, PendingDebit::Intent(position)));
                 }
             }
         }
         Ok(self.intents[position].to_json())
     }
 
-    fn succeed(&mut self, position: usize, charge_id: String, now: Moment) {
+    fn succeed(&mut self, position: usize, charge_id: String) {
         // All callers rely on this: a PaymentIntent is paid only once.
         assert!(
             self.intents[position].status != IntentStatus::Succeeded,
@@ -554,25 +534,13 @@ impl Provider {
             true => (ChargeStatus::Authorized, IntentStatus::RequiresCapture),
             false => (ChargeStatus::Succeeded, IntentStatus::Succeeded),
         };
-        self.charge(position, of_charge, None, charge_id, now);
+        self.charge(position, of_charge, None, charge_id);
         self.intents[position].status = of_intent;
     }
 
-    fn refuse(
-        &mut self,
-        position: usize,
-        decline: &Decline,
-        charge_id: String,
-        now: Moment,
-    ) -> ApiError {
+    fn refuse(&mut self, position: usize, decline: &Decline, charge_id: String) -> ApiError {
         let error = decline.error().of_charge(&charge_id);
-        self.charge(
-            position,
-            ChargeStatus::Failed,
-            Some(decline),
-            charge_id,
-            now,
-        );
+        self.charge(position, ChargeStatus::Failed, Some(decline), charge_id);
         self.decline_intent(position, decline);
         error.of_intent(self.intents[position].to_json())
     }
@@ -599,12 +567,11 @@ impl Provider {
         status: ChargeStatus,
         decline: Option<&Decline>,
         id: String,
-        now: Moment,
     ) {
         let intent = &self.intents[position];
         let charge = self.book(Charge {
             id: id.clone(),
-            created: now.unix_s,
+            created: self.now.unix_s,
             created_at: intent.created_at,
             amount: intent.amount,
             currency: intent.currency.clone(),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::index::Index;
 use super::lists::list;
-use super::{Moment, Page, Provider};
+use super::{Page, Provider};
 use crate::error::ApiError;
 use crate::objects::{ChargeStatus, Metadata, ReturnKind};
 
@@ -51,7 +51,7 @@ impl Returns {
 
 impl Provider {
     /// Refunds a charge in full or in part. The charge stays in the books.
-    pub fn refund(&mut self, new: NewRefund, now: Moment) -> Result<Value, ApiError> {
+    pub fn refund(&mut self, new: NewRefund) -> Result<Value, ApiError> {
         let named = new.charge.as_ref().or(new.intent.as_ref());
         let position =
             self.paid_charge(named.ok_or_else(|| ApiError::missing("payment_intent"))?)?;
@@ -75,7 +75,7 @@ impl Provider {
             id: new.id,
             charge: position,
             status: "succeeded",
-            created: now.unix_s,
+            created: self.now.unix_s,
             amount,
             reason: new.reason,
             metadata: new.metadata,
@@ -103,7 +103,6 @@ impl Provider {
         payment: &str,
         status: &str,
         amount: Option<u64>,
-        now: Moment,
     ) -> Result<Value, ApiError> {
         let status = ["lost", "needs_response", "under_review", "won"]
             .into_iter()
@@ -122,7 +121,7 @@ impl Provider {
                     id: charge.id.replacen("ch_", "du_", 1) + &number,
                     charge: position,
                     status: "under_review",
-                    created: now.unix_s,
+                    created: self.now.unix_s,
                     amount: part_of(charge.amount.saturating_sub(charge.lost), amount)?,
                     reason: Some(String::from(match charge.method_kind {
                         Some("card") => "general",
