@@ -83,9 +83,7 @@ impl Limits {
             None => format!("{amount} in the smallest unit of {currency}"),
         };
         if amount == 0 {
-            let code = "parameter_invalid_integer";
-            return Err(ApiError::invalid(
-                code,
+            return Err(ApiError::invalid_integer(
                 "amount",
                 "The amount must not be 0.",
             ));

@@ -4,12 +4,12 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::error::Answer;
 use crate::form::Params;
 use crate::objects::IntentStatus::{
     self, Canceled, Processing, RequiresAction, RequiresConfirmation, RequiresPaymentMethod,
     Succeeded,
 };
-use crate::operations::Answer;
 use crate::provider::{Moment, Provider};
 use crate::request::{CANCEL_INTENT, CONFIRM_INTENT, GET_INTENT, LIST_INTENTS, ReceivedRequest};
 

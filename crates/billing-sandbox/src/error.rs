@@ -3,6 +3,9 @@
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
+/// The result of a request.
+pub type Answer = Result<Value, ApiError>;
+
 /// An error of Stripe's API.
 #[derive(Clone, Debug)]
 pub struct ApiError {
@@ -28,13 +31,17 @@ impl ApiError {
         error
     }
 
+    fn refused(status: StatusCode, message: impl Into<String>) -> Self {
+        Self::new(status, "invalid_request_error", message)
+    }
+
     fn set(&mut self, name: &str, value: Value) {
         self.fields.insert(name.to_owned(), value);
     }
 
     /// An invalid request. It was not executed, and its idempotency key is not stored.
     pub fn invalid(code: &str, param: &str, message: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "invalid_request_error", message)
+        Self::malformed(message)
             .with("code", Some(code))
             .with("param", Some(param))
     }
@@ -44,6 +51,10 @@ impl ApiError {
         Self::invalid("parameter_invalid", param, message)
     }
 
+    pub fn invalid_integer(param: &str, message: impl Into<String>) -> Self {
+        Self::invalid("parameter_invalid_integer", param, message)
+    }
+
     /// Stripe checks the minimum after the request began to execute, so the idempotency key stores
     /// this response.
     pub fn amount_too_small(message: String) -> Self {
@@ -51,7 +62,7 @@ impl ApiError {
     }
 
     pub fn malformed(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "invalid_request_error", message)
+        Self::refused(StatusCode::BAD_REQUEST, message)
     }
 
     /// Stripe's refusal has neither a code nor a parameter. Only its message names the cause.
@@ -61,7 +72,7 @@ impl ApiError {
     }
 
     /// The state of the object does not allow the request. The idempotency key stores this response.
-    pub fn not_allowed(code: &str, message: String) -> Self {
+    pub fn not_allowed(code: &str, message: impl Into<String>) -> Self {
         Self::malformed(message)
             .after_execution()
             .with("code", Some(code))
@@ -70,12 +81,7 @@ impl ApiError {
     /// Another request is changing the object.
     pub fn lock_timeout() -> Self {
         let message = "Another request holds the lock on this object.";
-        Self::new(
-            StatusCode::TOO_MANY_REQUESTS,
-            "invalid_request_error",
-            message,
-        )
-        .with("code", Some("lock_timeout"))
+        Self::refused(StatusCode::TOO_MANY_REQUESTS, message).with("code", Some("lock_timeout"))
     }
 
     /// Any `status` but 400 and 403 stands for an internal error.
@@ -88,27 +94,20 @@ impl ApiError {
     }
 
     pub fn too_large() -> Self {
-        Self::new(
+        Self::refused(
             StatusCode::PAYLOAD_TOO_LARGE,
-            "invalid_request_error",
             "The request body is too large.",
         )
     }
 
     pub fn missing(param: &str) -> Self {
-        Self::invalid(
-            "parameter_missing",
-            param,
-            format!("Missing required param: {param}."),
-        )
+        let message = format!("Missing required param: {param}.");
+        Self::invalid("parameter_missing", param, message)
     }
 
     pub fn unknown_parameter(param: &str) -> Self {
-        Self::invalid(
-            "parameter_unknown",
-            param,
-            format!("Received unknown parameter: {param}"),
-        )
+        let message = format!("Received unknown parameter: {param}");
+        Self::invalid("parameter_unknown", param, message)
     }
 
     pub fn no_such(what: &str, id: &str, param: &str, status: StatusCode) -> Self {
@@ -118,13 +117,12 @@ impl ApiError {
     }
 
     pub fn unauthorized(message: &str) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "invalid_request_error", message)
+        Self::refused(StatusCode::UNAUTHORIZED, message)
     }
 
     pub fn no_route(method: &str, path: &str) -> Self {
-        Self::new(
+        Self::refused(
             StatusCode::NOT_FOUND,
-            "invalid_request_error",
             format!(
                 "Unrecognized request URL ({method}: {path}). The sandbox speaks only what a charge needs; GET / lists it."
             ),
@@ -160,7 +158,7 @@ impl ApiError {
 
     fn limited(message: &str, reason: &'static str) -> Self {
         let status = StatusCode::TOO_MANY_REQUESTS;
-        let mut error = Self::new(status, "invalid_request_error", message);
+        let mut error = Self::refused(status, message);
         error.rate_limited = Some(reason);
         error.with("code", Some("rate_limit"))
     }
@@ -176,13 +174,12 @@ impl ApiError {
         let message = format!(
             "The provided key '{masked_key}' does not have the required permissions for this endpoint on account 'acct_sandbox'."
         );
-        Self::new(StatusCode::FORBIDDEN, "invalid_request_error", message)
+        Self::refused(StatusCode::FORBIDDEN, message)
     }
 
     pub fn secret_key_required() -> Self {
         let message = "This request needs a secret key, and the key is a publishable one.";
-        Self::new(StatusCode::FORBIDDEN, "invalid_request_error", message)
-            .with("code", Some("secret_key_required"))
+        Self::refused(StatusCode::FORBIDDEN, message).with("code", Some("secret_key_required"))
     }
 
     /// An internal error. As with Stripe, the request may or may not have been executed.
@@ -192,7 +189,7 @@ impl ApiError {
     }
 
     /// The PaymentIntent's status does not allow the request.
-    pub fn unexpected_state(message: String, intent: Value) -> Self {
+    pub fn unexpected_state(message: impl Into<String>, intent: Value) -> Self {
         let mut error = Self::not_allowed("payment_intent_unexpected_state", message);
         error.set("payment_intent", intent);
         error

@@ -49,17 +49,11 @@ impl Params {
     }
 
     pub fn take_integer(&mut self, key: &str) -> Result<Option<u64>, ApiError> {
-        self.take(key)
-            .map(|text| {
-                text.parse().map_err(|_| {
-                    ApiError::invalid(
-                        "parameter_invalid_integer",
-                        key,
-                        format!("Invalid integer: {text}"),
-                    )
-                })
-            })
-            .transpose()
+        let Some(text) = self.take(key) else {
+            return Ok(None);
+        };
+        let invalid = |_| ApiError::invalid_integer(key, format!("Invalid integer: {text}"));
+        text.parse().map(Some).map_err(invalid)
     }
 
     pub fn take_bool(&mut self, key: &str) -> Result<bool, ApiError> {

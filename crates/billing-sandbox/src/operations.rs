@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::amounts::Limits;
 use crate::cards;
 use crate::details::Details;
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::expand::expand;
 use crate::faults::{FaultGenerator, Faults, parse_range, parse_share};
 use crate::form::Params;
@@ -48,8 +48,6 @@ impl Context<'_> {
         format!("{prefix}_{}", self.generator.random_id())
     }
 }
-
-pub type Answer = Result<Value, ApiError>;
 
 /// An operation takes the `{id}` of its path, which may be empty, and the parameters.
 pub type Operation = fn(&mut Context<'_>, &str, Params) -> Answer;
@@ -507,11 +505,7 @@ fn page(params: &mut Params) -> Result<Page, ApiError> {
     let limit = params.take_integer("limit")?.unwrap_or(10);
     if limit == 0 || limit > PAGE_MAX as u64 {
         let message = format!("Invalid limit: {limit}; 1 to {PAGE_MAX}.");
-        return Err(ApiError::invalid(
-            "parameter_invalid_integer",
-            "limit",
-            message,
-        ));
+        return Err(ApiError::invalid_integer("limit", message));
     }
     Ok(Page {
         limit: limit as usize,

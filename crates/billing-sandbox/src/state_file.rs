@@ -10,9 +10,10 @@ use std::sync::Arc;
 use billing_env::{MonoTime, RandomSource};
 use serde::{Deserialize, Serialize};
 
+use crate::error::Answer;
 use crate::faults::FaultGenerator;
 use crate::form::Params;
-use crate::operations::{Answer, Call, Context};
+use crate::operations::{Call, Context};
 use crate::provider::Moment;
 
 /// One line of the file.

@@ -2,12 +2,11 @@
 //! client's idempotency key, which is checked before, prevents a second one.
 
 use http::StatusCode;
-use serde_json::Value;
 
 use super::{INVOICE_KEY, NO_INVOICE, Provider, missing_customer};
 use crate::cards::{AUTHENTICATION_REQUIRED, Behaviour, Decline, Ending, INJECTED};
 use crate::details::Details;
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::objects::{Charge, ChargeStatus};
 
 /// The parameters of a direct charge.
@@ -31,12 +30,7 @@ pub enum PendingDebit {
 
 impl Provider {
     /// Charges the source at once. Like Stripe, a decline leaves a failed charge in the books.
-    pub fn charge_directly(
-        &mut self,
-        id: String,
-        new: DirectCharge,
-        fresh_id: String,
-    ) -> Result<Value, ApiError> {
+    pub fn charge_directly(&mut self, id: String, new: DirectCharge, fresh_id: String) -> Answer {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
         {

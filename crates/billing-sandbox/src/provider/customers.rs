@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Page, Provider, missing_customer, missing_method};
 use crate::cards::{Behaviour, Traits};
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::objects::{Customer, Metadata, Method, changed_metadata};
 
 /// The parameters of a new customer.
@@ -33,7 +33,7 @@ pub struct CustomerChange {
 
 impl Provider {
     /// Creates a customer and attaches the payment method. Creates no customer if that fails.
-    pub fn create_customer(&mut self, new: NewCustomer) -> Result<Value, ApiError> {
+    pub fn create_customer(&mut self, new: NewCustomer) -> Answer {
         let NewCustomer {
             id,
             method,
@@ -69,7 +69,7 @@ impl Provider {
         created
     }
 
-    pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> Result<Value, ApiError> {
+    pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> Answer {
         let Some(customer) = self.customers.get_mut(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         };
@@ -103,7 +103,7 @@ impl Provider {
     }
 
     /// The customer's payments stay.
-    pub fn delete_customer(&mut self, id: &str) -> Result<Value, ApiError> {
+    pub fn delete_customer(&mut self, id: &str) -> Answer {
         if self.customers.remove(id).is_none() {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         }
@@ -111,7 +111,7 @@ impl Provider {
         self.customer(id)
     }
 
-    pub fn customer(&self, id: &str) -> Result<Value, ApiError> {
+    pub fn customer(&self, id: &str) -> Answer {
         if self.deleted_customers.contains(id) {
             return Ok(json!({ "id": id, "object": "customer", "deleted": true }));
         }
@@ -131,13 +131,7 @@ impl Provider {
 
     /// Lists the payment methods of a customer, the newest first. Stripe's libraries request the
     /// next page from `url`.
-    pub fn list_methods(
-        &self,
-        id: &str,
-        kind: Option<&str>,
-        page: &Page,
-        url: &str,
-    ) -> Result<Value, ApiError> {
+    pub fn list_methods(&self, id: &str, kind: Option<&str>, page: &Page, url: &str) -> Answer {
         let Some(customer) = self.customers.get(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         };
@@ -166,7 +160,7 @@ impl Provider {
         json
     }
 
-    pub fn method(&self, id: &str) -> Result<Value, ApiError> {
+    pub fn method(&self, id: &str) -> Answer {
         self.methods
             .get(id)
             .map(Method::to_json)
@@ -174,7 +168,7 @@ impl Provider {
     }
 
     /// Removes a payment method from its customer, also as the default one.
-    pub fn detach(&mut self, id: &str) -> Result<Value, ApiError> {
+    pub fn detach(&mut self, id: &str) -> Answer {
         let method = self.methods.get_mut(id);
         let method = method.ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
         let Some(owner) = method.customer.take() else {
@@ -189,12 +183,7 @@ impl Provider {
         Ok(method.to_json())
     }
 
-    pub fn attach(
-        &mut self,
-        id: &str,
-        customer: &str,
-        fresh_id: String,
-    ) -> Result<Value, ApiError> {
+    pub fn attach(&mut self, id: &str, customer: &str, fresh_id: String) -> Answer {
         if !self.customers.contains_key(customer) {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));
         }

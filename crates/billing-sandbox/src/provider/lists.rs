@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::index::Index;
 use super::{NO_INVOICE, Provider};
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::objects::{Charge, ChargeStatus, Intent, ReturnKind};
 use crate::query::Query;
 
@@ -37,7 +37,7 @@ impl Provider {
         found.ok()
     }
 
-    pub fn list_intents(&self, customer: Option<&str>, page: &Page) -> Result<Value, ApiError> {
+    pub fn list_intents(&self, customer: Option<&str>, page: &Page) -> Answer {
         let mut selected = self.intent_index.select(customer);
         selected.retain(|position| page.created.contains(&self.intents[*position].created));
         list(
@@ -49,7 +49,7 @@ impl Provider {
         )
     }
 
-    pub fn charge_json(&self, id: &str) -> Result<Value, ApiError> {
+    pub fn charge_json(&self, id: &str) -> Answer {
         match self.charge_index.position(id) {
             Some(position) => Ok(self.charges[position].to_json()),
             None => Err(ApiError::no_such("charge", id, "id", StatusCode::NOT_FOUND)),
@@ -61,7 +61,7 @@ impl Provider {
         customer: Option<&str>,
         intent: Option<&str>,
         page: &Page,
-    ) -> Result<Value, ApiError> {
+    ) -> Answer {
         let mut selected = match intent {
             None => self.charge_index.select(customer),
             Some(_) if customer.is_some() => {
@@ -82,12 +82,7 @@ impl Provider {
 
     /// Finds the PaymentIntents that match the query, the newest first. Ignores those created after
     /// `visible_until`.
-    pub fn search_intents(
-        &self,
-        query: &Query,
-        limit: usize,
-        visible_until: MonoTime,
-    ) -> Result<Value, ApiError> {
+    pub fn search_intents(&self, query: &Query, limit: usize, visible_until: MonoTime) -> Answer {
         let candidates = self.intent_index.candidates(query)?.into_iter().rev();
         let visible = candidates
             .map(|position| &self.intents[position])
@@ -97,12 +92,7 @@ impl Provider {
     }
 
     /// Finds charges in the same way as `search_intents`.
-    pub fn search_charges(
-        &self,
-        query: &Query,
-        limit: usize,
-        visible_until: MonoTime,
-    ) -> Result<Value, ApiError> {
+    pub fn search_charges(&self, query: &Query, limit: usize, visible_until: MonoTime) -> Answer {
         let candidates = self.charge_index.candidates(query)?.into_iter().rev();
         let visible = candidates
             .map(|position| &self.charges[position])
@@ -194,7 +184,7 @@ pub(super) fn list(
     index: &Index,
     page: &Page,
     to_json: impl Fn(usize) -> Value,
-) -> Result<Value, ApiError> {
+) -> Answer {
     let end = match &page.starting_after {
         None => selected.len(),
         Some(id) => {

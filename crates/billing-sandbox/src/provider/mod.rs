@@ -21,7 +21,7 @@ use crate::cards::{
     INJECTED, MANDATE_CANCELED, Traits,
 };
 use crate::details::Details;
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::objects::{
     Action, Charge, ChargeStatus, Customer, Intent, IntentStatus, Metadata, Method,
     changed_metadata,
@@ -138,12 +138,12 @@ impl Provider {
     }
 
     /// The bank decides a debit that would otherwise stay `processing` for ever.
-    pub fn end_debit(&mut self, id: &str, succeeds: bool) -> Result<Value, ApiError> {
+    pub fn end_debit(&mut self, id: &str, succeeds: bool) -> Answer {
         let position = self.position(id)?;
         let intent = &self.intents[position];
         let ending = self.ending_of(intent.method.as_deref());
         if intent.status != IntentStatus::Processing || ending != Ending::Never {
-            let message = "This PaymentIntent has no debit without an end.".to_owned();
+            let message = "This PaymentIntent has no debit without an end.";
             return Err(ApiError::unexpected_state(message, intent.to_json()));
         }
         let ending = if succeeds {
@@ -176,7 +176,7 @@ impl Provider {
         new: NewIntent,
         confirm: Option<(Confirm, String)>,
         fresh_id: String,
-    ) -> Result<Value, ApiError> {
+    ) -> Answer {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
         {
@@ -222,7 +222,7 @@ impl Provider {
         }
     }
 
-    pub fn intent(&self, id: &str) -> Result<Value, ApiError> {
+    pub fn intent(&self, id: &str) -> Answer {
         self.position(id)
             .map(|position| self.intents[position].to_json())
     }
@@ -260,7 +260,7 @@ impl Provider {
         details: Details,
         charge_id: String,
         fresh_id: String,
-    ) -> Result<Value, ApiError> {
+    ) -> Answer {
         let position = self.position(id)?;
         let intent = &self.intents[position];
         match intent.status {
@@ -269,10 +269,7 @@ impl Provider {
             | IntentStatus::RequiresAction => {}
             IntentStatus::Succeeded => {
                 let message = "You cannot confirm this PaymentIntent because it has already succeeded after being previously confirmed.";
-                return Err(ApiError::unexpected_state(
-                    message.to_owned(),
-                    intent.to_json(),
-                ));
+                return Err(ApiError::unexpected_state(message, intent.to_json()));
             }
             IntentStatus::RequiresCapture | IntentStatus::Processing | IntentStatus::Canceled => {
                 let message = format!(
@@ -289,16 +286,13 @@ impl Provider {
         } else if intent.method.is_none() {
             let message =
                 "You cannot confirm this PaymentIntent because it's missing a payment method.";
-            return Err(ApiError::unexpected_state(
-                message.to_owned(),
-                intent.to_json(),
-            ));
+            return Err(ApiError::unexpected_state(message, intent.to_json()));
         }
         self.intents[position].details = details;
         self.confirm_at(position, confirm, charge_id)
     }
 
-    pub fn cancel(&mut self, id: &str, reason: Option<String>) -> Result<Value, ApiError> {
+    pub fn cancel(&mut self, id: &str, reason: Option<String>) -> Answer {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
         match intent.status {
@@ -334,7 +328,7 @@ impl Provider {
         id: &str,
         description: Option<String>,
         metadata: Vec<(String, String)>,
-    ) -> Result<Value, ApiError> {
+    ) -> Answer {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
         let details = &mut intent.details;
@@ -345,19 +339,14 @@ impl Provider {
         Ok(intent.to_json())
     }
 
-    pub fn capture(&mut self, id: &str) -> Result<Value, ApiError> {
+    pub fn capture(&mut self, id: &str) -> Answer {
         let position = self.position_with(id, IntentStatus::RequiresCapture)?;
         self.end_intent(position, Ending::Succeeds);
         Ok(self.intents[position].to_json())
     }
 
     /// A bank transfer arrives. After 30 of 80, the PaymentIntent waits for the other 50.
-    pub fn receive_transfer(
-        &mut self,
-        id: &str,
-        amount: u64,
-        charge_id: String,
-    ) -> Result<Value, ApiError> {
+    pub fn receive_transfer(&mut self, id: &str, amount: u64, charge_id: String) -> Answer {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         match &mut self.intents[position].action {
             Action::Transfer { remaining } if amount < *remaining => *remaining -= amount,
@@ -372,12 +361,7 @@ impl Provider {
     }
 
     /// The customer authenticates, or fails to. For a real customer, a browser does this.
-    pub fn authenticate(
-        &mut self,
-        id: &str,
-        passes: bool,
-        charge_id: String,
-    ) -> Result<Value, ApiError> {
+    pub fn authenticate(&mut self, id: &str, passes: bool, charge_id: String) -> Answer {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         let then = self.traits_of(position).map(|traits| traits.behaviour);
         match then {
@@ -459,12 +443,7 @@ impl Provider {
         }
     }
 
-    fn confirm_at(
-        &mut self,
-        position: usize,
-        confirm: &Confirm,
-        charge_id: String,
-    ) -> Result<Value, ApiError> {
+    fn confirm_at(&mut self, position: usize, confirm: &Confirm, charge_id: String) -> Answer {
         let Some(traits) = self.traits_of(position) else {
             return Err(ApiError::missing("payment_method"));
         };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::index::Index;
 use super::lists::list;
 use super::{Page, Provider};
-use crate::error::ApiError;
+use crate::error::{Answer, ApiError};
 use crate::objects::{ChargeStatus, Metadata, ReturnKind};
 
 /// The parameters of a refund. Names a charge or a PaymentIntent.
@@ -51,7 +51,7 @@ impl Returns {
 
 impl Provider {
     /// Refunds a charge in full or in part. The charge stays in the books.
-    pub fn refund(&mut self, new: NewRefund) -> Result<Value, ApiError> {
+    pub fn refund(&mut self, new: NewRefund) -> Answer {
         let named = new.charge.as_ref().or(new.intent.as_ref());
         let position =
             self.paid_charge(named.ok_or_else(|| ApiError::missing("payment_intent"))?)?;
@@ -85,7 +85,7 @@ impl Provider {
     }
 
     /// The customer's bank does not accept a refund, and the money returns to the merchant.
-    pub fn fail_refund(&mut self, id: &str) -> Result<Value, ApiError> {
+    pub fn fail_refund(&mut self, id: &str) -> Answer {
         let position = self.return_position(ReturnKind::Refund, id)?;
         let refund = &mut self.refunds.all[position];
         if std::mem::replace(&mut refund.status, "failed") != "failed" {
@@ -98,12 +98,7 @@ impl Provider {
     /// The bank takes a successful payment back. As at Stripe, that is a lost dispute, also for a
     /// debit. Another `status` than `lost` leaves the dispute open, or lets the merchant win it.
     /// Without `amount`, this decides the payment's last dispute, or opens one about all of it.
-    pub fn return_charge(
-        &mut self,
-        payment: &str,
-        status: &str,
-        amount: Option<u64>,
-    ) -> Result<Value, ApiError> {
+    pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> Answer {
         let status = ["lost", "needs_response", "under_review", "won"]
             .into_iter()
             .find(|known| *known == status)
@@ -142,12 +137,7 @@ impl Provider {
     }
 
     /// Lists the refunds or disputes of a charge or PaymentIntent, or else of the account.
-    pub fn list_returns(
-        &self,
-        kind: ReturnKind,
-        payment: Option<&str>,
-        page: &Page,
-    ) -> Result<Value, ApiError> {
+    pub fn list_returns(&self, kind: ReturnKind, payment: Option<&str>, page: &Page) -> Answer {
         let returns = self.returns(kind);
         let mut selected = match payment.map(|id| self.last_charge(id)).transpose()? {
             None => returns.index.select(None),
@@ -160,7 +150,7 @@ impl Provider {
         })
     }
 
-    pub fn find_return(&self, kind: ReturnKind, id: &str) -> Result<Value, ApiError> {
+    pub fn find_return(&self, kind: ReturnKind, id: &str) -> Answer {
         Ok(self.return_json(kind, self.return_position(kind, id)?))
     }
 
