@@ -65,14 +65,14 @@ const ZERO_DECIMAL: [&str; 2] = ["jpy", "krw"];
 /// The limits that a sandbox checks.
 #[derive(Clone, Copy, Debug)]
 pub enum Limits {
-    /// One minimum for all currencies, and `AMOUNT_MAX`.
+    /// One minimum for all currencies, in minor units, and `AMOUNT_MAX`.
     AtLeast(u64),
     Stripe,
 }
 
 impl Limits {
     /// `currency` must be in lower case.
-    pub fn check(self, amount: u64, currency: &str) -> Result<(), ApiError> {
+    pub(crate) fn check(self, amount: u64, currency: &str) -> Result<(), ApiError> {
         let found = LISTED.iter().find(|listed| listed.currency == currency);
         let (minimum, maximum) = match self {
             Limits::AtLeast(minimum) => (minimum, AMOUNT_MAX),

@@ -16,7 +16,6 @@ mod faults;
 mod form;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod journal;
 mod json_front;
 mod keys;
 mod late;
@@ -36,6 +35,7 @@ mod state_file;
 mod tls;
 mod unknown_payers;
 
+pub use amounts::Limits;
 pub use defects::Defect;
 pub use faults::{Faults, RefuseAll};
 pub use limits::{

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use billing_env::{Env, loopback_or_insecure};
-use billing_sandbox::{CreatePayers, Defect, Faults, Sandbox, Settings, Tls};
+use billing_sandbox::{CreatePayers, Defect, Faults, Limits, Sandbox, Settings, Tls};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -96,7 +96,7 @@ struct Args {
     /// The smallest accepted amount, in minor units; `stripe` for Stripe's own limits (50 for usd,
     /// 30 for gbp, ...).
     #[arg(long, default_value = "1", value_name = "AMOUNT", value_parser = amount_min)]
-    amount_min: AmountMin,
+    amount_min: Limits,
     /// Which unknown customers and payment methods to create when a request names them, so that a
     /// copy of real data can be charged.
     #[arg(long, default_value = "stripe-ids", value_name = "WHICH")]
@@ -129,17 +129,11 @@ enum Command {
     Verdict(verdict::Args),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum AmountMin {
-    Minor(u64),
-    Stripe,
-}
-
-fn amount_min(text: &str) -> Result<AmountMin, String> {
+fn amount_min(text: &str) -> Result<Limits, String> {
     if text == "stripe" {
-        return Ok(AmountMin::Stripe);
+        return Ok(Limits::Stripe);
     }
-    let minor = text.parse().map(AmountMin::Minor);
+    let minor = text.parse().map(Limits::AtLeast);
     minor.map_err(|_| format!("`{text}` is neither a number of minor units nor `stripe`"))
 }
 
@@ -168,11 +162,7 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
         key_retention: args.key_retention,
         processing: Duration::from_millis(args.processing_ms),
         search_lag: Duration::from_millis(args.search_lag_ms),
-        amount_min: match args.amount_min {
-            AmountMin::Minor(minor) => minor,
-            AmountMin::Stripe => 1,
-        },
-        stripe_amounts: args.amount_min == AmountMin::Stripe,
+        amount_limits: args.amount_min,
         seed: args.seed.unwrap_or_else(|| Env::real().random.next_u64()),
         journal: args.books.clone(),
         state_file: args.state.clone(),

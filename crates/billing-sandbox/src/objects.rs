@@ -27,6 +27,7 @@ pub fn changed_metadata(
     Ok(metadata)
 }
 
+#[derive(Default)]
 pub struct Customer {
     pub id: String,
     pub created: u64,
@@ -42,20 +43,6 @@ pub struct Customer {
 }
 
 impl Customer {
-    pub fn new(id: String, created: u64) -> Customer {
-        Customer {
-            id,
-            created,
-            email: None,
-            name: None,
-            description: None,
-            default_method: None,
-            default_source: None,
-            methods: Vec::new(),
-            metadata: Metadata::new(),
-        }
-    }
-
     pub fn to_json(&self) -> Value {
         json!({
             "id": self.id, "object": "customer", "created": self.created, "livemode": false, "email": self.email,

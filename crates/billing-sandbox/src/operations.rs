@@ -17,8 +17,7 @@ use crate::form::Params;
 use crate::limits::{KEY_LENGTH_MAX, PAGE_MAX};
 use crate::objects::ReturnKind;
 use crate::provider::{
-    Confirm, CustomerChange, DirectCharge, Moment, NewCustomer, NewIntent, NewRefund, Page,
-    Provider,
+    Confirm, CustomerChange, DirectCharge, Moment, NewIntent, NewRefund, Page, Provider,
 };
 use crate::query::Query;
 
@@ -306,13 +305,9 @@ fn new_customer(id: String, mut params: Params, context: &mut Context<'_>) -> An
     let change = customer_change(&mut params)?;
     params.finish()?;
     let method = method.map(|name| (name, context.id("pm")));
-    let new = NewCustomer {
-        id,
-        method,
-        is_source,
-        change,
-    };
-    context.provider.create_customer(new)
+    context
+        .provider
+        .create_customer(id, method, is_source, change)
 }
 
 /// Takes an id that can be part of a path, as all Stripe ids can.

@@ -1,5 +1,6 @@
 //! Starts a sandbox and serves its connections. `Witness` reaches the same service without HTTP.
 
+use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,6 @@ use tower::ServiceExt;
 
 use crate::error::ApiError;
 use crate::faults::Faults;
-use crate::journal::Journal;
 use crate::limits::CONNECTIONS_MAX;
 use crate::routes;
 use crate::service::{ResponseLost, Service};
@@ -102,15 +102,12 @@ pub struct Witness {
 
 impl Witness {
     pub fn new(env: Env, settings: Settings) -> Result<Witness, StartError> {
-        let journal = match &settings.journal {
-            None => None,
-            Some(path) => Some(
-                Journal::append_to(path).map_err(|source| StartError::Journal {
-                    path: path.display().to_string(),
-                    source,
-                })?,
-            ),
-        };
+        let journal = settings.journal.as_ref().map(|path| {
+            let file = File::options().create(true).append(true).open(path);
+            let path = path.display().to_string();
+            file.map_err(|source| StartError::Journal { path, source })
+        });
+        let journal = journal.transpose()?;
         let service = Arc::new(Service::new(env, settings, journal));
         if let Some(path) = &service.settings.state_file {
             let restored = service.restore(path, routes::route);

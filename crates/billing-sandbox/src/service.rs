@@ -1,7 +1,8 @@
 //! The HTTP service: checks the API key, the idempotency key and the faults, and then executes the
 //! request. A request is executed even if its client disconnects, as at a real provider.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +18,12 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use crate::amounts::Limits;
 use crate::auth::{self, ApiKey};
 use crate::browser;
 use crate::defects::Defect;
 use crate::error::{Answer, ApiError};
 use crate::faults::{FaultGenerator, Faults, PostFaults, RefuseAll};
 use crate::form::Params;
-use crate::journal::Journal;
 use crate::keys::{KeyCheck, Keys, StoredResponse};
 use crate::late::{LateQueue, LateWork};
 use crate::limits::{IN_FLIGHT_MAX, KEY_LENGTH_MAX};
@@ -63,7 +62,8 @@ pub struct State {
     pub rate: RateLimiter,
     races: Races,
     late: LateQueue,
-    journal: Option<Journal>,
+    /// Gets each new or changed charge as one line of JSON. The sandbox never reads it.
+    journal: Option<File>,
     file: Option<StateFile>,
 }
 
@@ -83,7 +83,7 @@ struct ResponseHeaders {
 }
 
 impl Service {
-    pub fn new(env: Env, settings: Settings, journal: Option<Journal>) -> Service {
+    pub fn new(env: Env, settings: Settings, journal: Option<File>) -> Service {
         let state = State {
             provider: Provider::new(settings.processing),
             keys: Keys::new(settings.key_retention),
@@ -394,10 +394,7 @@ impl Service {
             now,
             generator: &mut state.generator,
             decline_share: state.faults.decline_share,
-            limits: match self.settings.stripe_amounts {
-                true => Limits::Stripe,
-                false => Limits::AtLeast(self.settings.amount_min),
-            },
+            limits: self.settings.amount_limits,
             search_lag: self.settings.search_lag,
         };
         let result = match &mut state.file {
@@ -407,7 +404,7 @@ impl Service {
         for charge in state.provider.take_changed_charges() {
             tracing::debug!(%charge, "charged");
             if let Some(journal) = &mut state.journal
-                && let Err(error) = journal.record(&charge)
+                && let Err(error) = journal.write_all(format!("{charge}\n").as_bytes())
             {
                 tracing::error!(%error, %charge, "cannot write the charge to the journal");
             }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::amounts::Limits;
 use crate::defects::Defect;
 use crate::faults::Faults;
 use crate::tls::Tls;
@@ -23,10 +24,7 @@ pub struct Settings {
     /// How long search does not find a new PaymentIntent or charge. Retrieving and listing always
     /// find it.
     pub search_lag: Duration,
-    /// The smallest accepted amount, in minor units.
-    pub amount_min: u64,
-    /// Use Stripe's limits for each currency instead of `amount_min` and `AMOUNT_MAX`.
-    pub stripe_amounts: bool,
+    pub amount_limits: Limits,
     /// Seed of ids and random faults. The same requests in the same order get the same responses.
     pub seed: u64,
     /// File to which each new or changed charge is appended as one line of JSON. `None`: the books
@@ -49,8 +47,7 @@ impl Default for Settings {
             key_retention: KEY_RETENTION_DEFAULT,
             processing: Duration::from_secs(2),
             search_lag: Duration::ZERO,
-            amount_min: 1,
-            stripe_amounts: false,
+            amount_limits: Limits::AtLeast(1),
             seed: 0,
             journal: None,
             state_file: None,

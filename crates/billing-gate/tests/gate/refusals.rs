@@ -6,6 +6,7 @@ use std::time::Duration;
 use billing_core::{CancelInvoice, Command, InvoiceStatus, RequeueInvoice};
 use billing_env::Clock;
 use billing_gate::{Outcome, ProviderProblem, Slowed};
+use billing_sandbox::Limits;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};
@@ -50,7 +51,7 @@ async fn a_refused_key_uses_up_no_attempt_and_shows_before_the_first_charge() {
 
 #[tokio::test]
 async fn an_amount_below_the_minimum_fails_at_once_and_only_the_caller_gets_the_message() {
-    let world = World::with(|settings| settings.amount_min = 2_000).await;
+    let world = World::with(|settings| settings.amount_limits = Limits::AtLeast(2_000)).await;
     world.submit("inv-1");
     let no = world.run(&world.gate(VISA), "inv-1").await;
     assert!(

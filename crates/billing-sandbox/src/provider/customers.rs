@@ -9,19 +9,7 @@ use crate::cards::{Behaviour, Traits};
 use crate::error::{Answer, ApiError};
 use crate::objects::{Customer, Metadata, Method, changed_metadata};
 
-/// The parameters of a new customer.
-pub struct NewCustomer {
-    pub id: String,
-    /// A payment method to attach: its id or the name of a test method, and the id of the method
-    /// that a name creates.
-    pub method: Option<(String, String)>,
-    /// The method becomes the `default_source`.
-    pub is_source: bool,
-    pub change: CustomerChange,
-}
-
 /// Changes of a customer. `None` keeps a field, and an empty text clears it.
-#[derive(Default)]
 pub struct CustomerChange {
     pub email: Option<String>,
     pub name: Option<String>,
@@ -33,18 +21,24 @@ pub struct CustomerChange {
 
 impl Provider {
     /// Creates a customer and attaches the payment method. Creates no customer if that fails.
-    pub fn create_customer(&mut self, new: NewCustomer) -> Answer {
-        let NewCustomer {
-            id,
-            method,
-            is_source,
-            mut change,
-        } = new;
+    /// `method`: the id of a method or the name of a test method, and the id for the method that a
+    /// name creates. `is_source`: it becomes the `default_source`.
+    pub fn create_customer(
+        &mut self,
+        id: String,
+        method: Option<(String, String)>,
+        is_source: bool,
+        mut change: CustomerChange,
+    ) -> Answer {
         if self.customer(&id).is_ok() {
             let message = "Customer already exists.";
             return Err(ApiError::invalid("resource_already_exists", "id", message));
         }
-        let customer = Customer::new(id.clone(), self.now.unix_s);
+        let customer = Customer {
+            id: id.clone(),
+            created: self.now.unix_s,
+            ..Customer::default()
+        };
         self.customers.insert(id.clone(), customer);
         let created = match method {
             None => self.update_customer(&id, change),

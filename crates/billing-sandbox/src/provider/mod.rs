@@ -29,7 +29,7 @@ use crate::objects::{
 
 pub use charges::DirectCharge;
 use charges::PendingDebit;
-pub use customers::{CustomerChange, NewCustomer};
+pub use customers::CustomerChange;
 use index::Index;
 pub use lists::Page;
 pub use returns::NewRefund;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use billing_sandbox::Limits;
+
 use crate::support::{HttpResponse, PAYMENT_INTENTS, TestClient};
 
 fn limit_headers(response: &HttpResponse) -> [Option<&str>; 3] {
@@ -94,7 +96,7 @@ async fn an_error_shows_only_the_end_of_the_api_key() {
 
 #[tokio::test]
 async fn a_key_stores_the_refusal_of_an_amount_below_stripes_minimum() {
-    let client = TestClient::with(|settings| settings.stripe_amounts = true).await;
+    let client = TestClient::with(|settings| settings.amount_limits = Limits::Stripe).await;
     let body = "amount=49&currency=usd";
     for replayed in [false, true] {
         let refused = client.post_keyed(PAYMENT_INTENTS, Some("k"), body).await;
