@@ -202,8 +202,12 @@ pub const MANDATE_CANCELED: Decline = Decline {
 pub const INJECTED: Decline = GENERIC;
 
 const DEBITS: Behaviour = Behaviour::Processes(Ending::Succeeds);
-const SUCCEEDS: Behaviour = Behaviour::Succeeds;
-static NO_FUNDS: Behaviour = Behaviour::Declines(INSUFFICIENT);
+const CHALLENGED: Behaviour = Behaviour::RequiresAction {
+    then: &Behaviour::Succeeds,
+};
+const CHALLENGED_WITHOUT_FUNDS: Behaviour = Behaviour::RequiresAction {
+    then: &Behaviour::Declines(INSUFFICIENT),
+};
 
 const fn card(brand: &'static str, last4: &'static str, behaviour: Behaviour) -> Traits {
     Traits {
@@ -233,180 +237,90 @@ const fn other(kind: &'static str, behaviour: Behaviour) -> Traits {
     }
 }
 
-/// Card number, name of the test payment method that behaves the same, and its properties.
-const CARDS: &[(&str, &str, Traits)] = &[
-    (
-        "4242424242424242",
-        "pm_card_visa",
-        card("visa", "4242", Behaviour::Succeeds),
-    ),
-    (
-        "4000056655665556",
-        "pm_card_visa_debit",
-        card("visa", "5556", Behaviour::Succeeds),
-    ),
-    (
-        "5555555555554444",
-        "pm_card_mastercard",
-        card("mastercard", "4444", Behaviour::Succeeds),
-    ),
-    (
-        "378282246310005",
-        "pm_card_amex",
-        card("amex", "0005", Behaviour::Succeeds),
-    ),
-    (
-        "4000000000000002",
-        "pm_card_visa_chargeDeclined",
-        declining("0002", GENERIC),
-    ),
-    (
-        "4000000000009995",
-        "pm_card_visa_chargeDeclinedInsufficientFunds",
-        declining("9995", INSUFFICIENT),
-    ),
-    (
-        "4000000000009987",
-        "pm_card_visa_chargeDeclinedLostCard",
-        declining("9987", LOST),
-    ),
-    (
-        "4000000000009979",
-        "pm_card_visa_chargeDeclinedStolenCard",
-        declining("9979", STOLEN),
-    ),
-    (
-        "4000000000006975",
-        "pm_card_visa_chargeDeclinedVelocityLimitExceeded",
-        declining("6975", VELOCITY),
-    ),
-    (
-        "4000000000000069",
-        "pm_card_chargeDeclinedExpiredCard",
-        declining("0069", EXPIRED),
-    ),
-    (
-        "4000000000000127",
-        "pm_card_chargeDeclinedIncorrectCvc",
-        declining("0127", CVC),
-    ),
-    (
-        "4000000000000119",
-        "pm_card_chargeDeclinedProcessingError",
-        declining("0119", PROCESSING_ERROR),
-    ),
-    (
-        "4100000000000019",
-        "pm_card_radarBlock",
-        declining("0019", FRAUDULENT),
-    ),
-    // Can be attached, and is declined when charged.
-    (
-        "4000000000000341",
-        "pm_card_chargeCustomerFail",
-        card("visa", "0341", Behaviour::Declines(GENERIC)),
-    ),
-    (
-        "4000002500003155",
-        "pm_card_authenticationRequiredOnSetup",
-        card(
-            "visa",
-            "3155",
-            Behaviour::RequiresAction { then: &SUCCEEDS },
-        ),
-    ),
-    (
-        "4000002760003184",
-        "pm_card_authenticationRequired",
-        card(
-            "visa",
-            "3184",
-            Behaviour::RequiresAction { then: &SUCCEEDS },
-        ),
-    ),
+/// Stripe's test card numbers, each with the name of the test card that behaves the same.
+const NUMBERS: &[(&str, &str)] = &[
+    ("4242424242424242", "visa"),
+    ("4000056655665556", "debit"),
+    ("5555555555554444", "mastercard"),
+    ("378282246310005", "amex"),
+    ("4000000000000002", "chargeDeclined"),
+    ("4000000000009995", "chargeDeclinedInsufficientFunds"),
+    ("4000000000009987", "chargeDeclinedLostCard"),
+    ("4000000000009979", "chargeDeclinedStolenCard"),
+    ("4000000000006975", "chargeDeclinedVelocityLimitExceeded"),
+    ("4000000000000069", "chargeDeclinedExpiredCard"),
+    ("4000000000000127", "chargeDeclinedIncorrectCvc"),
+    ("4000000000000119", "chargeDeclinedProcessingError"),
+    ("4100000000000019", "radarBlock"),
+    ("4000000000000341", "chargeCustomerFail"),
+    ("4000002500003155", "authenticationRequiredOnSetup"),
+    ("4000002760003184", "authenticationRequired"),
     (
         "4000008260003178",
-        "pm_card_authenticationRequiredChargeDeclinedInsufficientFunds",
-        card(
-            "visa",
-            "3178",
-            Behaviour::RequiresAction { then: &NO_FUNDS },
-        ),
-    ),
-    ("", "pm_usBankAccount", bank(Ending::Succeeds)),
-    (
-        "",
-        "pm_usBankAccount_insufficientFunds",
-        bank(Ending::Fails(BANK_FUNDS)),
-    ),
-    ("", "pm_usBankAccount_success", bank(Ending::Succeeds)),
-    (
-        "",
-        "pm_usBankAccount_accountClosed",
-        bank(Ending::Fails(BANK_CLOSED)),
-    ),
-    (
-        "",
-        "pm_usBankAccount_noAccount",
-        bank(Ending::Fails(BANK_NO_ACCOUNT)),
-    ),
-    (
-        "",
-        "pm_usBankAccount_debitNotAuthorized",
-        bank(Ending::Fails(BANK_NOT_AUTHORIZED)),
-    ),
-    ("", "pm_usBankAccount_processing", bank(Ending::Never)),
-    // These names are the sandbox's own.
-    ("", "pm_sandbox_paypal", other("paypal", SUCCEEDS)),
-    ("", "pm_sandbox_acssDebit", other("acss_debit", DEBITS)),
-    ("", "pm_sandbox_sepaDebit", other("sepa_debit", DEBITS)),
-    ("", "pm_sandbox_indianCard", card("visa", "0123", DEBITS)),
-    ("", "pm_sandbox_incorrectZip", declining("0036", ZIP)),
-    (
-        "",
-        "pm_sandbox_detached",
-        card("visa", "4242", Behaviour::Detached),
-    ),
-    (
-        "",
-        "pm_sandbox_bankTransfer",
-        other("customer_balance", Behaviour::AwaitsTransfer),
+        "authenticationRequiredChargeDeclinedInsufficientFunds",
     ),
 ];
+
+/// `name`: what follows `pm_card_` or `tok_`.
+fn test_card(name: &str) -> Option<Traits> {
+    // Stripe accepts both spellings, with and without the brand.
+    Some(match name.strip_prefix("visa_").unwrap_or(name) {
+        "visa" => card("visa", "4242", Behaviour::Succeeds),
+        "debit" => card("visa", "5556", Behaviour::Succeeds),
+        "mastercard" => card("mastercard", "4444", Behaviour::Succeeds),
+        "amex" => card("amex", "0005", Behaviour::Succeeds),
+        "chargeDeclined" => declining("0002", GENERIC),
+        "chargeDeclinedInsufficientFunds" => declining("9995", INSUFFICIENT),
+        "chargeDeclinedLostCard" => declining("9987", LOST),
+        "chargeDeclinedStolenCard" => declining("9979", STOLEN),
+        "chargeDeclinedVelocityLimitExceeded" => declining("6975", VELOCITY),
+        "chargeDeclinedExpiredCard" => declining("0069", EXPIRED),
+        "chargeDeclinedIncorrectCvc" => declining("0127", CVC),
+        "chargeDeclinedProcessingError" => declining("0119", PROCESSING_ERROR),
+        "radarBlock" => declining("0019", FRAUDULENT),
+        // Can be attached, and is declined when charged.
+        "chargeCustomerFail" => card("visa", "0341", Behaviour::Declines(GENERIC)),
+        "authenticationRequiredOnSetup" => card("visa", "3155", CHALLENGED),
+        "authenticationRequired" => card("visa", "3184", CHALLENGED),
+        "authenticationRequiredChargeDeclinedInsufficientFunds" => {
+            card("visa", "3178", CHALLENGED_WITHOUT_FUNDS)
+        }
+        _ => return None,
+    })
+}
 
 /// The properties of a test payment method or token, such as `pm_card_visa` or `tok_visa`. `None`
 /// if there is no such name.
 pub fn by_name(name: &str) -> Option<Traits> {
-    let wanted = name
-        .strip_prefix("pm_card_")
-        .or_else(|| name.strip_prefix("tok_"))
-        .map(|rest| {
-            // Stripe accepts both spellings, with and without the brand.
-            rest.strip_prefix("visa_").unwrap_or(rest)
-        });
-    CARDS.iter().find_map(|(_, method, traits)| {
-        let same = match wanted {
-            Some(wanted) => method
-                .strip_prefix("pm_card_")
-                .is_some_and(|known| known.strip_prefix("visa_").unwrap_or(known) == wanted),
-            None => *method == name,
-        };
-        same.then_some(*traits)
+    if let Some(name) = name.strip_prefix("pm_card_").or(name.strip_prefix("tok_")) {
+        return test_card(name);
+    }
+    Some(match name {
+        "pm_usBankAccount" | "pm_usBankAccount_success" => bank(Ending::Succeeds),
+        "pm_usBankAccount_insufficientFunds" => bank(Ending::Fails(BANK_FUNDS)),
+        "pm_usBankAccount_accountClosed" => bank(Ending::Fails(BANK_CLOSED)),
+        "pm_usBankAccount_noAccount" => bank(Ending::Fails(BANK_NO_ACCOUNT)),
+        "pm_usBankAccount_debitNotAuthorized" => bank(Ending::Fails(BANK_NOT_AUTHORIZED)),
+        "pm_usBankAccount_processing" => bank(Ending::Never),
+        // These names are the sandbox's own.
+        "pm_sandbox_paypal" => other("paypal", Behaviour::Succeeds),
+        "pm_sandbox_acssDebit" => other("acss_debit", DEBITS),
+        "pm_sandbox_sepaDebit" => other("sepa_debit", DEBITS),
+        "pm_sandbox_indianCard" => card("visa", "0123", DEBITS),
+        "pm_sandbox_incorrectZip" => declining("0036", ZIP),
+        "pm_sandbox_detached" => card("visa", "4242", Behaviour::Detached),
+        "pm_sandbox_bankTransfer" => other("customer_balance", Behaviour::AwaitsTransfer),
+        _ => return None,
     })
 }
 
 /// The properties of a card number. Like Stripe, refuses numbers with a wrong check digit, and
 /// numbers that are not test cards.
 pub fn by_number(number: &str) -> Result<Traits, ApiError> {
-    let digits: String = number
-        .chars()
-        .filter(|letter| !matches!(letter, ' ' | '-'))
-        .collect();
-    let known = CARDS
-        .iter()
-        .find(|(card, _, _)| !card.is_empty() && *card == digits);
-    match known {
-        Some((_, _, traits)) => Ok(*traits),
+    let digits = number.replace([' ', '-'], "");
+    let known = NUMBERS.iter().find(|(known, _)| *known == digits);
+    match known.and_then(|(_, name)| test_card(name)) {
+        Some(traits) => Ok(traits),
         None if !passes_luhn(&digits) => Err(ApiError::card(
             "incorrect_number",
             None,
@@ -442,39 +356,23 @@ mod tests {
 
     #[test]
     fn every_listed_card_has_a_valid_number_and_is_found_by_number_and_name() {
-        for (number, method, traits) in CARDS {
-            assert_eq!(
-                by_name(method).expect(method).behaviour,
-                traits.behaviour,
-                "{method}"
-            );
-            if !number.is_empty() {
-                assert!(passes_luhn(number), "{number}");
-                assert_eq!(
-                    by_number(number).expect(number).last4,
-                    &number[number.len() - 4..]
-                );
+        for (number, name) in NUMBERS {
+            assert!(passes_luhn(number), "{number}");
+            let last4 = &number[number.len() - 4..];
+            assert_eq!(by_number(number).expect(number).last4, last4);
+            for prefix in ["pm_card_", "pm_card_visa_", "tok_"] {
+                let named = by_name(&format!("{prefix}{name}"));
+                assert_eq!(named.expect(name).last4, last4);
             }
         }
-        assert_eq!(
-            by_name("pm_card_chargeDeclined")
-                .expect("short spelling")
-                .last4,
-            "0002"
-        );
-        assert_eq!(by_name("tok_visa").expect("token").last4, "4242");
     }
 
     #[test]
     fn mistyped_numbers_and_real_cards_get_different_errors() {
-        let mistyped = by_number("4242424242424241")
-            .expect_err("check sum")
-            .to_json();
-        assert_eq!(mistyped["error"]["code"], "incorrect_number");
-        let real = by_number("4111111111111111")
-            .expect_err("not a test card")
-            .to_json();
-        assert_eq!(real["error"]["decline_code"], "test_mode_live_card");
+        let error = |number| by_number(number).expect_err(number).to_json()["error"].take();
+        assert_eq!(error("4242424242424241")["code"], "incorrect_number");
+        let real = error("4111111111111111");
+        assert_eq!(real["decline_code"], "test_mode_live_card");
         assert!(by_name("pm_card_nobody").is_none());
     }
 }
