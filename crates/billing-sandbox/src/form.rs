@@ -154,12 +154,6 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_parameter_is_refused_by_name() {
-        let error = parse("amuont=5").finish().expect_err("unknown");
-        assert!(error.to_json()["error"]["param"] == "amuont", "{error:?}");
-    }
-
-    #[test]
     fn a_repeated_parameter_is_refused_unless_it_is_a_list() {
         assert!(Params::parse(b"amount=1&amount=2").is_err());
         let mut list = parse("expand[]=a&expand[]=b");

@@ -129,6 +129,9 @@ async fn invalid_parameters_are_named_and_quotes_in_a_search_are_escaped() {
         amount=1500&currency=usd&source=tok_visa&payment_method=pm_1 payment_method
         amount=1500&currency=usd&source=tok_visa&customer=cus_nobody customer";
     client.check_invalid(CHARGES, Some("k"), forms).await;
+    // The key has stored none of these refusals.
+    let mended = charge(&client, Some("k"), VISA).await;
+    assert_eq!((mended.status, mended.replayed), (200, false));
     // A direct charge cannot ask the customer to authenticate.
     let absent = charge(&client, None, "tok_authenticationRequired").await;
     assert_eq!(absent.text("/error/code"), "authentication_required");

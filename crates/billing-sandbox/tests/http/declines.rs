@@ -8,62 +8,38 @@ use crate::support::TestClient;
 
 /// The fields of a decline. A field that Stripe omits is empty.
 fn reasons(error: &Value) -> [&str; 4] {
-    [
+    let fields = [
         "code",
         "decline_code",
         "advice_code",
         "network_decline_code",
-    ]
-    .map(|field| error[field].as_str().unwrap_or_default())
+    ];
+    fields.map(|field| error[field].as_str().unwrap_or_default())
+}
+
+/// Each line has a name and the fields of its decline. `-` stands for an empty one.
+fn table(lines: &str) -> impl Iterator<Item = (&str, [&str; 4])> {
+    lines.trim().lines().map(|line| {
+        let cells = Vec::from_iter(line.split_whitespace().map(|cell| cell.trim_matches('-')));
+        (cells[0], [cells[1], cells[2], cells[3], cells[4]])
+    })
 }
 
 #[tokio::test]
 async fn a_declined_card_has_stripes_codes_and_advice() {
     let client = TestClient::new().await;
-    for (card, reason) in [
-        (
-            "pm_card_visa_chargeDeclined",
-            ["card_declined", "generic_decline", "try_again_later", "01"],
-        ),
-        (
-            "pm_card_visa_chargeDeclinedInsufficientFunds",
-            [
-                "card_declined",
-                "insufficient_funds",
-                "try_again_later",
-                "51",
-            ],
-        ),
-        (
-            "pm_card_visa_chargeDeclinedLostCard",
-            ["card_declined", "lost_card", "do_not_try_again", "41"],
-        ),
-        (
-            "pm_card_visa_chargeDeclinedStolenCard",
-            ["card_declined", "stolen_card", "do_not_try_again", "43"],
-        ),
-        (
-            "pm_card_chargeDeclinedExpiredCard",
-            ["expired_card", "expired_card", "confirm_card_data", "54"],
-        ),
-        (
-            "pm_card_chargeDeclinedIncorrectCvc",
-            ["incorrect_cvc", "incorrect_cvc", "confirm_card_data", "N7"],
-        ),
-        (
-            "pm_card_chargeDeclinedProcessingError",
-            [
-                "processing_error",
-                "processing_error",
-                "try_again_later",
-                "",
-            ],
-        ),
-    ] {
+    let cards = "
+        visa_chargeDeclined                  card_declined    generic_decline    try_again_later   01
+        visa_chargeDeclinedInsufficientFunds card_declined    insufficient_funds try_again_later   51
+        visa_chargeDeclinedLostCard          card_declined    lost_card          do_not_try_again  41
+        visa_chargeDeclinedStolenCard        card_declined    stolen_card        do_not_try_again  43
+        chargeDeclinedExpiredCard            expired_card     expired_card       confirm_card_data 54
+        chargeDeclinedIncorrectCvc           incorrect_cvc    incorrect_cvc      confirm_card_data N7
+        chargeDeclinedProcessingError        processing_error processing_error   try_again_later   -";
+    for (card, reason) in table(cards) {
         let intent = client.intent(card).await;
-        let no = client
-            .confirm(&intent, &format!("payment_method={card}"))
-            .await;
+        let method = format!("payment_method=pm_card_{card}");
+        let no = client.confirm(&intent, &method).await;
         assert_eq!(no.status, 402);
         let error = &no.body["error"];
         assert_eq!(reasons(error), reason, "{card}");
@@ -86,24 +62,12 @@ async fn a_declined_card_has_stripes_codes_and_advice() {
 #[tokio::test]
 async fn a_returned_bank_debit_has_the_banks_reason() {
     let client = TestClient::with(|settings| settings.processing = Duration::from_millis(50)).await;
-    for (account, reason) in [
-        (
-            "insufficientFunds",
-            ["insufficient_funds", "insufficient_funds", "", "R01"],
-        ),
-        (
-            "accountClosed",
-            ["account_closed", "bank_account_closed", "", "R02"],
-        ),
-        (
-            "noAccount",
-            ["no_account", "bank_account_invalid_details", "", "R03"],
-        ),
-        (
-            "debitNotAuthorized",
-            ["debit_not_authorized", "debit_not_authorized", "", "R10"],
-        ),
-    ] {
+    let accounts = "
+        insufficientFunds  insufficient_funds   insufficient_funds           - R01
+        accountClosed      account_closed       bank_account_closed          - R02
+        noAccount          no_account           bank_account_invalid_details - R03
+        debitNotAuthorized debit_not_authorized debit_not_authorized         - R10";
+    for (account, reason) in table(accounts) {
         let intent = client.intent(account).await;
         let method = format!("payment_method=pm_usBankAccount_{account}");
         let begun = client.confirm(&intent, &method).await;

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{PAYMENT_INTENTS, TestClient, VISA};
+use crate::support::{PAYMENT_INTENTS, TestClient, charge_form};
 
 const WITH_CHARGES: &str = "expand[]=data.latest_charge";
 
 async fn pay(client: &TestClient, customer: &str, invoice: &str) -> Value {
-    let body = format!(
-        "amount=1500&currency=usd&{VISA}&confirm=true&customer={customer}&metadata[invoice_id]={invoice}"
-    );
+    let body = charge_form(invoice) + "&customer=" + customer;
     let paid = client.post(PAYMENT_INTENTS, &body).await;
     assert_eq!(paid.text("/status"), "succeeded");
     paid.body
@@ -141,8 +139,7 @@ async fn returns(client: &TestClient, path: &str) -> String {
 #[tokio::test]
 async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     let client = TestClient::new().await;
-    let form =
-        format!("amount=1500&currency=usd&{VISA}&confirm=true&metadata[invoice_id]=inv-1&at=100");
+    let form = charge_form("inv-1") + "&at=100";
     let paid = client.post("/_config/v1/payment_intents", &form).await;
     let (intent, charge) = (paid.text("/id"), paid.text("/latest_charge"));
     client.post("/_config/events", "").await;

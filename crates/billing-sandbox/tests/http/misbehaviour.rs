@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use crate::support::{PAYMENT_INTENTS, TestClient, VISA, charge_form};
 
 #[tokio::test]
@@ -29,19 +31,9 @@ async fn each_account_has_its_own_idempotency_keys() {
 }
 
 #[tokio::test]
-async fn a_key_does_not_store_validation_errors() {
-    let client = TestClient::new().await;
-    let invalid = "amount=no&currency=usd";
-    let refused = client.post_keyed(PAYMENT_INTENTS, Some("k"), invalid).await;
-    assert_eq!(refused.status, 400);
-    let mended = client.charge(Some("k"), "inv-1").await;
-    assert_eq!((mended.status, mended.replayed), (200, false));
-}
-
-#[tokio::test]
 async fn fifty_concurrent_requests_under_one_key_make_one_charge() {
     let client = TestClient::with_faults("delay_ms=30..60").await;
-    let responses = run_concurrently(50, || client.charge(Some("k"), "inv-1")).await;
+    let responses = join_all((0..50).map(|_| client.charge(Some("k"), "inv-1"))).await;
     let (done, refused): (Vec<_>, Vec<_>) = responses
         .iter()
         .partition(|response| response.status == 200);
@@ -60,7 +52,7 @@ async fn fifty_concurrent_requests_under_one_key_make_one_charge() {
 async fn a_payment_intent_is_paid_once_even_if_keys_are_ignored() {
     let client = TestClient::with_faults("ignore_keys=true&delay_ms=0..20").await;
     let intent = client.intent("inv-1").await;
-    let responses = run_concurrently(50, || client.confirm(&intent, VISA)).await;
+    let responses = join_all((0..50).map(|_| client.confirm(&intent, VISA))).await;
     let paid = responses.iter().filter(|response| response.status == 200);
     assert_eq!(paid.count(), 1);
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
@@ -216,9 +208,4 @@ async fn the_same_seed_injects_the_same_faults() {
     for status in [200, 402, 500] {
         assert!(runs[0].contains(&status), "{:?}", runs[0]);
     }
-}
-
-/// Runs `count` requests concurrently. Returns their responses.
-async fn run_concurrently<F: Future>(count: usize, make: impl Fn() -> F) -> Vec<F::Output> {
-    futures::future::join_all((0..count).map(|_| make())).await
 }

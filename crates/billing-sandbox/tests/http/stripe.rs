@@ -164,15 +164,10 @@ async fn lists_have_pages_and_filters_and_begin_with_the_newest() {
     let customer = client.customer().await;
     let mut charges = Vec::new();
     for number in 0..25 {
-        let owner = if number % 5 == 0 {
-            format!("&customer={customer}")
-        } else {
-            String::new()
-        };
-        let body = format!(
-            "amount={}&currency=usd&{VISA}&confirm=true&metadata[invoice_id]=inv-{number}{owner}",
-            1000 + number
-        );
+        let mut body = charge_form(&format!("inv-{number}"));
+        if number % 5 == 0 {
+            body += &format!("&customer={customer}");
+        }
         let paid = client.post(PAYMENT_INTENTS, &body).await;
         charges.push(paid.text("/latest_charge").to_owned());
     }
