@@ -124,6 +124,8 @@ pub struct KeyedHttpApi {
     /// The path of a GET that returns the payments made with `{idempotency_key}` and no others.
     pub look_up: Option<String>,
     /// The list of payments in that response. Empty: the response is the payment itself, or 404.
+    /// A 404 counts only with a JSON object that has `decline_code`, or else `decline_message`, if
+    /// the profile names one.
     #[serde(default)]
     pub look_up_list: String,
 }

@@ -167,12 +167,28 @@ impl KeyedHttp {
         }
     }
 
+    /// Whether the body is a JSON object, with the error's code or else its message where the
+    /// profile expects it.
+    fn is_own_error(&self, response: &HttpResponse) -> bool {
+        let Ok(body @ Value::Object(_)) = response.json::<Value>() else {
+            return false;
+        };
+        [&self.api.decline_code, &self.api.decline_message]
+            .into_iter()
+            .find(|pointer| !pointer.is_empty())
+            .is_none_or(|pointer| body.pointer(pointer).and_then(text_or_number).is_some())
+    }
+
     fn interpret_look_up(
         &self,
         response: &HttpResponse,
         context: CallContext<'_>,
     ) -> ProviderAnswer {
-        if response.status == StatusCode::NOT_FOUND && self.api.look_up_list.is_empty() {
+        // A proxy's 404 page does not prove that a payment is missing.
+        if response.status == StatusCode::NOT_FOUND
+            && self.api.look_up_list.is_empty()
+            && self.is_own_error(response)
+        {
             return ProviderAnswer::NothingFound;
         }
         let body: Value = match serde_json::from_slice(&response.body) {
@@ -572,6 +588,23 @@ pub(crate) mod tests {
         ] {
             let proven = read(ACME, Safe(SafeCall::FindByKey), status, body);
             assert_eq!(summary(proven), expected, "{status} {body}");
+        }
+    }
+
+    #[test]
+    fn only_the_providers_own_404_proves_that_nothing_was_charged() {
+        let single = ACME.replace("look_up_list", "# look_up_list");
+        let without_errors = single.replace("decline_", "# decline_");
+        for (table, body, expected) in [
+            (&single, r#"{"error":{"code":"missing"}}"#, "not charged"),
+            (&single, r#"{"message":"no route"}"#, "nothing"),
+            (&single, "<html>", "nothing"),
+            (&single, "", "nothing"),
+            (&without_errors, "{}", "not charged"),
+            (&without_errors, "<html>", "nothing"),
+        ] {
+            let proven = read(table, Safe(SafeCall::FindByKey), 404, body);
+            assert_eq!(summary(proven), expected, "{body}");
         }
     }
 }
