@@ -131,6 +131,11 @@ impl Gate {
             let call = kind.search(slice::from_ref(invoice), size);
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let refusal = match reply.map(|reply| reply.answer) {
+                // A payment on a later page may have paid the invoice.
+                Ok(ProviderAnswer::Payments(page)) if page.more_after.is_some() => {
+                    why = format!("more than {size} payments name the invoice");
+                    break;
+                }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
                 Ok(ProviderAnswer::Refused(refusal)) => refusal.message.map(|it| it.to_string()),
                 // If the key lacks more than the right to search, the list stops the charge.

@@ -115,6 +115,18 @@ async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_m
 }
 
 #[tokio::test]
+async fn a_search_with_a_further_page_holds_the_charge_back() {
+    let (world, gate) = shop(0, None).await;
+    pay(&world, "payment_intents", "invoice_id=inv-1").await;
+    let unpaid = "amount=1500&currency=eur&metadata[invoice_id]=inv-1";
+    for _ in 0..100 {
+        world.create("/v1/payment_intents", unpaid).await;
+    }
+    world.check(&gate, "inv-1", "not handled").await;
+    assert_eq!(world.total("charges"), 1);
+}
+
+#[tokio::test]
 async fn a_refused_search_hides_no_payment_of_a_guest() {
     let (world, gate) = shop(0, None).await;
     world.faults("refuse_search=403");
