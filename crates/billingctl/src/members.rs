@@ -1,11 +1,13 @@
 //! The members of the cluster as `billingctl cluster members` shows them, and how many failures a
 //! number of voters tolerates.
 
+use std::io;
+
 use billing_proto::v1;
 
 use crate::{
     output::{
-        Card, Json, Row,
+        Card, Json, Printer, Row,
         json::object,
         node::{member_json, role},
     },
@@ -14,124 +16,83 @@ use crate::{
 };
 
 /// A member, its own answer, and how far the leader says its log reaches.
-pub struct MemberRow {
-    member: v1::Member,
-    /// None: the member does not answer.
-    role: Option<String>,
+struct MemberRow<'a> {
+    asked: MemberAnswer<'a>,
     /// How many log entries the member lacks. Only the leader knows; None: no leader answers.
     lag: Option<u64>,
-    error: Option<String>,
 }
 
-impl Row for MemberRow {
+impl Row for MemberRow<'_> {
     const HEADERS: &'static [&'static str] = &[
         "NODE", "ROLE", "VOTE", "CLIENTS", "RAFT", "MATCHED", "LAG", "ANSWERS",
     ];
     fn cells(&self) -> Vec<String> {
-        let member = &self.member;
+        let MemberAnswer { member, answer } = self.asked;
         let dash = || "-".to_owned();
         vec![
             member.node_id.to_string(),
-            self.role.clone().unwrap_or_else(dash),
+            answer.map_or_else(|_| dash(), |answer| role(answer.status.role)),
             if member.voter { "voter" } else { "learner" }.to_owned(),
             member.client_address.clone(),
             member.raft_address.clone(),
             self.lag
                 .map_or_else(dash, |_| member.matched_index.to_string()),
             self.lag.map_or_else(dash, |lag| lag.to_string()),
-            self.error.clone().unwrap_or_else(|| "yes".to_owned()),
+            answer.err().unwrap_or("yes").to_owned(),
         ]
     }
     fn name(&self) -> String {
-        self.member.node_id.to_string()
+        self.asked.member.node_id.to_string()
     }
     fn json(self) -> Json {
-        let reachable = self.error.is_none();
-        member_json(self.member)
-            .merge(object! { role: self.role, lag: self.lag, reachable })
-            .and("error", self.error)
+        let MemberAnswer { member, answer } = self.asked;
+        let role = answer.ok().map(|answer| role(answer.status.role));
+        member_json(member.clone())
+            .merge(object! { role, lag: self.lag, reachable: answer.is_ok() })
+            .and("error", answer.err())
     }
 }
 
-/// Every member, and how many of them the cluster needs.
-pub struct Members {
-    pub rows: Vec<MemberRow>,
-    /// 0: no leader answers.
-    pub leader_id: u64,
-    pub voters: u64,
-    voters_reachable: u64,
+/// Prints every member, and how many of them the cluster needs.
+pub fn print_members(printer: &mut Printer<'_>, survey: &Survey) -> io::Result<()> {
+    let leader = survey.leader().map(|leader| &leader.status);
+    let log_end = leader.map(|leader| leader.last_log_index);
+    let rows = survey.members_asked().into_iter().map(|asked| MemberRow {
+        lag: log_end.map(|end| end.saturating_sub(asked.member.matched_index)),
+        asked,
+    });
+    let voters = survey.voters();
+    let voters_reachable = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
+    let voters = voters.len() as u64;
+    let leader_id = leader.map_or(0, |leader| leader.node_id);
+    let leader = match leader_id {
+        0 => "none answers".to_owned(),
+        id => id.to_string(),
+    };
+    let answering = format!("{} ({voters_reachable} answer)", strength(voters));
+    let lines = [
+        ("voters", answering),
+        ("majority", majority(voters).to_string()),
+        ("leader", leader),
+    ];
+    let summary = object! {
+        leader_id, voters, majority: majority(voters), tolerated_failures: tolerated(voters),
+        voters_reachable,
+    };
+    printer.report(
+        "members",
+        Vec::from_iter(rows),
+        "no member.",
+        &lines,
+        summary,
+    )
 }
 
-impl Members {
-    pub fn from_survey(survey: &Survey) -> Members {
-        let leader = survey.leader();
-        let log_end = leader.map(|leader| leader.status.last_log_index);
-        let rows: Vec<_> = survey
-            .members_asked()
-            .iter()
-            .map(|answer| member_row(answer, log_end))
-            .collect();
-        let voters = || rows.iter().filter(|row| row.member.voter);
-        let (count, reachable) = (
-            voters().count() as u64,
-            voters().filter(|row| row.error.is_none()).count() as u64,
-        );
-        Members {
-            leader_id: leader.map_or(0, |leader| leader.status.node_id),
-            voters: count,
-            voters_reachable: reachable,
-            rows,
-        }
-    }
-
-    /// How many voters are left when `node_id` has left the cluster. None: it is no member.
-    pub fn voters_without(&self, node_id: u64) -> Option<u64> {
-        let mut rows = self.rows.iter();
-        let leaving = rows.find(|row| row.member.node_id == node_id)?;
-        Some(self.voters - u64::from(leaving.member.voter))
-    }
-
-    pub fn lines(&self) -> Vec<(&'static str, String)> {
-        let leader = match self.leader_id {
-            0 => "none answers".to_owned(),
-            id => id.to_string(),
-        };
-        vec![
-            (
-                "voters",
-                format!(
-                    "{} ({} answer)",
-                    strength(self.voters),
-                    self.voters_reachable
-                ),
-            ),
-            ("majority", majority(self.voters).to_string()),
-            ("leader", leader),
-        ]
-    }
-
-    pub fn summary(&self) -> Json {
-        let Members {
-            rows: _,
-            leader_id,
-            voters,
-            voters_reachable,
-        } = *self;
-        object! {
-            leader_id, voters, majority: majority(voters), tolerated_failures: tolerated(voters),
-            voters_reachable,
-        }
-    }
-}
-
-fn member_row(answer: &MemberAnswer<'_>, log_end: Option<u64>) -> MemberRow {
-    let member = answer.member.clone();
-    MemberRow {
-        role: answer.answer().map(|answer| role(answer.status.role)),
-        lag: log_end.map(|end| end.saturating_sub(member.matched_index)),
-        error: answer.error().map(str::to_owned),
-        member,
-    }
+/// How many voters are left when `node_id` has left the cluster. None: it is no member.
+pub fn voters_without(survey: &Survey, node_id: u64) -> Option<u64> {
+    let mut members = survey.members().into_iter();
+    let leaving = members.find(|member| member.node_id == node_id)?;
+    Some(survey.voters().len() as u64 - u64::from(leaving.voter))
 }
 
 /// How many voters must agree.

@@ -32,22 +32,8 @@ pub struct Survey {
 /// A member, and how asking it went.
 pub struct MemberAnswer<'a> {
     pub member: &'a v1::Member,
-    /// None: the member has no address.
-    asked: Option<&'a Asked>,
-}
-
-impl MemberAnswer<'_> {
-    pub fn answer(&self) -> Option<&NodeAnswer> {
-        self.asked?.answer.as_ref().ok()
-    }
-
-    /// Why the member did not answer. None: it did.
-    pub fn error(&self) -> Option<&str> {
-        match self.asked {
-            Some(asked) => asked.answer.as_ref().err().map(String::as_str),
-            None => Some("it has no address"),
-        }
-    }
+    /// The error says why the member did not answer.
+    pub answer: Result<&'a NodeAnswer, &'a str>,
 }
 
 impl Survey {
@@ -89,13 +75,18 @@ impl Survey {
             .filter_map(|asked| Some((asked, asked.answer.as_ref().ok()?)))
     }
 
-    /// One status of each node. Two endpoints may be names of the same node.
+    /// One answer of each node. Two endpoints may be names of the same node.
     pub fn nodes(&self) -> Vec<&NodeAnswer> {
         let mut seen = BTreeSet::new();
         self.answers()
             .map(|(_, answer)| answer)
             .filter(|answer| seen.insert(answer.status.node_id))
             .collect()
+    }
+
+    pub fn statuses(&self) -> Vec<&v1::GetStatusResponse> {
+        let nodes = self.nodes().into_iter();
+        nodes.map(|answer| &answer.status).collect()
     }
 
     /// The node that leads in the newest term. An old leader may not know yet that it lost.
@@ -126,21 +117,27 @@ impl Survey {
     }
 
     pub fn members_asked(&self) -> Vec<MemberAnswer<'_>> {
-        let asked_of = |member: &v1::Member| {
-            let mut answers = self.answers();
-            let answered = answers.find(|(_, answer)| answer.status.node_id == member.node_id);
-            answered.map(|(asked, _)| asked).or_else(|| {
-                let mut asked = self.asked.iter();
-                asked.find(|asked| asked.answer.is_err() && asked.address == member.client_address)
-            })
-        };
-        self.members()
-            .into_iter()
-            .map(|member| MemberAnswer {
-                member,
-                asked: asked_of(member),
-            })
-            .collect()
+        let asked = self.members().into_iter().map(|member| MemberAnswer {
+            member,
+            answer: self.answer_of(member),
+        });
+        asked.collect()
+    }
+
+    pub fn voters(&self) -> Vec<MemberAnswer<'_>> {
+        let members = self.members_asked().into_iter();
+        members.filter(|asked| asked.member.voter).collect()
+    }
+
+    fn answer_of(&self, member: &v1::Member) -> Result<&NodeAnswer, &str> {
+        let mut answers = self.answers().map(|(_, answer)| answer);
+        let answer = answers.find(|answer| answer.status.node_id == member.node_id);
+        answer.ok_or_else(|| {
+            let asked = self.asked.iter();
+            let mut at_address = asked.filter(|asked| asked.address == member.client_address);
+            let error = at_address.find_map(|asked| asked.answer.as_ref().err());
+            error.map_or("it has no address", String::as_str)
+        })
     }
 }
 

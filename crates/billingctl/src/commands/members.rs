@@ -9,7 +9,7 @@ use super::{context::Context, signals::Signals};
 use crate::{
     args::{Add, Promote, Remove},
     failure::{Exit, Problem},
-    members::{Members, changed, strength},
+    members::{changed, print_members, strength, voters_without},
     output::{Card, json::object},
     progress::Progress,
     survey::Survey,
@@ -26,21 +26,18 @@ fn unknown_to_members(failure: Failure) -> Problem {
 }
 
 pub async fn members(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
-    let members = read(&context).await?;
-    let (lines, summary, leader_id) = (members.lines(), members.summary(), members.leader_id);
-    context
-        .printer()
-        .report("members", members.rows, "no member.", &lines, summary)?;
-    if leader_id == 0 {
+    let survey = read(&context).await?;
+    print_members(&mut context.printer(), &survey)?;
+    if survey.leader().is_none() {
         context.say("! no leader answers: this is what the node knows that has applied most");
     }
     Ok(Exit::Done)
 }
 
-async fn read(context: &Context<'_, '_>) -> Result<Members, Problem> {
+async fn read(context: &Context<'_, '_>) -> Result<Survey, Problem> {
     let survey = Survey::take(&context.cluster, &context.env).await;
     match survey.best() {
-        Some(_) => Ok(Members::from_survey(&survey)),
+        Some(_) => Ok(survey),
         None => Err(context.cluster.no_node_answers().await),
     }
 }
@@ -150,7 +147,7 @@ pub async fn promote(mut context: Context<'_, '_>, promote: Promote) -> Result<E
     if let Some(replaced) = replaces
         && !yes.yes
     {
-        let voters = read(&context).await?.voters;
+        let voters = read(&context).await?.voters().len() as u64;
         confirm_removal(&mut context, replaced, voters)?;
     }
     let client = context.cluster.client().await?;
@@ -164,7 +161,7 @@ pub async fn remove(mut context: Context<'_, '_>, remove: Remove) -> Result<Exit
     let Remove { node_id, even, yes } = remove;
     // The cluster refuses to remove a node that is no member: no question is needed.
     if !yes.yes
-        && let Some(voters) = read(&context).await?.voters_without(node_id)
+        && let Some(voters) = voters_without(&read(&context).await?, node_id)
     {
         confirm_removal(&mut context, node_id, voters)?;
     }

@@ -50,11 +50,10 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
 fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
     let (mut voters, mut remaining) = (0, 0);
     for asked in survey.members_asked() {
-        let Some(answer) = asked.answer() else {
-            let (node, why) = (asked.member.node_id, asked.error().unwrap_or_default());
-            let what = format!("node {node} does not answer: {why}");
-            return Err(Problem::failed(what, "start it, or finish its go-live"));
-        };
+        let answer = asked.answer.map_err(|why| {
+            let what = format!("node {} does not answer: {why}", asked.member.node_id);
+            Problem::failed(what, "start it, or finish its go-live")
+        })?;
         voters += u64::from(asked.member.voter);
         remaining += u64::from(asked.member.voter && !answer.status.members.is_empty());
     }

@@ -42,18 +42,10 @@ pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
     checks
 }
 
-fn statuses(survey: &Survey) -> Vec<&v1::GetStatusResponse> {
-    let nodes = survey.nodes().into_iter();
-    nodes.map(|answer| &answer.status).collect()
-}
-
 fn ledger(survey: &Survey) -> Check {
-    let statuses = statuses(survey);
-    let ids: BTreeSet<&str> = statuses
-        .iter()
-        .map(|status| status.ledger_id.as_str())
-        .filter(|id| !id.is_empty())
-        .collect();
+    let statuses = survey.statuses();
+    let ids = statuses.iter().map(|status| status.ledger_id.as_str());
+    let ids: BTreeSet<&str> = ids.filter(|id| !id.is_empty()).collect();
     let ids: Vec<&str> = ids.into_iter().collect();
     match ids.as_slice() {
         [] => Check::fail(
@@ -79,7 +71,7 @@ fn ledger(survey: &Survey) -> Check {
 fn state(survey: &Survey) -> Check {
     type Nodes<'a> = BTreeMap<&'a [u8], Vec<u64>>;
     let mut by_index: BTreeMap<(&str, u64), Nodes<'_>> = BTreeMap::new();
-    let mut statuses = statuses(survey);
+    let mut statuses = survey.statuses();
     statuses.sort_by_key(|status| status.node_id);
     for status in &statuses {
         if !status.state_hash.is_empty() {
@@ -129,7 +121,7 @@ fn state(survey: &Survey) -> Check {
 fn log(survey: &Survey) -> Check {
     let mut found = Vec::new();
     let (mut kept_max, mut age_max, mut bytes_max) = (0, 0, 0);
-    for status in statuses(survey) {
+    for status in survey.statuses() {
         let age = status.last_log_index.saturating_sub(status.snapshot_index);
         let kept = match status.first_log_index {
             // The log was never purged, or it is empty: only the entries since the snapshot are in
@@ -174,7 +166,7 @@ fn lag(survey: &Survey) -> Check {
                 .last_log_index
                 .saturating_sub(asked.member.matched_index);
             // The check `reach` reports members that do not answer.
-            if behind > LAG_ENTRIES_WARN && asked.error().is_none() {
+            if behind > LAG_ENTRIES_WARN && asked.answer.is_ok() {
                 let said = format!("node {} lacks {behind} entries", asked.member.node_id);
                 if asked.member.voter {
                     found.push(Finding::warn(said, look));
@@ -190,7 +182,7 @@ fn lag(survey: &Survey) -> Check {
             "",
         ));
     }
-    for status in statuses(survey) {
+    for status in survey.statuses() {
         let behind = status.committed_index.saturating_sub(status.applied_index);
         if behind > LAG_ENTRIES_WARN {
             found.push(Finding::warn(

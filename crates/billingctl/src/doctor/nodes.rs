@@ -44,10 +44,10 @@ pub fn checks(survey: &Survey) -> Vec<Check> {
 fn reach(survey: &Survey) -> Check {
     let mut found = Vec::new();
     let members = survey.members_asked();
-    let (voters, learners): (Vec<_>, Vec<_>) = members.iter().partition(|asked| asked.member.voter);
+    let voters = survey.voters();
     for asked in &members {
         let id = asked.member.node_id;
-        let Some(error) = asked.error() else { continue };
+        let Err(error) = asked.answer else { continue };
         let said = format!("node {id} at {}: {error}", asked.member.client_address);
         found.push(if asked.member.voter {
             Finding::fail(
@@ -58,10 +58,7 @@ fn reach(survey: &Survey) -> Check {
             Finding::warn(said, "start it again, or take the learner out: billingctl cluster remove ID")
         });
     }
-    let answering = voters
-        .iter()
-        .filter(|asked| asked.error().is_none())
-        .count() as u64;
+    let answering = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
     let count = voters.len() as u64;
     if answering < majority(count) {
         found.push(Finding::fail(
@@ -95,7 +92,7 @@ fn reach(survey: &Survey) -> Check {
         }
     }
     Check::worst("reach", found, || {
-        let learners = match learners.len() {
+        let learners = match members.len() - voters.len() {
             0 => String::new(),
             some => format!(" and {}", counted(some as u64, "learner")),
         };
@@ -104,11 +101,7 @@ fn reach(survey: &Survey) -> Check {
 }
 
 fn votes(survey: &Survey) -> Check {
-    let voters = survey
-        .members()
-        .iter()
-        .filter(|member| member.voter)
-        .count() as u64;
+    let voters = survey.voters().len() as u64;
     let working = working_voters(survey);
     if working < voters {
         let said = format!("{working} of {voters} voters work");
@@ -140,10 +133,8 @@ fn votes(survey: &Survey) -> Check {
 /// Voters that answer, have disk space, and are in contact with the leader if there is one.
 fn working_voters(survey: &Survey) -> u64 {
     let leader = survey.leader().map(|leader| leader.status.node_id);
-    let members = survey.members_asked();
-    let voters = members.iter().filter(|asked| asked.member.voter);
-    voters
-        .filter_map(|asked| Some(&asked.answer()?.status))
+    (survey.voters().iter())
+        .filter_map(|asked| Some(&asked.answer.ok()?.status))
         .filter(|status| {
             !status.disk_full
                 && leader.is_none_or(|id| status.leader_id == id && status.not_ready.is_empty())
@@ -152,12 +143,9 @@ fn working_voters(survey: &Survey) -> u64 {
 }
 
 fn leader(survey: &Survey) -> Check {
-    let nodes = survey.nodes();
-    let mut leaders: Vec<&v1::GetStatusResponse> = nodes
-        .iter()
-        .map(|answer| &answer.status)
-        .filter(|status| status.role() == NodeRole::Leader)
-        .collect();
+    let nodes = survey.statuses();
+    let mut leaders = nodes.clone();
+    leaders.retain(|status| status.role() == NodeRole::Leader);
     leaders.sort_by_key(|status| status.term);
     let again = "look again in a few seconds: an election takes one to two; if it stays, the nodes do not reach one another on their raft ports";
     let Some(newest) = leaders.last() else {
@@ -176,8 +164,7 @@ fn leader(survey: &Survey) -> Check {
             Finding::warn(said, again)
         });
     }
-    for answer in &nodes {
-        let status = &answer.status;
+    for status in &nodes {
         let follows = status.role() != NodeRole::Leader;
         if follows && status.leader_id == 0 {
             found.push(Finding::warn(
@@ -210,28 +197,18 @@ fn leader(survey: &Survey) -> Check {
 const FINISH_UPGRADE: &str = "finish the upgrade, one node at a time";
 
 fn version(survey: &Survey) -> Check {
-    let nodes = survey.nodes();
+    let nodes = survey.statuses();
     let mut found = Vec::new();
-    let versions: BTreeSet<_> = nodes
-        .iter()
-        .map(|answer| answer.status.version.as_str())
-        .collect();
-    let formats: BTreeSet<_> = nodes.iter().map(|answer| answer.status.format).collect();
+    let versions: BTreeSet<_> = nodes.iter().map(|status| status.version.as_str()).collect();
+    let formats: BTreeSet<_> = nodes.iter().map(|status| status.format).collect();
     let each = |show: &dyn Fn(&v1::GetStatusResponse) -> String| {
-        let said: Vec<_> = nodes
-            .iter()
-            .map(|answer| format!("node {} {}", answer.status.node_id, show(&answer.status)))
-            .collect();
-        said.join(", ")
+        let nodes = nodes.iter();
+        let said = nodes.map(|status| format!("node {} {}", status.node_id, show(status)));
+        Vec::from_iter(said).join(", ")
     };
     // A node of the first release returns 0.
-    let releases: BTreeSet<_> = nodes
-        .iter()
-        .map(|answer| answer.status.release.max(1))
-        .collect();
-    let in_use = nodes
-        .iter()
-        .map(|answer| answer.status.release_in_use.max(1));
+    let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
+    let in_use = nodes.iter().map(|status| status.release_in_use.max(1));
     if releases.len() > 1 {
         found.push(Finding::warn(
             format!(
@@ -349,12 +326,9 @@ fn clocks(survey: &Survey) -> Check {
             ));
         }
     }
-    let silent: Vec<u64> = nodes
-        .iter()
-        .map(|answer| &answer.status)
-        .filter(|status| status.wall_time.is_none())
-        .map(|status| status.node_id)
-        .collect();
+    let statuses = survey.statuses().into_iter();
+    let silent = statuses.filter(|status| status.wall_time.is_none());
+    let silent: Vec<u64> = silent.map(|status| status.node_id).collect();
     if !silent.is_empty() {
         let said = format!("no word of its time from {}", nodes_listed(&silent));
         found.push(Finding::warn(
@@ -368,12 +342,8 @@ fn clocks(survey: &Survey) -> Check {
 }
 
 fn disk(survey: &Survey) -> Check {
-    let nodes = survey.nodes();
-    let timed: Vec<&v1::GetStatusResponse> = nodes
-        .iter()
-        .map(|answer| &answer.status)
-        .filter(|status| status.fsync_p50_us > 0)
-        .collect();
+    let mut timed = survey.statuses();
+    timed.retain(|status| status.fsync_p50_us > 0);
     let mut found = Vec::new();
     let faster = "a disk of its own with a power-safe cache; no other writer beside billingd";
     for status in &timed {
@@ -415,10 +385,8 @@ fn disk(survey: &Survey) -> Check {
 }
 
 fn space(survey: &Survey) -> Check {
-    let nodes = survey.nodes();
-    let known = nodes.iter().map(|answer| &answer.status);
-    let known: Vec<&v1::GetStatusResponse> =
-        known.filter(|status| status.disk_size_bytes > 0).collect();
+    let mut known = survey.statuses();
+    known.retain(|status| status.disk_size_bytes > 0);
     let enlarge = "free space or enlarge the disk; do not delete files in the data folder";
     let mut found = Vec::new();
     for status in &known {
@@ -452,12 +420,10 @@ fn space(survey: &Survey) -> Check {
 /// Pairs of acquire and release a second that one client can get at most. Each pair is two log
 /// entries, one after the other, and each entry waits for the slowest disk of the fastest majority.
 fn pairs_per_second_max(survey: &Survey) -> Option<u64> {
-    let members = survey.members_asked();
-    let voters = members.iter().filter(|asked| asked.member.voter);
-    let majority = usize::try_from(majority(voters.clone().count() as u64)).ok()?;
-    let mut times: Vec<u64> = voters
-        .filter_map(|asked| asked.answer())
-        .map(|answer| answer.status.fsync_p50_us)
+    let voters = survey.voters();
+    let majority = usize::try_from(majority(voters.len() as u64)).ok()?;
+    let mut times: Vec<u64> = (voters.iter())
+        .filter_map(|asked| Some(asked.answer.ok()?.status.fsync_p50_us))
         .filter(|us| *us > 0)
         .collect();
     times.sort_unstable();
