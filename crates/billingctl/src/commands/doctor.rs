@@ -17,8 +17,7 @@ use crate::{
     cluster::{self, Cluster},
     doctor::{
         Certificate, Check, Expiries, FailedInvoices, Level, NAMED_MAX, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, go_live, summary, summary_lines, table,
-        unmatched_money,
+        TestPayments, damage_check, examine, go_live, summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceState, invoice::id, node::invoices_in},
@@ -64,7 +63,7 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         }));
     }
     let failed = checks.iter().any(|check| check.level == Level::Fail);
-    let (lines, summary) = (summary_lines(&checks), summary(&checks));
+    let (lines, summary) = summary(&checks);
     let format = context.options.output;
     let mut printer = context.printer();
     if format == Format::Table {

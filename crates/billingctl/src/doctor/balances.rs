@@ -3,7 +3,7 @@
 
 use billing_proto::v1::{GetReportResponse, ObjectToClose, ReportGroup};
 
-use super::Check;
+use super::{Check, check::listed};
 use crate::text::{counted, quoted, span};
 
 /// How many invoices a check names.
@@ -107,15 +107,6 @@ pub fn unmatched_money(report: &GetReportResponse) -> impl Iterator<Item = Check
         let said = format!("{said} {}", counted(count, "invoice"));
         (count > 0).then(|| Check::warn(name, said, format!("billingctl invoice list --{name}")))
     })
-}
-
-/// Joins the names, and ends with `...` if there are fewer than `count`.
-fn listed(names: impl Iterator<Item = String>, count: u64) -> String {
-    let mut names: Vec<_> = names.collect();
-    if (names.len() as u64) < count {
-        names.push("...".to_owned());
-    }
-    names.join(", ")
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The check of the certificates: those of the nodes, the operator's own, and their CA.
 
-use super::{Check, check::Finding};
+use super::{Check, check::Findings};
 use crate::text::span;
 
 /// The same as in the alert `BillingdCertificateExpires`.
@@ -38,13 +38,13 @@ pub struct Expiries(pub Vec<(Certificate, Result<i64, String>)>);
 
 impl Expiries {
     pub fn check(&self, now_ms: u64) -> Check {
-        let (mut found, mut first_ms) = (Vec::new(), u64::MAX);
+        let (mut found, mut first_ms) = (Findings::default(), u64::MAX);
         for (certificate, expires) in &self.0 {
             let name = certificate.name();
             let expires_ms = match expires {
                 Ok(unix) => u64::try_from(*unix).unwrap_or(0).saturating_mul(1_000),
                 Err(why) => {
-                    found.push(Finding::warn(format!("cannot read {name}: {why}"), ""));
+                    found.warn(format!("cannot read {name}: {why}"), "");
                     continue;
                 }
             };
@@ -52,12 +52,11 @@ impl Expiries {
             first_ms = first_ms.min(left_ms);
             if left_ms < WARN_WITHIN_MS {
                 let said = format!("{name} expires in {}", span(left_ms));
-                found.push(Finding::warn(said, certificate.renewal()));
+                found.warn(said, certificate.renewal());
             }
         }
-        Check::worst("tls", found, || {
-            format!("the first certificate expires in {}", span(first_ms))
-        })
+        let ok = format!("the first certificate expires in {}", span(first_ms));
+        found.check("tls", ok)
     }
 }
 

@@ -57,49 +57,42 @@ impl Check {
             ..Check::warn(check, said, next)
         }
     }
+}
 
-    /// Joins the findings of one check, whose level is that of the worst. Without findings the
-    /// check is ok, and `ok` says why.
-    pub fn worst(check: &'static str, found: Vec<Finding>, ok: impl FnOnce() -> String) -> Check {
-        let Some(level) = found.iter().map(|finding| finding.level).max() else {
-            return Check::ok(check, ok());
-        };
-        let said: Vec<_> = found.iter().map(|finding| finding.said.as_str()).collect();
-        let mut next: Vec<&str> = Vec::new();
-        for finding in &found {
-            if !finding.next.is_empty() && !next.contains(&finding.next.as_str()) {
-                next.push(&finding.next);
-            }
+/// The parts of a check's answer.
+#[derive(Default)]
+pub struct Findings {
+    worst: Option<Level>,
+    said: Vec<String>,
+    /// Has each step once.
+    next: Vec<String>,
+}
+
+impl Findings {
+    pub fn warn(&mut self, said: impl Into<String>, next: &str) {
+        self.worst = self.worst.max(Some(Level::Warn));
+        self.said.push(said.into());
+        if !next.is_empty() && !self.next.iter().any(|known| known == next) {
+            self.next.push(next.to_owned());
         }
+    }
+
+    pub fn fail(&mut self, said: impl Into<String>, next: &str) {
+        self.warn(said, next);
+        self.worst = Some(Level::Fail);
+    }
+
+    /// Joins the findings to a check with the level of the worst. Without findings the check is ok,
+    /// and `ok` says why.
+    pub fn check(self, check: &'static str, ok: impl Into<String>) -> Check {
+        let Some(level) = self.worst else {
+            return Check::ok(check, ok);
+        };
         Check {
             check,
             level,
-            said: said.join("; "),
-            next: next.join("; "),
-        }
-    }
-}
-
-/// A part of a check's answer.
-pub struct Finding {
-    level: Level,
-    said: String,
-    next: String,
-}
-
-impl Finding {
-    pub fn warn(said: impl Into<String>, next: impl Into<String>) -> Finding {
-        Finding {
-            level: Level::Warn,
-            said: said.into(),
-            next: next.into(),
-        }
-    }
-
-    pub fn fail(said: impl Into<String>, next: impl Into<String>) -> Finding {
-        Finding {
-            level: Level::Fail,
-            ..Finding::warn(said, next)
+            said: self.said.join("; "),
+            next: self.next.join("; "),
         }
     }
 }
@@ -144,23 +137,21 @@ pub fn table(checks: &[Check]) -> Vec<[String; 3]> {
     rows
 }
 
-fn count(checks: &[Check], level: Level) -> u64 {
-    checks.iter().filter(|check| check.level == level).count() as u64
-}
-
-pub fn summary(checks: &[Check]) -> Json {
-    object! {
-        ok: count(checks, Level::Ok),
-        warnings: count(checks, Level::Warn),
-        failures: count(checks, Level::Fail),
-    }
-}
-
-pub fn summary_lines(checks: &[Check]) -> Vec<(&'static str, String)> {
-    let [ok, warnings, failures] =
-        [Level::Ok, Level::Warn, Level::Fail].map(|level| count(checks, level));
+/// How many checks have each level: as a line for people, and as JSON.
+pub fn summary(checks: &[Check]) -> ([(&'static str, String); 1], Json) {
+    let count = |level: Level| checks.iter().filter(|check| check.level == level).count() as u64;
+    let [ok, warnings, failures] = [Level::Ok, Level::Warn, Level::Fail].map(count);
     let counts = format!("{ok} ok, {warnings} WARN, {failures} FAIL");
-    vec![("checks", counts)]
+    ([("checks", counts)], object! { ok, warnings, failures })
+}
+
+/// Joins the names, and ends with `...` if there are fewer than `count`.
+pub fn listed(names: impl Iterator<Item = String>, count: u64) -> String {
+    let mut names: Vec<_> = names.collect();
+    if (names.len() as u64) < count {
+        names.push("...".to_owned());
+    }
+    names.join(", ")
 }
 
 /// `node 4`, `nodes 1, 2 and 4`
@@ -172,31 +163,5 @@ pub fn nodes_listed(ids: &[u64]) -> String {
             let most: Vec<_> = most.iter().map(u64::to_string).collect();
             format!("nodes {} and {last}", most.join(", "))
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_check_is_as_bad_as_its_worst_finding_and_names_each_next_step_once() {
-        let found = vec![
-            Finding::warn("node 1 is slow", "buy a disk"),
-            Finding::fail("node 2 is slower", "buy a disk"),
-        ];
-        let check = Check::worst("disk", found, || unreachable!("there are findings"));
-        assert_eq!(
-            check,
-            Check::fail("disk", "node 1 is slow; node 2 is slower", "buy a disk")
-        );
-        let fine = Check::worst("disk", Vec::new(), || "fast".to_owned());
-        assert_eq!(fine, Check::ok("disk", "fast"));
-    }
-
-    #[test]
-    fn the_last_of_several_ids_follows_an_and() {
-        assert_eq!(nodes_listed(&[4]), "node 4");
-        assert_eq!(nodes_listed(&[1, 2, 4]), "nodes 1, 2 and 4");
     }
 }

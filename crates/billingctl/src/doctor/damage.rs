@@ -2,26 +2,25 @@
 
 use billing_proto::v1::GetDamageResponse;
 
-use super::check::{Check, Finding};
+use super::check::{Check, Findings};
 
 /// `None`: no node has answered, as nodes of earlier releases do not.
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
-    let found = answers.iter().filter_map(|(node, answer)| {
+    let mut found = Findings::default();
+    for (node, answer) in answers {
         let (what, count) = (&answer.newest, answer.found);
         let said = format!("node {node} has a damaged file: {what}");
         match (answer.repairing, answer.obstacle.as_str()) {
-            (true, "") => Some(Finding::warn(said, "wait: the node is repairing it")),
-            (true, obstacle) => Some(Finding::fail(said, obstacle)),
-            (false, _) => (count > 0).then(|| {
-                Finding::warn(
-                    format!("node {node} has repaired damage ({count} since its start): {what}"),
-                    "check that disk, and replace the node if it happens again: billingd join --help",
-                )
-            }),
+            (true, "") => found.warn(said, "wait: the node is repairing it"),
+            (true, obstacle) => found.fail(said, obstacle),
+            (false, _) if count > 0 => found.warn(
+                format!("node {node} has repaired damage ({count} since its start): {what}"),
+                "check that disk, and replace the node if it happens again: billingd join --help",
+            ),
+            (false, _) => {}
         }
-    });
-    let ok = || "no node has found damage on its disk".to_owned();
-    (!answers.is_empty()).then(|| Check::worst("damage", found.collect(), ok))
+    }
+    (!answers.is_empty()).then(|| found.check("damage", "no node has found damage on its disk"))
 }
 
 #[cfg(test)]

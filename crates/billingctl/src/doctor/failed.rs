@@ -3,7 +3,7 @@
 
 use billing_explain::invoice::is_by_bank;
 
-use super::Check;
+use super::{Check, check::listed};
 use crate::{
     output::{
         InvoiceState,
@@ -59,23 +59,13 @@ impl FailedInvoices {
                 (None, count) => Check::ok("failed", format!("{count} FAILED after a decline")),
             };
         };
-        let named = self
-            .named
-            .iter()
-            .map(|(id, cause)| format!("{id} ({cause})"));
-        let mut named: Vec<String> = named.collect();
-        if self.not_declined > NAMED_MAX as u64 {
-            named.push("...".to_owned());
-        }
+        let named = self.named.iter();
+        let named = named.map(|(id, cause)| format!("{id} ({cause})"));
         let said = format!(
             "{}{} FAILED without a bank's decline: {}",
-            if self.unread.is_some() {
-                "at least "
-            } else {
-                ""
-            },
+            self.unread.as_ref().map_or("", |_| "at least "),
             counted(self.not_declined, "invoice"),
-            named.join(", ")
+            listed(named, self.not_declined)
         );
         let next = format!(
             "remove the cause, then retry or cancel each: billingctl invoice explain {}\nall of them: {list}",

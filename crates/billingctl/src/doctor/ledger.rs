@@ -8,7 +8,7 @@ use billing_proto::v1::{self, InvoiceStatus};
 
 use super::{
     Check, Reviews,
-    check::{Finding, nodes_listed},
+    check::{Findings, nodes_listed},
     reviews,
 };
 use crate::{
@@ -83,7 +83,7 @@ fn state(survey: &Survey) -> Check {
                 .push(status.node_id);
         }
     }
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let mut compared = Vec::new();
     for ((_, index), hashes) in &by_index {
         if hashes.len() > 1 {
@@ -94,10 +94,10 @@ fn state(survey: &Survey) -> Check {
                     format!("{hash} on {}", nodes_listed(nodes))
                 })
                 .collect();
-            found.push(Finding::fail(
+            found.fail(
                 format!("states differ after entry {index}: {}", groups.join(", ")),
                 "stop charging, keep all data folders; replace the minority by new nodes: billingd join --help",
-            ));
+            );
         } else if let Some(nodes) = hashes.values().find(|nodes| nodes.len() > 1) {
             compared.push(format!(
                 "equal after entry {index} on {}",
@@ -105,21 +105,20 @@ fn state(survey: &Survey) -> Check {
             ));
         }
     }
-    Check::worst("state", found, || {
-        if by_index.is_empty() {
-            "no hash yet: the first comes at entry 10000".to_owned()
-        } else if statuses.len() == 1 {
-            "one node answers: nothing to compare with".to_owned()
-        } else if compared.is_empty() {
-            "not comparable now: every node is at another mark".to_owned()
-        } else {
-            compared.join("; ")
-        }
-    })
+    let ok = if by_index.is_empty() {
+        "no hash yet: the first comes at entry 10000".to_owned()
+    } else if statuses.len() == 1 {
+        "one node answers: nothing to compare with".to_owned()
+    } else if compared.is_empty() {
+        "not comparable now: every node is at another mark".to_owned()
+    } else {
+        compared.join("; ")
+    };
+    found.check("state", ok)
 }
 
 fn log(survey: &Survey) -> Check {
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let (mut kept_max, mut age_max, mut bytes_max) = (0, 0, 0);
     for status in survey.statuses() {
         let age = status.last_log_index.saturating_sub(status.snapshot_index);
@@ -131,32 +130,29 @@ fn log(survey: &Survey) -> Check {
         };
         let node = status.node_id;
         if age > LOG_ENTRIES_WARN {
-            found.push(Finding::warn(
+            found.warn(
                 format!("node {node} has taken no snapshot for {age} entries"),
                 "see its log for why; or take one now: billingctl cluster snapshot",
-            ));
+            );
         } else if kept > LOG_ENTRIES_WARN {
-            found.push(Finding::warn(
+            found.warn(
                 format!("node {node} keeps {kept} entries in its log"),
                 "a member that is down for good holds nothing back; see the node's log for why it does not purge",
-            ));
+            );
         }
         kept_max = kept.max(kept_max);
         age_max = age.max(age_max);
         bytes_max = status.data_bytes.max(bytes_max);
     }
-    Check::worst("log", found, || {
-        let on_disk = if bytes_max == 0 {
-            String::new()
-        } else {
-            format!(", {} on disk", bytes(bytes_max))
-        };
-        format!("at most {kept_max} entries kept, {age_max} since a snapshot{on_disk}")
-    })
+    let mut ok = format!("at most {kept_max} entries kept, {age_max} since a snapshot");
+    if bytes_max > 0 {
+        ok += &format!(", {} on disk", bytes(bytes_max));
+    }
+    found.check("log", ok)
 }
 
 fn lag(survey: &Survey) -> Check {
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let mut copying = Vec::new();
     let look = "see whether it shrinks: billingctl cluster members; if not, the node or its network is too slow";
     if let Some(leader) = survey.leader() {
@@ -169,71 +165,52 @@ fn lag(survey: &Survey) -> Check {
             if behind > LAG_ENTRIES_WARN && asked.answer.is_ok() {
                 let said = format!("node {} lacks {behind} entries", asked.member.node_id);
                 if asked.member.voter {
-                    found.push(Finding::warn(said, look));
+                    found.warn(said, look);
                 } else {
                     copying.push(format!("{said}, as a learner may"));
                 }
             }
         }
-    }
-    if survey.leader().is_none() {
-        found.push(Finding::warn(
-            "no leader answers, and only the leader knows",
-            "",
-        ));
+    } else {
+        found.warn("no leader answers, and only the leader knows", "");
     }
     for status in survey.statuses() {
         let behind = status.committed_index.saturating_sub(status.applied_index);
         if behind > LAG_ENTRIES_WARN {
-            found.push(Finding::warn(
-                format!(
-                    "node {} has not applied {behind} committed entries",
-                    status.node_id
-                ),
-                look,
-            ));
+            let id = status.node_id;
+            let said = format!("node {id} has not applied {behind} committed entries");
+            found.warn(said, look);
         }
     }
-    Check::worst("lag", found, || match copying.is_empty() {
+    let ok = match copying.is_empty() {
         true => format!("no node is more than {LAG_ENTRIES_WARN} entries behind"),
         false => copying.join("; "),
-    })
+    };
+    found.check("lag", ok)
 }
 
 fn load(status: &v1::GetStatusResponse) -> Check {
-    let mut found = Vec::new();
-    let v1::GetStatusResponse {
-        sessions,
-        waiters,
-        leases,
-        ..
-    } = status;
+    let mut found = Findings::default();
+    let (sessions, waiters) = (status.sessions, status.waiters);
     let (open_max, queue_max) = (SESSIONS_OPEN_MAX as u64, WAITERS_PER_INVOICE_MAX as u64);
     let near = |count: u64, max: u64| count.saturating_mul(100) >= max.saturating_mul(NEAR_PERCENT);
-    if *sessions >= open_max {
-        found.push(Finding::fail(
-            format!("{sessions} sessions of {open_max}: new ones are refused"),
-            "one session a process is enough; see who opens so many: billingctl lease list",
-        ));
-    } else if near(*sessions, open_max) {
-        found.push(Finding::warn(
-            format!("{sessions} sessions of {open_max}"),
-            "one session a process is enough; see who opens so many: billingctl lease list",
-        ));
+    let open = format!("{sessions} sessions of {open_max}");
+    let look = "one session a process is enough; see who opens so many: billingctl lease list";
+    if sessions >= open_max {
+        found.fail(format!("{open}: new ones are refused"), look);
+    } else if near(sessions, open_max) {
+        found.warn(open, look);
     }
-    if near(*waiters, queue_max) {
-        found.push(Finding::warn(
+    if near(waiters, queue_max) {
+        found.warn(
             format!("{waiters} requests wait, and one invoice's queue takes {queue_max}"),
             "a queue that grows wants fewer workers on one invoice, or shorter leases",
-        ));
+        );
     }
-    Check::worst("load", found, || {
-        format!(
-            "{} and {}, {waiters} waiting",
-            counted(*sessions, "session"),
-            counted(*leases, "lease")
-        )
-    })
+    let sessions = counted(sessions, "session");
+    let leases = counted(status.leases, "lease");
+    let ok = format!("{sessions} and {leases}, {waiters} waiting");
+    found.check("load", ok)
 }
 
 fn doubt(status: &v1::GetStatusResponse) -> Check {
@@ -248,32 +225,30 @@ fn doubt(status: &v1::GetStatusResponse) -> Check {
 }
 
 fn charges(status: &v1::GetStatusResponse) -> Check {
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     if !status.charges_allowed {
-        found.push(Finding::warn(
+        found.warn(
             "charges are not allowed since a bootstrap or restore",
             "run billing-worker recover, record again what was recorded by hand since the backup, then: billingctl cluster allow-charges --help",
-        ));
+        );
     }
     for provider in &status.paused_providers {
         if provider == ALL_PROVIDERS {
-            found.push(Finding::warn(
+            found.warn(
                 "all charges are paused",
                 "billingctl cluster resume-charges --reason TEXT",
-            ));
+            );
             continue;
         }
-        found.push(Finding::warn(
+        found.warn(
             format!("provider {provider} is paused"),
-            format!(
+            &format!(
                 "billingctl cluster resume-provider {} --reason TEXT",
                 quoted(provider)
             ),
-        ));
+        );
     }
-    Check::worst("charges", found, || {
-        "allowed, no provider is paused".to_owned()
-    })
+    found.check("charges", "allowed, no provider is paused")
 }
 
 fn leases(status: &v1::GetStatusResponse) -> Check {

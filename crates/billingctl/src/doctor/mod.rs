@@ -14,7 +14,7 @@ use crate::survey::Survey;
 
 pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments, unmatched_money};
 pub use certificates::{Certificate, Expiries};
-pub use check::{Check, Level, summary, summary_lines, table};
+pub use check::{Check, Level, summary, table};
 pub use damage::damage_check;
 pub use failed::FailedInvoices;
 pub use reviews::Reviews;

@@ -6,7 +6,7 @@ use billing_proto::v1::{self, NodeRole};
 
 use super::{
     Check,
-    check::{Finding, nodes_listed},
+    check::{Findings, nodes_listed},
 };
 use crate::{
     members::{majority, strength, tolerated},
@@ -42,29 +42,28 @@ pub fn checks(survey: &Survey) -> Vec<Check> {
 }
 
 fn reach(survey: &Survey) -> Check {
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let members = survey.members_asked();
     let voters = survey.voters();
     for asked in &members {
         let id = asked.member.node_id;
         let Err(error) = asked.answer else { continue };
         let said = format!("node {id} at {}: {error}", asked.member.client_address);
-        found.push(if asked.member.voter {
-            Finding::fail(
-                said,
-                "start it again; one that is lost for good is replaced by a new one: billingd join --help",
-            )
+        if asked.member.voter {
+            let next = "start it again; one that is lost for good is replaced by a new one: billingd join --help";
+            found.fail(said, next);
         } else {
-            Finding::warn(said, "start it again, or take the learner out: billingctl cluster remove ID")
-        });
+            let next = "start it again, or take the learner out: billingctl cluster remove ID";
+            found.warn(said, next);
+        }
     }
     let answering = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
     let count = voters.len() as u64;
     if answering < majority(count) {
-        found.push(Finding::fail(
+        found.fail(
             format!("{answering} of {count} voters answer: no majority, nothing can be changed"),
             "",
-        ));
+        );
     }
     let addresses: BTreeSet<_> = members
         .iter()
@@ -74,30 +73,29 @@ fn reach(survey: &Survey) -> Check {
     for asked in survey.asked.iter().filter(|asked| asked.is_endpoint) {
         match &asked.answer {
             Err(error) if !addresses.contains(asked.address.as_str()) => {
-                found.push(Finding::warn(
+                found.warn(
                     format!("{} is no member's address: {error}", asked.address),
                     "name the members in --endpoints or BILLINGCTL_ENDPOINTS: billingctl cluster members",
-                ));
+                );
             }
             Ok(answer) if !ids.contains(&answer.status.node_id) => {
-                found.push(Finding::warn(
+                found.warn(
                     format!(
                         "node {} at {} does not belong any more",
                         answer.status.node_id, asked.address
                     ),
                     "stop it, and leave it out of --endpoints",
-                ));
+                );
             }
             Ok(_) | Err(_) => {}
         }
     }
-    Check::worst("reach", found, || {
-        let learners = match members.len() - voters.len() {
-            0 => String::new(),
-            some => format!(" and {}", counted(some as u64, "learner")),
-        };
-        format!("all answer: {}{learners}", counted(count, "voter"))
-    })
+    let learners = match members.len() - voters.len() {
+        0 => String::new(),
+        some => format!(" and {}", counted(some as u64, "learner")),
+    };
+    let ok = format!("all answer: {}{learners}", counted(count, "voter"));
+    found.check("reach", ok)
 }
 
 fn votes(survey: &Survey) -> Check {
@@ -152,42 +150,41 @@ fn leader(survey: &Survey) -> Check {
         return Check::fail("leader", "no node leads", again);
     };
     let (id, term) = (newest.node_id, newest.term);
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     for status in &leaders[..leaders.len() - 1] {
         let said = format!(
             "node {} takes itself for the leader of term {}, node {id} for that of term {term}",
             status.node_id, status.term
         );
-        found.push(if status.term == term {
-            Finding::fail(said, "these are two clusters, or one that is broken: stop charging and keep all data folders")
+        if status.term == term {
+            let next = "these are two clusters, or one that is broken: stop charging and keep all data folders";
+            found.fail(said, next);
         } else {
-            Finding::warn(said, again)
-        });
+            found.warn(said, again);
+        }
     }
     for status in &nodes {
         let follows = status.role() != NodeRole::Leader;
         if follows && status.leader_id == 0 {
-            found.push(Finding::warn(
-                format!("node {} knows no leader", status.node_id),
-                again,
-            ));
+            found.warn(format!("node {} knows no leader", status.node_id), again);
         } else if follows && (status.leader_id, status.term) != (id, term) {
-            found.push(Finding::warn(
+            found.warn(
                 format!(
                     "node {} follows node {} in term {}",
                     status.node_id, status.leader_id, status.term
                 ),
                 again,
-            ));
+            );
         } else if !status.not_ready.is_empty() {
             // A follower that is cut off from the other nodes still names its last leader.
             let said = format!("node {} is not ready: {}", status.node_id, status.not_ready);
-            found.push(Finding::warn(said, again));
+            found.warn(said, again);
         }
     }
-    let mut check = Check::worst("leader", found, || {
-        format!("node {id} leads in term {term}, all agree")
-    });
+    let mut check = found.check(
+        "leader",
+        format!("node {id} leads in term {term}, all agree"),
+    );
     if !check.next.is_empty() {
         check.said = format!("node {id} leads in term {term}; {}", check.said);
     }
@@ -198,7 +195,7 @@ const FINISH_UPGRADE: &str = "finish the upgrade, one node at a time";
 
 fn version(survey: &Survey) -> Check {
     let nodes = survey.statuses();
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let versions: BTreeSet<_> = nodes.iter().map(|status| status.version.as_str()).collect();
     let formats: BTreeSet<_> = nodes.iter().map(|status| status.format).collect();
     let each = |show: &dyn Fn(&v1::GetStatusResponse) -> String| {
@@ -210,42 +207,25 @@ fn version(survey: &Survey) -> Check {
     let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
     let in_use = nodes.iter().map(|status| status.release_in_use.max(1));
     if releases.len() > 1 {
-        found.push(Finding::warn(
-            format!(
-                "releases differ: {}",
-                each(&|status| status.release.max(1).to_string())
-            ),
-            FINISH_UPGRADE,
-        ));
+        let releases = each(&|status| status.release.max(1).to_string());
+        found.warn(format!("releases differ: {releases}"), FINISH_UPGRADE);
     } else if in_use.max() < releases.last().copied() {
-        found.push(Finding::warn(
+        found.warn(
             "the upgrade is not finished, although every node that answers is upgraded",
             "start every member, or remove it: the leader waits for all of them",
-        ));
+        );
     }
+    let (ours, theirs) = (billing_env::VERSION, each(&|status| status.version.clone()));
     if versions.len() > 1 {
-        found.push(Finding::warn(
-            format!(
-                "versions differ: {}",
-                each(&|status| status.version.clone())
-            ),
-            FINISH_UPGRADE,
-        ));
-    }
-    let ours = billing_env::VERSION;
-    if versions.len() == 1 && !versions.contains(ours) {
-        found.push(Finding::warn(
-            format!(
-                "this billingctl is {ours}, the nodes are {}",
-                each(&|status| status.version.clone())
-            ),
+        found.warn(format!("versions differ: {theirs}"), FINISH_UPGRADE);
+    } else if versions.len() == 1 && !versions.contains(ours) {
+        found.warn(
+            format!("this billingctl is {ours}, the nodes are {theirs}"),
             "use the billingctl of the nodes' version",
-        ));
+        );
     }
-    Check::worst("version", found, || {
-        let formats: Vec<_> = formats.iter().map(u32::to_string).collect();
-        format!("{ours} on all nodes, format {}", formats.join(", "))
-    })
+    let formats = Vec::from_iter(formats.iter().map(u32::to_string)).join(", ");
+    found.check("version", format!("{ours} on all nodes, format {formats}"))
 }
 
 /// How far a node's wall clock is from this machine's. The node may have answered at any moment of
@@ -273,78 +253,53 @@ fn offset(answer: &NodeAnswer) -> Option<Offset> {
 
 fn clocks(survey: &Survey) -> Check {
     let nodes = survey.nodes();
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let set = "set the clocks (NTP); charges stay safe meanwhile, due times and the audit log go by a median";
-    let level = |ms: u64, said: String| {
-        if ms > CLOCK_FAIL_MS {
-            Finding::fail(said, set)
-        } else {
-            Finding::warn(said, set)
+    for answer in nodes.iter().filter(|answer| answer.status.wall_clock_alarm) {
+        let id = answer.status.node_id;
+        let said =
+            format!("node {id} says that its clock is off by more than 30s from a majority's");
+        found.fail(said, set);
+    }
+    let mut judge = |apart_ms: u64, said: String| {
+        if apart_ms > CLOCK_FAIL_MS {
+            found.fail(said, set);
+        } else if apart_ms > CLOCK_WARN_MS {
+            found.warn(said, set);
         }
     };
-    for answer in nodes.iter().filter(|answer| answer.status.wall_clock_alarm) {
-        found.push(Finding::fail(
-            format!(
-                "node {} says that its clock is off by more than 30s from a majority's",
-                answer.status.node_id
-            ),
-            set,
-        ));
-    }
     let offsets: Vec<Offset> = nodes.iter().filter_map(|answer| offset(answer)).collect();
-    for Offset {
-        node_id,
-        ms,
-        wrong_by_ms,
-    } in &offsets
-    {
-        let apart = ms.unsigned_abs().saturating_sub(*wrong_by_ms);
-        if apart > CLOCK_WARN_MS {
-            let way = if *ms > 0 { "ahead of" } else { "behind" };
-            found.push(level(
-                apart,
-                format!("node {node_id} is {} {way} this machine", span(apart)),
-            ));
-        }
+    for offset in &offsets {
+        let apart = offset.ms.unsigned_abs().saturating_sub(offset.wrong_by_ms);
+        let way = if offset.ms > 0 { "ahead of" } else { "behind" };
+        let id = offset.node_id;
+        judge(
+            apart,
+            format!("node {id} is {} {way} this machine", span(apart)),
+        );
     }
     let first = offsets.iter().min_by_key(|offset| offset.ms);
     let last = offsets.iter().max_by_key(|offset| offset.ms);
     if let (Some(first), Some(last)) = (first, last) {
-        let apart = last
-            .ms
-            .abs_diff(first.ms)
-            .saturating_sub(first.wrong_by_ms + last.wrong_by_ms);
-        if apart > CLOCK_WARN_MS {
-            found.push(level(
-                apart,
-                format!(
-                    "nodes {} and {} are {} apart",
-                    first.node_id,
-                    last.node_id,
-                    span(apart)
-                ),
-            ));
-        }
+        let wrong_by_ms = first.wrong_by_ms + last.wrong_by_ms;
+        let apart = last.ms.abs_diff(first.ms).saturating_sub(wrong_by_ms);
+        let pair = nodes_listed(&[first.node_id, last.node_id]);
+        judge(apart, format!("{pair} are {} apart", span(apart)));
     }
     let statuses = survey.statuses().into_iter();
     let silent = statuses.filter(|status| status.wall_time.is_none());
     let silent: Vec<u64> = silent.map(|status| status.node_id).collect();
     if !silent.is_empty() {
         let said = format!("no word of its time from {}", nodes_listed(&silent));
-        found.push(Finding::warn(
-            said,
-            "it is of an older version: finish the upgrade",
-        ));
+        found.warn(said, "it is of an older version: finish the upgrade");
     }
-    Check::worst("clocks", found, || {
-        "within 1s of one another and of this machine".to_owned()
-    })
+    found.check("clocks", "within 1s of one another and of this machine")
 }
 
 fn disk(survey: &Survey) -> Check {
     let mut timed = survey.statuses();
     timed.retain(|status| status.fsync_p50_us > 0);
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     let faster = "a disk of its own with a power-safe cache; no other writer beside billingd";
     for status in &timed {
         let said = format!(
@@ -354,32 +309,26 @@ fn disk(survey: &Survey) -> Check {
             tenths_of_ms(status.fsync_p99_us)
         );
         if status.fsync_p99_us > FSYNC_P99_FAIL_US {
-            found.push(Finding::fail(
+            found.fail(
                 said,
-                format!("{faster}; while it stalls for more than 1s its node loses the lead"),
-            ));
+                &format!("{faster}; while it stalls for more than 1s its node loses the lead"),
+            );
         } else if status.fsync_p50_us > FSYNC_P50_WARN_US || status.fsync_p99_us > FSYNC_P99_WARN_US
         {
-            found.push(Finding::warn(said, faster));
+            found.warn(said, faster);
         }
     }
-    let mut check = Check::worst("disk", found, || {
-        let worst = timed.iter().max_by_key(|status| status.fsync_p50_us);
-        let slowest = timed.iter().map(|status| status.fsync_p99_us).max();
-        match (worst, slowest) {
-            (Some(worst), Some(slowest)) => format!(
-                "a write takes {} (median), {} (p99) on the slowest disk",
-                tenths_of_ms(worst.fsync_p50_us),
-                tenths_of_ms(slowest)
-            ),
-            _ => "nothing was written yet".to_owned(),
+    let median = timed.iter().map(|status| status.fsync_p50_us).max();
+    let p99 = timed.iter().map(|status| status.fsync_p99_us).max();
+    let ok = match (median.map(tenths_of_ms), p99.map(tenths_of_ms)) {
+        (Some(median), Some(p99)) => {
+            format!("a write takes {median} (median), {p99} (p99) on the slowest disk")
         }
-    });
+        _ => "nothing was written yet".to_owned(),
+    };
+    let mut check = found.check("disk", ok);
     if let Some(pairs) = pairs_per_second_max(survey) {
-        check.said = format!(
-            "{}; a single client can take at most {pairs} leases/s",
-            check.said
-        );
+        check.said += &format!("; a single client can take at most {pairs} leases/s");
     }
     check
 }
@@ -388,33 +337,28 @@ fn space(survey: &Survey) -> Check {
     let mut known = survey.statuses();
     known.retain(|status| status.disk_size_bytes > 0);
     let enlarge = "free space or enlarge the disk; do not delete files in the data folder";
-    let mut found = Vec::new();
+    let mut found = Findings::default();
     for status in &known {
         let (id, free) = (status.node_id, status.disk_free_bytes);
         let free_of = format!("{} of {}", bytes(free), bytes(status.disk_size_bytes));
         let share = status.disk_size_bytes / 100 * DISK_FREE_WARN_PERCENT;
         if status.disk_full {
             let said = format!("node {id}: the disk has no room for new work, {free_of} are free");
-            found.push(Finding::fail(said, enlarge));
+            found.fail(said, enlarge);
         } else if (1..DISK_FULL_IN_WARN_S).contains(&status.disk_full_in_s) {
             let left = span(status.disk_full_in_s * 1_000);
             let said = format!("node {id}: the disk is full in {left} at the present rate");
-            found.push(Finding::warn(said, enlarge));
+            found.warn(said, enlarge);
         } else if free < share {
             let said = format!("node {id}: {free_of} are free");
-            found.push(Finding::warn(said, enlarge));
+            found.warn(said, enlarge);
         }
     }
-    Check::worst("space", found, || {
-        let fullest = known.iter().min_by_key(|status| status.disk_free_bytes);
-        fullest.map_or_else(
-            || "no node tells its free space".to_owned(),
-            |status| {
-                let free = bytes(status.disk_free_bytes);
-                format!("{free} free on the fullest disk")
-            },
-        )
-    })
+    let ok = match known.iter().map(|status| status.disk_free_bytes).min() {
+        Some(free) => format!("{} free on the fullest disk", bytes(free)),
+        None => "no node tells its free space".to_owned(),
+    };
+    found.check("space", ok)
 }
 
 /// Pairs of acquire and release a second that one client can get at most. Each pair is two log

@@ -3,7 +3,7 @@
 
 use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
-use super::{Check, Level};
+use super::{Check, Level, check::listed};
 use crate::{
     output::{
         InvoiceState,
@@ -62,20 +62,14 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
 
 fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceState], why: &str) -> Check {
     let named = invoices.iter().take(NAMED_MAX);
-    let said: Vec<String> = named
-        .clone()
-        .map(|invoice| format!("{} ({})", id(invoice), invoice.note))
-        .collect();
+    let notes = (named.clone()).map(|invoice| format!("{} ({})", id(invoice), invoice.note));
     let mut next: Vec<String> = named
         .map(|invoice| format!("{}: {}", id(invoice), advice_for(invoice)))
         .collect();
-    let mut said = format!(
-        "{} in REVIEW for {why}: {}",
-        counted(invoices.len() as u64, "invoice"),
-        said.join(", ")
-    );
+    let count = invoices.len() as u64;
+    let (all, notes) = (counted(count, "invoice"), listed(notes, count));
+    let said = format!("{all} in REVIEW for {why}: {notes}");
     if invoices.len() > NAMED_MAX {
-        said.push_str(", ...");
         next.push("the others: billingctl charge list --review".to_owned());
     }
     Check {
