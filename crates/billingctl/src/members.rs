@@ -41,9 +41,6 @@ impl Row for MemberRow<'_> {
             answer.err().unwrap_or("yes").to_owned(),
         ]
     }
-    fn name(&self) -> String {
-        self.asked.member.node_id.to_string()
-    }
     fn json(self) -> Json {
         let MemberAnswer { member, answer } = self.asked;
         let role = answer.ok().map(|answer| role(answer.status.role));

@@ -52,9 +52,6 @@ impl Row for Retried {
     fn cells(&self) -> Vec<String> {
         vec![self.invoice_id.clone(), self.status(), self.refused()]
     }
-    fn name(&self) -> String {
-        self.invoice_id.clone()
-    }
     fn json(self) -> Json {
         let (status, refused) = (self.status(), self.refused());
         object! { invoice_id: self.invoice_id, status, refused }

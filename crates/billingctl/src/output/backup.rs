@@ -25,9 +25,6 @@ impl Row for Snapshot {
             bytes(self.taken.bytes),
         ]
     }
-    fn name(&self) -> String {
-        self.node.clone()
-    }
     fn json(self) -> Json {
         let Snapshot { node, taken } = self;
         object! { node, index: taken.index, bytes: taken.bytes }
@@ -108,9 +105,6 @@ impl Row for Restored {
             self.data_dir.clone(),
             self.restore_id.clone(),
         ]
-    }
-    fn name(&self) -> String {
-        self.node_id.to_string()
     }
     fn json(self) -> Json {
         object! { Restored { node_id, data_dir, restore_id } = self }

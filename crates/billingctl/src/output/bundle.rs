@@ -18,9 +18,6 @@ impl Row for Bundle {
         let runs: Vec<String> = node.into_iter().chain(worker).collect();
         vec![self.host.clone(), self.dir.clone(), runs.join(", ")]
     }
-    fn name(&self) -> String {
-        self.host.clone()
-    }
     fn json(self) -> Json {
         object! { Bundle { host, dir, node_id, worker } = self }
     }

@@ -100,9 +100,6 @@ impl Row for Node {
             status.snapshot_index.to_string(),
         ]
     }
-    fn name(&self) -> String {
-        self.endpoint.clone()
-    }
     fn json(self) -> Json {
         let Node { endpoint, answer } = self;
         match answer {

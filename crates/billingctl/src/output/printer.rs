@@ -34,7 +34,9 @@ pub trait Row {
         self.cells()
     }
     /// For `-o name`: the argument that another command takes for this row.
-    fn name(&self) -> String;
+    fn name(&self) -> String {
+        self.cells().swap_remove(0)
+    }
     fn json(self) -> Json;
 }
 
@@ -259,22 +261,15 @@ mod tests {
     use crate::output::json::object;
 
     #[derive(Clone, Copy)]
-    struct Pair {
-        left: &'static str,
-        right: u32,
-    }
+    struct Pair(&'static str, u32);
 
     impl Row for Pair {
         const HEADERS: &'static [&'static str] = &["LEFT", "RIGHT"];
         fn cells(&self) -> Vec<String> {
-            vec![self.left.to_owned(), self.right.to_string()]
-        }
-        fn name(&self) -> String {
-            self.left.to_owned()
+            vec![self.0.to_owned(), self.1.to_string()]
         }
         fn json(self) -> Json {
-            let Pair { left, right } = self;
-            object! { left, right }
+            object! { left: self.0, right: self.1 }
         }
     }
 
@@ -286,14 +281,8 @@ mod tests {
         String::from_utf8(out).expect("only text was written")
     }
 
-    const ANA: Pair = Pair {
-        left: "ana",
-        right: 7,
-    };
-    const BENJAMIN: Pair = Pair {
-        left: "benjamin",
-        right: 12,
-    };
+    const ANA: Pair = Pair("ana", 7);
+    const BENJAMIN: Pair = Pair("benjamin", 12);
 
     #[test]
     fn json_is_one_document_for_any_number_of_rows() {

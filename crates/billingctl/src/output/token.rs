@@ -11,9 +11,6 @@ impl Row for TokenEntry {
         let name = self.identity.name().to_owned();
         vec![self.id(), name, Role::list(self.identity.roles())]
     }
-    fn name(&self) -> String {
-        self.id()
-    }
     fn json(self) -> Json {
         let roles: Vec<String> = self.identity.roles().iter().map(Role::to_string).collect();
         object! { id: self.id(), name: self.identity.name(), roles }

@@ -64,7 +64,7 @@ impl Row for &Change {
         };
         let (result, note) = self.result();
         vec![
-            self.name(),
+            self.invoice.invoice_id.clone(),
             self.invoice.customer_id.clone(),
             sum(self.invoice.amount_minor),
             self.status.map(status).unwrap_or_default(),
@@ -72,9 +72,6 @@ impl Row for &Change {
             note.to_owned(),
             sum(self.open_minor),
         ]
-    }
-    fn name(&self) -> String {
-        self.invoice.invoice_id.clone()
     }
     fn json(self) -> Json {
         let (result, note) = self.result();

@@ -210,10 +210,6 @@ impl output::Row for Charge {
         ]
     }
 
-    fn name(&self) -> String {
-        self.id.clone()
-    }
-
     fn json(self) -> Json {
         object! {
             invoice_id: self.id,
