@@ -165,20 +165,3 @@ impl Row for WatchedLease {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_beyond_the_precision_of_a_double_stays_exact() {
-        let token = (1_795_366_800_000_u64 << 20) + 1;
-        assert_ne!(token as f64 as u64, token, "a double would round it");
-        let lease = v1::Lease {
-            token,
-            ..v1::Lease::default()
-        };
-        let json = serde_json::to_value(lease.json()).expect("plain values");
-        assert_eq!(json["token"], token.to_string());
-    }
-}

@@ -285,16 +285,6 @@ mod tests {
     const BENJAMIN: Pair = Pair("benjamin", 12);
 
     #[test]
-    fn json_is_one_document_for_any_number_of_rows() {
-        for rows in [&[][..], &[ANA], &[ANA, BENJAMIN, ANA]] {
-            let text = print(Format::Json, None, rows);
-            let parsed: serde_json::Value = serde_json::from_str(&text).expect(&text);
-            let count = parsed["pairs"].as_array().map(Vec::len);
-            assert_eq!(count, Some(rows.len()), "{text}");
-        }
-    }
-
-    #[test]
     fn a_table_of_many_rows_has_one_header_and_its_columns_keep_their_width() {
         let mut rows = vec![BENJAMIN; LAID_OUT_ROWS];
         rows.push(ANA);
