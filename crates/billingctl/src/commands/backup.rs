@@ -48,7 +48,7 @@ pub async fn snapshot(
         true => context.cluster.endpoints().to_vec(),
         false => nodes,
     };
-    let cluster = &context.cluster;
+    let cluster = context.cluster;
     let taken = futures::future::join_all(
         nodes
             .iter()

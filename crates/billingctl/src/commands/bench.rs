@@ -84,7 +84,7 @@ pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Pro
     let tally = Arc::new(Tally::new()?);
     let piped;
     let cluster = match bench.mode {
-        Mode::Unary => &context.cluster,
+        Mode::Unary => context.cluster,
         Mode::Pipeline | Mode::Batch => {
             piped = Cluster::new(context.options, context.env.clone(), false)?;
             &piped

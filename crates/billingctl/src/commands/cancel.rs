@@ -32,7 +32,7 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
         return bulk::run(context, &selection, Action::Cancel(&reason.reason), wait).await;
     };
     let client = context.cluster.client().await?;
-    let cluster = &context.cluster;
+    let cluster = context.cluster;
     let now = if even_if_unknown && read_invoice(cluster, &invoice_id, true).await?.awaits_debt {
         let mut request =
             CancelDebtRequest::new(&invoice_id, &reason.reason, StopReason::Unspecified);
@@ -60,7 +60,7 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
             "a worker cancels the payment at the provider; waiting for it, {patience} at most"
         ));
     }
-    let state = outcome(&context.cluster, &*context.env.clock, &invoice_id, wait).await?;
+    let state = outcome(context.cluster, &*context.env.clock, &invoice_id, wait).await?;
     context.print(invoice::changed(invoice_id.clone(), state.status))?;
     say_what_is_kept(&mut context, &state);
     verdict(&invoice_id, &state)

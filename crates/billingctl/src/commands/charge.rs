@@ -85,7 +85,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         }
     };
     context.print(invoice::changed(invoice_id.clone(), now))?;
-    if let Some(next) = next_decision(&context.cluster, &invoice_id, now).await {
+    if let Some(next) = next_decision(context.cluster, &invoice_id, now).await {
         context.say(&format!("next: {next}"));
     }
     Ok(Exit::Done)
@@ -132,12 +132,12 @@ async fn resolve(
         tls_key: _,
     } = resolve;
     if let Some(reference) = charged.as_ref().filter(|_| !other_reference) {
-        refuse_used_reference(&context.cluster, &invoice_id, reference).await?;
+        refuse_used_reference(context.cluster, &invoice_id, reference).await?;
         refuse_other_object(context, &invoice_id, key.as_deref(), reference).await?;
     }
     let key = match key {
         Some(key) => key,
-        None => newest_key(&context.cluster, &invoice_id).await?,
+        None => newest_key(context.cluster, &invoice_id).await?,
     };
     let charged = charged.map(|reference| Charged {
         reference,

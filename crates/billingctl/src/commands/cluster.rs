@@ -162,7 +162,7 @@ async fn providers_in_use(client: &Client) -> Result<BTreeSet<String>, Problem> 
 }
 
 async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
-    let cluster = &context.cluster;
+    let cluster = context.cluster;
     cluster.configured_client()?;
     // All at the same time, so that an endpoint that hangs does not delay the others.
     let nodes = cluster.endpoints().iter().map(|endpoint| async move {

@@ -32,7 +32,7 @@ const TERMINAL_ROWS: u64 = 100;
 const ANSWER_BYTES_MAX: u64 = 64;
 
 pub struct Context<'c, 's> {
-    pub cluster: Cluster,
+    pub cluster: &'c Cluster,
     pub env: Env,
     pub options: &'c Global,
     pub streams: &'c mut Streams<'s>,

@@ -31,16 +31,16 @@ const READY_WAIT_MAX: Duration = Duration::from_secs(1);
 const READY_ASK_EVERY: Duration = Duration::from_millis(200);
 
 pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Problem> {
-    let survey = take_survey(&context.cluster, &context.env).await;
+    let survey = take_survey(context.cluster, &context.env).await;
     if survey.best().is_none() {
         return Err(context.cluster.no_node_answers().await);
     }
     let (reviews, failed_invoices) = tokio::join!(
-        reviews(&context.cluster, &survey),
-        failed_invoices(&context.cluster, &survey)
+        reviews(context.cluster, &survey),
+        failed_invoices(context.cluster, &survey)
     );
     let mut checks = examine(&survey, &reviews, &failed_invoices);
-    let (cluster, stale_ok) = (&context.cluster, survey.leader().is_none());
+    let (cluster, stale_ok) = (context.cluster, survey.leader().is_none());
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())

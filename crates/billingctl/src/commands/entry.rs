@@ -76,7 +76,7 @@ pub fn with_advice_for_unknown(failure: Failure) -> Problem {
 
 pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
     let invoice_id = &credit.entry.invoice_id;
-    let state = read_invoice(&context.cluster, invoice_id, credit.even_if_unknown).await?;
+    let state = read_invoice(context.cluster, invoice_id, credit.even_if_unknown).await?;
     let typed = typed(EntryKind::CreditNote, &credit.entry, "");
     record(context, &state, typed, &credit.entry.zone).await
 }

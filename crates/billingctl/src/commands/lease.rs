@@ -69,7 +69,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
 
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let holder = acquire.holder.unwrap_or_else(default_holder);
-    let (cluster, id) = (&context.cluster, &acquire.invoice_id);
+    let (cluster, id) = (context.cluster, &acquire.invoice_id);
     let waiting = wait_in_turns(acquire.wait, async |turn| {
         let options = AcquireOptions::wait(turn).ttl(acquire.ttl);
         cluster.acquire_lease(id, &holder, options).await

@@ -11,7 +11,6 @@ use crate::{
     failure::{Exit, Problem},
     members::{changed, print_members, strength, voters_without},
     output::{Card, json::object},
-    progress::Progress,
     survey::Survey,
 };
 
@@ -35,7 +34,7 @@ pub async fn members(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
 }
 
 async fn read(context: &Context<'_, '_>) -> Result<Survey, Problem> {
-    let survey = Survey::take(&context.cluster, &context.env).await;
+    let survey = Survey::take(context.cluster, &context.env).await;
     match survey.best() {
         Some(_) => Ok(survey),
         None => Err(context.cluster.no_node_answers().await),
@@ -87,18 +86,8 @@ async fn wait_until_copied(
     target: u64,
 ) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
-    let Context {
-        cluster,
-        env,
-        streams,
-        ..
-    } = context;
-    let mut progress = Progress::new(
-        streams.stderr,
-        streams.stderr_is_terminal,
-        &*env.clock,
-        Some(target),
-    );
+    let (cluster, clock) = (context.cluster, context.env.clock.clone());
+    let mut progress = context.progress(Some(target));
     let stopped = || {
         Problem::failed(
             format!("stopped waiting; node {node_id} stays a learner and goes on copying"),
@@ -132,7 +121,7 @@ async fn wait_until_copied(
         tokio::select! {
             biased;
             _ = signals.next() => return Err(stopped()),
-            () = env.clock.sleep(READ_EVERY) => {}
+            () = clock.sleep(READ_EVERY) => {}
         }
     }
 }

@@ -57,8 +57,9 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
     if let Noun::Token(verb) = noun {
         return token::run(verb, global.output, &env, streams);
     }
+    let cluster = Cluster::new(&global, env.clone(), true)?;
     let context = context::Context {
-        cluster: Cluster::new(&global, env.clone(), true)?,
+        cluster: &cluster,
         env,
         options: &global,
         streams,

@@ -31,7 +31,6 @@ use crate::{
         invoice::{id, payments},
         json::object,
     },
-    progress::Progress,
     refusal::{Message, explained},
     text::{counted, counted_was, quoted},
 };
@@ -103,12 +102,12 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
     action.check()?;
     if !other_reference {
         let invoice_id = selection.invoice_id.as_deref().unwrap_or_default();
-        refuse_used_reference(&context.cluster, invoice_id, &reference).await?;
+        refuse_used_reference(context.cluster, invoice_id, &reference).await?;
     }
     let Some(invoice_id) = selection.single() else {
         return bulk::run(context, &selection, action, Duration::ZERO).await;
     };
-    let state = entry::read_invoice(&context.cluster, &invoice_id, even_if_unknown).await?;
+    let state = entry::read_invoice(context.cluster, &invoice_id, even_if_unknown).await?;
     let typed = TypedEntry {
         kind: EntryKind::Transfer,
         reference: &reference,
@@ -165,15 +164,8 @@ async fn file(
             counted(count, "payment")
         ))?;
     }
-    let cluster = &context.cluster;
-    let streams = &mut *context.streams;
-    let progress = Progress::new(
-        streams.stderr,
-        streams.stderr_is_terminal,
-        &*context.env.clock,
-        Some(count),
-    );
-    let mut reporter = Reporter::new(name, progress, context.options.output);
+    let (cluster, format) = (context.cluster, context.options.output);
+    let mut reporter = Reporter::new(name, context.progress(Some(count)), format);
     for broken in &read.broken {
         reporter.line(broken.line, &broken.reason);
     }

@@ -20,7 +20,7 @@ use crate::{
 
 pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
-    let stale_ok = quorum_has_left(&Survey::take(&context.cluster, &context.env).await)?;
+    let stale_ok = quorum_has_left(&Survey::take(context.cluster, &context.env).await)?;
     let ledger = client.ledger(stale_ok).await?;
     let refuse = |why: &str, next| Err(Problem::refused(format!("ledger {expected} {why}"), next));
     if ledger.ledger_id != expected.as_str() {

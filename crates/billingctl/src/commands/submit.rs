@@ -287,7 +287,7 @@ pub async fn file(
         progress.say(&format!("{}: {note}\n", clean(&name)));
     }
     let reporter = Reporter::new(name.clone(), progress, format);
-    let mut submission = Submission::new((!dry_run).then_some(&context.cluster), reporter);
+    let mut submission = Submission::new((!dry_run).then_some(context.cluster), reporter);
     submission.correct_attempted = correct_attempted;
     submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
@@ -332,15 +332,10 @@ pub async fn file(
 
 /// `invoice generate N --submit`
 pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit, Problem> {
-    let streams = &mut *context.streams;
-    let progress = Progress::new(
-        streams.stderr,
-        streams.stderr_is_terminal,
-        &*context.env.clock,
-        Some(plan.count),
-    );
-    let reporter = Reporter::new("generated".to_owned(), progress, context.options.output);
-    let mut submission = Submission::new(Some(&context.cluster), reporter);
+    let (cluster, format) = (context.cluster, context.options.output);
+    let progress = context.progress(Some(plan.count));
+    let reporter = Reporter::new("generated".to_owned(), progress, format);
+    let mut submission = Submission::new(Some(cluster), reporter);
     let mut number = 0;
     for invoice in plan.invoices() {
         number += 1;

@@ -247,8 +247,7 @@ async fn apply(
     for change in changes.iter_mut().filter(is_watched) {
         let left = wait.saturating_sub(clock.monotonic().since(began));
         let state =
-            cancellation::outcome(&context.cluster, clock, &change.invoice.invoice_id, left)
-                .await?;
+            cancellation::outcome(context.cluster, clock, &change.invoice.invoice_id, left).await?;
         if change.outcome == Outcome::Withdrawn || state.status() == InvoiceStatus::Review {
             change.accepted(action, state.status());
         }
