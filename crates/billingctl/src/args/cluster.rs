@@ -265,9 +265,7 @@ pub struct Promote {
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub replaces: Option<u64>,
     #[command(flatten)]
-    pub even: Even,
-    #[command(flatten)]
-    pub yes: Yes,
+    pub consent: Consent,
 }
 
 #[derive(Debug, Args)]
@@ -276,21 +274,15 @@ pub struct Remove {
     #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub node_id: u64,
     #[command(flatten)]
-    pub even: Even,
-    #[command(flatten)]
-    pub yes: Yes,
+    pub consent: Consent,
 }
 
 #[derive(Debug, Args)]
-pub struct Even {
+pub struct Consent {
     /// Allow an even number of voters. It tolerates no more failures than one voter less, and needs
     /// a larger majority.
     #[arg(long)]
     pub allow_even: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct Yes {
     /// Do not ask before removing a node. Without a terminal, billingctl never asks.
     #[arg(long, short)]
     pub yes: bool,

@@ -92,23 +92,7 @@ pub enum Invoice {
     /// invoice stays cancelled. After an attempt or an entry, a correction needs
     /// --correct-attempted. A file never changes the customer, or an invoice of a table or of the
     /// HTTP API.
-    Submit {
-        /// The CSV or .xlsx file. `-` reads stdin.
-        file: PathBuf,
-        /// Only check the file, and report broken lines and totals.
-        #[arg(long)]
-        dry_run: bool,
-        /// Also correct unpaid invoices that have a charge attempt or an entry. The amount is the
-        /// whole debt: billingd deducts the recorded payments and credit notes from it.
-        #[arg(long)]
-        correct_attempted: bool,
-        /// What your books say that the file's invoices owe, now or later, such as '412.50 EUR'.
-        /// Repeat it for each currency. On a difference nothing is submitted, and the exit code is 1.
-        #[arg(long, value_name = "SUM", value_parser = crate::expected::sum)]
-        expect_total: Vec<Money>,
-        #[command(flatten)]
-        sheet: super::InvoiceSheet,
-    },
+    Submit(Submit),
     /// Generate invoices for tests, as CSV on stdout. The same seed gives the same invoices.
     Generate(Generate),
     /// Show an invoice.
@@ -204,6 +188,25 @@ pub enum Invoice {
         #[command(flatten)]
         reason: Reason,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct Submit {
+    /// The CSV or .xlsx file. `-` reads stdin.
+    pub file: PathBuf,
+    /// Only check the file, and report broken lines and totals.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also correct unpaid invoices that have a charge attempt or an entry. The amount is the
+    /// whole debt: billingd deducts the recorded payments and credit notes from it.
+    #[arg(long)]
+    pub correct_attempted: bool,
+    /// What your books say that the file's invoices owe, now or later, such as '412.50 EUR'.
+    /// Repeat it for each currency. On a difference nothing is submitted, and the exit code is 1.
+    #[arg(long, value_name = "SUM", value_parser = crate::expected::sum)]
+    pub expect_total: Vec<Money>,
+    #[command(flatten)]
+    pub sheet: super::InvoiceSheet,
 }
 
 #[derive(Debug, Args)]

@@ -32,7 +32,9 @@ pub use charge::{Charge, Resolve};
 pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use dev::Dev;
 pub use doctor::Doctor;
-pub use invoice::{Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split};
+pub use invoice::{
+    Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split, Submit,
+};
 pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection};
 pub use setup::Setup;

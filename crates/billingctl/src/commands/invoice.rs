@@ -20,23 +20,7 @@ use crate::{
 
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
     match verb {
-        Verb::Submit {
-            file,
-            dry_run,
-            correct_attempted,
-            expect_total,
-            sheet,
-        } => {
-            submit::file(
-                context,
-                &file,
-                dry_run,
-                correct_attempted,
-                &expect_total,
-                &sheet,
-            )
-            .await
-        }
+        Verb::Submit(args) => submit::file(context, args).await,
         Verb::Generate(generate) => self::generate(context, generate).await,
         Verb::Get { invoice_id, read } => {
             let client = context.cluster.client().await?;

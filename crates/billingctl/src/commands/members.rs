@@ -130,32 +130,31 @@ pub async fn promote(mut context: Context<'_, '_>, promote: Promote) -> Result<E
     let Promote {
         node_id,
         replaces,
-        even,
-        yes,
+        consent,
     } = promote;
     if let Some(replaced) = replaces
-        && !yes.yes
+        && !consent.yes
     {
         let voters = read(&context).await?.voters().len() as u64;
         confirm_removal(&mut context, replaced, voters)?;
     }
     let client = context.cluster.client().await?;
     let promoted = client
-        .promote_member(node_id, replaces, even.allow_even)
+        .promote_member(node_id, replaces, consent.allow_even)
         .await;
     context.print(changed(promoted.map_err(unknown_to_members)?))
 }
 
 pub async fn remove(mut context: Context<'_, '_>, remove: Remove) -> Result<Exit, Problem> {
-    let Remove { node_id, even, yes } = remove;
+    let Remove { node_id, consent } = remove;
     // The cluster refuses to remove a node that is no member: no question is needed.
-    if !yes.yes
+    if !consent.yes
         && let Some(voters) = voters_without(&read(&context).await?, node_id)
     {
         confirm_removal(&mut context, node_id, voters)?;
     }
     let client = context.cluster.client().await?;
-    let removed = client.remove_member(node_id, even.allow_even).await;
+    let removed = client.remove_member(node_id, consent.allow_even).await;
     context.print(changed(removed.map_err(unknown_to_members)?))
 }
 

@@ -4,7 +4,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Read},
-    path::Path,
 };
 
 use billing_client::{Client, Failure, Rejection};
@@ -18,7 +17,7 @@ use super::{
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
 use crate::{
-    args::{Format, InvoiceSheet},
+    args::{Format, Submit},
     cluster::Cluster,
     expected,
     failure::{Exit, Problem, or_rejection},
@@ -227,22 +226,15 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
 }
 
 /// `invoice submit FILE`
-pub async fn file(
-    mut context: Context<'_, '_>,
-    path: &Path,
-    dry_run: bool,
-    correct_attempted: bool,
-    expected: &[Money],
-    sheet: &InvoiceSheet,
-) -> Result<Exit, Problem> {
-    let now = context.now_in(&sheet.zone);
+pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Problem> {
+    let now = context.now_in(&args.sheet.zone);
     let (streams, format) = (&mut *context.streams, context.options.output);
-    let Input { name, text, bytes } = Input::open(path, streams.stdin)?;
+    let Input { name, text, bytes } = Input::open(&args.file, streams.stdin)?;
     let refused = |error| {
         let next = "nothing was submitted; see billingctl invoice submit --help";
         unreadable(&name, error, next)
     };
-    let (lines, proposal) = InvoiceLines::open(text, sheet).map_err(refused)?;
+    let (lines, proposal) = InvoiceLines::open(text, &args.sheet).map_err(refused)?;
     let ignored_columns = lines.ignored_columns();
     let zone_note = lines.depends_on_zone().then(|| zone_note(&now));
     if let Some(proposal) = proposal {
@@ -255,15 +247,8 @@ pub async fn file(
             return Err(Problem::refused(what.join("; "), next));
         }
         context.confirm(&what.join("; "))?;
-        let again = file(
-            context,
-            path,
-            dry_run,
-            correct_attempted,
-            expected,
-            &proposal.sheet,
-        );
-        return Box::pin(again).await;
+        let sheet = proposal.sheet;
+        return Box::pin(file(context, Submit { sheet, ..args })).await;
     }
     let has_open_amounts = lines.deducts_payments();
     let (terminal, clock) = (streams.stderr_is_terminal, &*context.env.clock);
@@ -273,10 +258,11 @@ pub async fn file(
     });
     progress.finish();
     let mut invoices = invoices.map_err(refused)?;
-    let differences = compare(&mut invoices, expected, &now).map_err(|it| refused(it.into()))?;
+    let differences =
+        compare(&mut invoices, &args.expect_total, &now).map_err(|it| refused(it.into()))?;
     let question = invoices.currency_question.take();
     // The report of a dry run names the broken and skipped lines, which may explain a difference.
-    let dry_run = dry_run || !differences.is_empty() || question.is_some();
+    let dry_run = args.dry_run || !differences.is_empty() || question.is_some();
     let last_line = invoices.last_line;
     let mut progress = Progress::new(streams.stderr, terminal, clock, Some(last_line));
     for note in [ignored_columns, zone_note]
@@ -288,7 +274,7 @@ pub async fn file(
     }
     let reporter = Reporter::new(name.clone(), progress, format);
     let mut submission = Submission::new((!dry_run).then_some(context.cluster), reporter);
-    submission.correct_attempted = correct_attempted;
+    submission.correct_attempted = args.correct_attempted;
     submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
