@@ -50,8 +50,9 @@ pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> Cl
     };
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     let exit = run(
-        [&["billingctl"], line].concat(),
+        ["billingctl"].iter().chain(line).map(Into::into).collect(),
         env,
+        Env::clone,
         Streams {
             stdin: &mut terminal.stdin.as_slice(),
             stdout: &mut stdout,

@@ -55,26 +55,13 @@ pub struct Streams<'a> {
 const COLUMNS_DEFAULT: u16 = 100;
 
 /// Runs one command line, whose first argument is the program's name. Blocks, and starts its own
-/// tokio runtime.
-pub fn run<I, T>(args: I, env: Env, streams: Streams<'_>) -> Exit
-where
-    I: IntoIterator<Item = T>,
-    T: Into<OsString> + Clone,
-{
-    run_with(args, env, Env::clone, streams)
-}
-
-/// Like [`run`]. A command with neither TLS nor a token runs in `without_credentials(&env)`.
-pub fn run_with<I, T>(
-    args: I,
+/// tokio runtime. A command with neither TLS nor a token runs in `without_credentials(&env)`.
+pub fn run(
+    args: Vec<OsString>,
     env: Env,
     without_credentials: fn(&Env) -> Env,
     mut streams: Streams<'_>,
-) -> Exit
-where
-    I: IntoIterator<Item = T>,
-    T: Into<OsString> + Clone,
-{
+) -> Exit {
     let columns = usize::from(streams.stdout_columns.unwrap_or(COLUMNS_DEFAULT));
     let cli = match parse(args, columns) {
         Ok(cli) => cli,
@@ -105,11 +92,7 @@ where
     }
 }
 
-fn parse<I, T>(args: I, columns: usize) -> Result<Cli, clap::Error>
-where
-    I: IntoIterator<Item = T>,
-    T: Into<OsString> + Clone,
-{
+fn parse(args: Vec<OsString>, columns: usize) -> Result<Cli, clap::Error> {
     let mut command = args::command().term_width(columns.clamp(40, usize::from(COLUMNS_DEFAULT)));
     let matches = command.try_get_matches_from_mut(args)?;
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))

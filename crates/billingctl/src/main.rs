@@ -7,7 +7,7 @@ use std::{
 
 use billing_access::OperatorNet;
 use billing_env::Env;
-use billingctl::{Streams, TimeZone, run_as_watchdog, run_with};
+use billingctl::{Streams, TimeZone, run, run_as_watchdog};
 
 fn main() -> ExitCode {
     if let Some(code) = run_as_watchdog() {
@@ -20,8 +20,8 @@ fn main() -> ExitCode {
         .flatten()
         .map(|size| size.ws_col)
         .filter(|columns| *columns > 0);
-    let exit = run_with(
-        std::env::args_os(),
+    let exit = run(
+        std::env::args_os().collect(),
         Env::real(),
         OperatorNet::around,
         Streams {
