@@ -1,13 +1,7 @@
 //! `billingctl bench`: measures how many leases a second a running cluster grants and takes back.
 //! Uses random invoice ids, and leaves no lease behind.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use billing_client::{AcquireOptions, Failure, Session, SessionOptions, v1};
 use billing_env::Env;
@@ -46,11 +40,8 @@ const PREFIX_BYTES: usize = 8;
 
 /// The counters that all callers share.
 struct Tally {
-    stop: AtomicBool,
-    counted: Mutex<Counted>,
-}
-
-struct Counted {
+    /// The measurement has ended.
+    stopped: bool,
     /// Microseconds from the request for a lease, or a batch of them, to the end of its release.
     rounds: Histogram<u64>,
     pairs: u64,
@@ -63,16 +54,37 @@ impl Tally {
     fn new() -> Result<Tally, Problem> {
         let rounds = Histogram::new_with_bounds(1, PAIR_US_MAX, 3)
             .map_err(|error| Problem::failed(format!("cannot measure: {error}"), ""))?;
-        let counted = Mutex::new(Counted {
+        Ok(Tally {
+            stopped: false,
             rounds,
             pairs: 0,
             failed: 0,
             first_failure: None,
-        });
-        Ok(Tally {
-            stop: AtomicBool::new(false),
-            counted,
         })
+    }
+
+    fn count(&mut self, round: &Result<u64, Failure>, took: Duration) {
+        match round {
+            // A pair that ended after the measurement does not count.
+            _ if self.stopped => {}
+            Ok(pairs) => {
+                let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+                self.rounds.saturating_record(us);
+                self.pairs += pairs;
+            }
+            Err(failure) => {
+                self.failed += 1;
+                self.first_failure.get_or_insert_with(|| one_line(failure));
+            }
+        }
+    }
+
+    fn progress(&self, elapsed: Duration) -> String {
+        let rate = rate(self.pairs, elapsed);
+        match self.failed {
+            0 => format!("{rate:.0} pairs/s"),
+            failed => format!("{rate:.0} pairs/s, {failed} failed"),
+        }
     }
 }
 
@@ -81,7 +93,7 @@ pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Pro
     let mut random = [0; PREFIX_BYTES];
     context.env.random.fill(&mut random);
     let prefix = format!("bench-{}", hex(&random));
-    let tally = Arc::new(Tally::new()?);
+    let tally = Arc::new(Mutex::new(Tally::new()?));
     let piped;
     let cluster = match bench.mode {
         Mode::Unary => context.cluster,
@@ -120,7 +132,7 @@ pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Pro
     )
     .await;
     let closed = close(&sessions).await;
-    let counted = tally.counted.lock();
+    let counted = tally.lock();
     if counted.pairs > 0 {
         context.print(card(bench, took, &counted, prefix))?;
     }
@@ -164,7 +176,7 @@ async fn measure(
     context: &mut Context<'_, '_>,
     bench: Bench,
     sessions: &[Session],
-    tally: &Arc<Tally>,
+    tally: &Arc<Mutex<Tally>>,
     prefix: &str,
     signals: &mut Signals,
 ) -> Duration {
@@ -186,19 +198,7 @@ async fn measure(
         if left.is_zero() {
             break;
         }
-        let (pairs, failed) = {
-            let counted = tally.counted.lock();
-            (counted.pairs, counted.failed)
-        };
-        let failed = if failed == 0 {
-            String::new()
-        } else {
-            format!(", {failed} failed")
-        };
-        progress.update(
-            ms(elapsed),
-            &format!("{:.0} pairs/s{failed}", rate(pairs, elapsed)),
-        );
+        progress.update(ms(elapsed), &tally.lock().progress(elapsed));
         tokio::select! {
             biased;
             _ = signals.next() => break,
@@ -206,7 +206,7 @@ async fn measure(
             () = clock.sleep(left.min(PROGRESS_EVERY)) => {}
         }
     }
-    tally.stop.store(true, Ordering::Relaxed);
+    tally.lock().stopped = true;
     let took = clock.monotonic().since(begun_at);
     progress.finish();
     tokio::select! {
@@ -218,33 +218,20 @@ async fn measure(
 }
 
 /// Acquires and releases in a loop until the measurement ends.
-async fn call(env: Env, session: Session, tally: Arc<Tally>, mode: Mode, invoice_id: String) {
-    let stopped = || tally.stop.load(Ordering::Relaxed);
-    while !stopped() {
+async fn call(
+    env: Env,
+    session: Session,
+    tally: Arc<Mutex<Tally>>,
+    mode: Mode,
+    invoice_id: String,
+) {
+    while !tally.lock().stopped {
         let asked_at = env.clock.monotonic();
         let done = round(&session, mode, &invoice_id).await;
         let took = env.clock.monotonic().since(asked_at);
-        // A pair that ended after the measurement does not count.
-        if stopped() {
-            return;
-        }
-        match done {
-            Ok(pairs) => {
-                let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-                let mut counted = tally.counted.lock();
-                counted.rounds.saturating_record(us);
-                counted.pairs += pairs;
-            }
-            Err(failure) => {
-                {
-                    let mut counted = tally.counted.lock();
-                    counted.failed += 1;
-                    counted
-                        .first_failure
-                        .get_or_insert_with(|| one_line(&failure));
-                }
-                env.clock.sleep(FAILED_PAUSE).await;
-            }
+        tally.lock().count(&done, took);
+        if done.is_err() && !tally.lock().stopped {
+            env.clock.sleep(FAILED_PAUSE).await;
         }
     }
 }
@@ -288,7 +275,7 @@ async fn batch(session: &Session, invoice_id: &str) -> Result<u64, Failure> {
     Ok(count)
 }
 
-fn card(bench: Bench, took: Duration, counted: &Counted, prefix: String) -> Card {
+fn card(bench: Bench, took: Duration, counted: &Tally, prefix: String) -> Card {
     let mode = match bench.mode {
         Mode::Unary => "unary",
         Mode::Pipeline => "pipeline",
@@ -350,11 +337,11 @@ mod tests {
 
     #[test]
     fn a_pair_of_any_length_is_recorded() {
-        let tally = Tally::new().expect("the bounds are valid");
+        let mut tally = Tally::new().expect("the bounds are valid");
         for us in [0, 400, 90_000, u64::MAX] {
-            tally.counted.lock().rounds.saturating_record(us);
+            tally.count(&Ok(1), Duration::from_micros(us));
         }
-        let rounds = &tally.counted.lock().rounds;
+        let rounds = &tally.rounds;
         assert_eq!(rounds.len(), 4);
         assert!((400..=401).contains(&rounds.value_at_quantile(0.5)));
         assert!(rounds.max() >= PAIR_US_MAX);
