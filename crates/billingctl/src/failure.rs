@@ -51,24 +51,17 @@ pub enum Problem {
     OutputClosed,
 }
 
-fn message_of(what: impl Into<String>, next: impl Into<String>) -> Message {
-    Message {
-        what: what.into(),
-        next: next.into(),
-    }
-}
-
 impl Problem {
     pub fn refused(what: impl Into<String>, next: impl Into<String>) -> Problem {
-        Problem::Refused(message_of(what, next))
+        Problem::Refused(Message::new(what, next))
     }
 
     pub fn failed(what: impl Into<String>, next: impl Into<String>) -> Problem {
-        Problem::Failed(message_of(what, next))
+        Problem::Failed(Message::new(what, next))
     }
 
     pub fn unknown(what: impl Into<String>, next: impl Into<String>) -> Problem {
-        Problem::Unknown(message_of(what, next))
+        Problem::Unknown(Message::new(what, next))
     }
 
     /// What happened, without the next step.

@@ -2,6 +2,7 @@
 //! next command.
 
 use billing_core::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
+use billing_explain::refusal::in_words;
 
 use crate::text::quoted;
 
@@ -13,12 +14,18 @@ pub struct Message {
     pub next: String,
 }
 
+impl Message {
+    pub fn new(what: impl Into<String>, next: impl Into<String>) -> Message {
+        Message {
+            what: what.into(),
+            next: next.into(),
+        }
+    }
+}
+
 /// Adds the next command where one helps.
 pub fn explained(rejection: &Rejection) -> Message {
-    Message {
-        what: billing_explain::refusal::in_words(rejection),
-        next: next_after(rejection),
-    }
+    Message::new(in_words(rejection), next_after(rejection))
 }
 
 /// As [`explained`], for a line of `invoice submit`. A debt of 80 that rises to 85 keeps its id:
@@ -56,14 +63,13 @@ pub fn of_statement(rejection: &Rejection, correct_attempted: bool) -> Message {
         },
         _ => return explained(rejection),
     };
-    Message {
-        next: next.to_owned(),
-        ..explained(rejection)
-    }
+    Message::new(in_words(rejection), next)
 }
 
 fn next_after(rejection: &Rejection) -> String {
     let id = |invoice: &InvoiceId| quoted(invoice.as_str());
+    let see =
+        |why: &str, invoice: &InvoiceId| format!("{why}: billingctl invoice get {}", id(invoice));
     match rejection {
         Rejection::NotBootstrapped => "start every initial member once with --bootstrap".to_owned(),
         Rejection::StaleToken { .. }
@@ -84,16 +90,8 @@ fn next_after(rejection: &Rejection) -> String {
         | Rejection::WrongStatus { invoice, .. }
         | Rejection::NoOpenAttempt { invoice }
         | Rejection::OtherObject { invoice, .. }
-        | Rejection::ChargeRecorded { invoice, .. } => {
-            format!(
-                "see what became of it: billingctl invoice get {}",
-                id(invoice)
-            )
-        }
-        Rejection::AttemptOpen { invoice, .. } => format!(
-            "its outcome must be known first: billingctl invoice get {}",
-            id(invoice)
-        ),
+        | Rejection::ChargeRecorded { invoice, .. } => see("see what became of it", invoice),
+        Rejection::AttemptOpen { invoice, .. } => see("its outcome must be known first", invoice),
         Rejection::AlreadyPaid { invoice, reference } => format!(
             "if that payment was recorded by mistake: billingctl charge strike {} --reference {} --evidence TEXT",
             id(invoice),
@@ -108,12 +106,7 @@ fn next_after(rejection: &Rejection) -> String {
         Rejection::NotFound { .. } => {
             "look for it: billingctl invoice list, or billingctl lease list".to_owned()
         }
-        Rejection::WrongKey { invoice, .. } => {
-            format!(
-                "see the key of the open attempt: billingctl invoice get {}",
-                id(invoice)
-            )
-        }
+        Rejection::WrongKey { invoice, .. } => see("see the key of the open attempt", invoice),
         Rejection::TooEarly { .. } => {
             "wait, look into the provider's books again, then repeat".to_owned()
         }

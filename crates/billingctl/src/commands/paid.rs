@@ -179,10 +179,8 @@ async fn file(
     let is_struck =
         |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
     for payment in payments.extract_if(.., is_struck) {
-        let message = Message {
-            what: was_struck(&payment.reference),
-            next: "if it counts again: billingctl invoice paid ID --reference TEXT".to_owned(),
-        };
+        let next = "if it counts again: billingctl invoice paid ID --reference TEXT";
+        let message = Message::new(was_struck(&payment.reference), next);
         report.refuse(&mut reporter, payment, message);
     }
     if !other_reference {
@@ -220,10 +218,8 @@ async fn file(
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
             }
-(Ok(_), _) => { let message = Message {
-                    what: PAYS_A_PART.to_owned(),
-                    next: "the rest needs a reference of its own".to_owned(),
-                };
+            (Ok(_), _) => {
+                let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
                 report.refuse(&mut reporter, payment, message);
             }
             (Err(rejection), _) => report.refuse(&mut reporter, payment, explained(&rejection)),
@@ -337,10 +333,8 @@ fn refuse_used_references(
         if *invoice == payment.invoice_id {
             accepted.push(payment);
         } else {
-            let message = Message {
-                what: paid_another(&payment.reference, invoice),
-                next: "--other-reference records it for both".to_owned(),
-            };
+            let what = paid_another(&payment.reference, invoice);
+            let message = Message::new(what, "--other-reference records it for both");
             report.refuse(reporter, payment, message);
         }
     }

@@ -618,10 +618,7 @@ fn refused_line(line: u64, refused: RefusedInvoice, correct_attempted: bool) -> 
     let rejection = rejection.and_then(|rejection| Rejection::try_from(rejection).ok());
     let Message { what, next } = match &rejection {
         Some(rejection) => of_statement(rejection, correct_attempted),
-        None => Message {
-            what: reason,
-            next: String::new(),
-        },
+        None => Message::new(reason, ""),
     };
     RefusedLine {
         line,
