@@ -2,11 +2,11 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_explain::invoice::same_kind;
-use billing_proto::v1::{self, InvoiceStatus, resolve_charge_request::Charged};
+use billing_proto::v1::{InvoiceStatus, resolve_charge_request::Charged};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
-    context::{Context, page_size},
+    context::{Context, list_request, page_size},
     paid::refuse_used_reference,
 };
 use crate::{
@@ -40,16 +40,9 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
                 }
             }
             let client = context.cluster.client().await?;
-            let request = v1::ListInvoicesRequest {
-                page_size: page_size(limit),
-                stale_ok: read.stale,
-                ..Default::default()
-            };
             let rows = futures::stream::iter(statuses).flat_map(move |status| {
-                let request = v1::ListInvoicesRequest {
-                    status: status.into(),
-                    ..request.clone()
-                };
+                let mut request = list_request(status, read.stale);
+                request.page_size = page_size(limit);
                 Box::pin(invoices(&client, request).map_ok(ChargeRow))
             });
             let empty = "no such charge.";

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use billing_client::Client;
 use billing_core::limits::ALL_PROVIDERS;
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::v1::InvoiceStatus;
 use futures::{StreamExt, future::join_all};
 
 use super::{
     backup, certificates,
-    context::{Context, PAGE_ROWS},
+    context::{Context, list_request},
     members, rehearsal_check, setup,
 };
 use crate::{
@@ -146,12 +146,7 @@ async fn providers_in_use(client: &Client) -> Result<BTreeSet<String>, Problem> 
         InvoiceStatus::Waiting,
         InvoiceStatus::Review,
     ] {
-        let request = v1::ListInvoicesRequest {
-            status: status.into(),
-            page_size: PAGE_ROWS,
-            ..Default::default()
-        };
-        let page = client.list_invoices(request).await?;
+        let page = client.list_invoices(list_request(status, false)).await?;
         let attempts = page
             .invoices
             .into_iter()

@@ -8,6 +8,7 @@ use std::{
 };
 
 use billing_env::Env;
+use billing_proto::v1;
 use billing_sheets::{TimeArg, zone_name};
 use futures::{Stream, StreamExt};
 use jiff::{Timestamp, Zoned};
@@ -172,6 +173,16 @@ pub fn page_size(limit: u64) -> u32 {
     match limit.saturating_add(1) {
         1 => PAGE_ROWS,
         rows => u32::try_from(rows).unwrap_or(u32::MAX).min(PAGE_ROWS),
+    }
+}
+
+/// Asks for the invoices with this status, in full pages. `Unspecified`: all invoices.
+pub fn list_request(status: v1::InvoiceStatus, stale_ok: bool) -> v1::ListInvoicesRequest {
+    v1::ListInvoicesRequest {
+        status: status.into(),
+        page_size: PAGE_ROWS,
+        stale_ok,
+        ..Default::default()
     }
 }
 

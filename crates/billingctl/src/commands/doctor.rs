@@ -11,7 +11,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 
-use super::context::{Context, PAGE_ROWS};
+use super::context::{Context, PAGE_ROWS, list_request};
 use crate::{
     args::{Doctor, Format},
     cluster::{self, Cluster},
@@ -249,12 +249,7 @@ async fn invoices(
     {
         return stream::empty().boxed();
     }
-    let request = v1::ListInvoicesRequest {
-        status: status.into(),
-        page_size: PAGE_ROWS,
-        stale_ok: survey.leader().is_none(),
-        ..Default::default()
-    };
+    let request = list_request(status, survey.leader().is_none());
     match cluster.client().await {
         Ok(client) => cluster::invoices(&client, request)
             .map_err(|failure| one_line(&failure))

@@ -8,7 +8,7 @@ use billing_explain::invoice::terms;
 use billing_proto::v1::{self, EntryKind};
 use futures::TryStreamExt;
 
-use super::context::{Context, PAGE_ROWS};
+use super::context::{Context, list_request};
 use crate::{
     cluster,
     failure::{Exit, Problem},
@@ -33,11 +33,7 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
         let next = "if it was only ever a rehearsal: billingctl cluster allow-charges";
         return refuse("may lack real payments, as after a restore", next);
     }
-    let request = v1::ListInvoicesRequest {
-        page_size: PAGE_ROWS,
-        stale_ok,
-        ..Default::default()
-    };
+    let request = list_request(v1::InvoiceStatus::Unspecified, stale_ok);
     let mut invoices = pin!(cluster::invoices(&client, request));
     while let Some(invoice) = invoices.try_next().await? {
         check_invoice(&invoice)?;

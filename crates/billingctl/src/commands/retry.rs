@@ -7,10 +7,10 @@ use billing_client::{Client, Failure};
 use billing_core::InvoiceId;
 use billing_explain::balance::{DEFAULT_METHOD, InvoiceState};
 use billing_explain::invoice::id;
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::v1::InvoiceStatus;
 use futures::StreamExt;
 
-use super::context::{Context, PAGE_ROWS, call_each};
+use super::context::{Context, call_each, list_request};
 use crate::{
     args::Retry,
     cluster::invoices,
@@ -166,15 +166,9 @@ async fn find(
     customer_id: &str,
     found: &mut Found,
 ) -> Result<(), Problem> {
-    let mut invoices = Box::pin(invoices(
-        client,
-        v1::ListInvoicesRequest {
-            status: status.into(),
-            customer_id: customer_id.to_owned(),
-            page_size: PAGE_ROWS,
-            ..Default::default()
-        },
-    ));
+    let mut request = list_request(status, false);
+    request.customer_id = customer_id.to_owned();
+    let mut invoices = Box::pin(invoices(client, request));
     while let Some(state) = invoices.next().await.transpose()? {
         let invoice = state.invoice.clone().unwrap_or_default();
         let failed = status == InvoiceStatus::Failed;
