@@ -58,39 +58,29 @@ fn broken(what: String) -> Problem {
 #[derive(Default)]
 struct Chain {
     records: u64,
+    /// Above 1: older records are no longer kept, so the hash that this one follows is not checked.
     first_index: u64,
     last_index: u64,
-    /// False: older records are no longer kept, so the hash that the first one follows is not
-    /// checked.
-    from_the_start: bool,
     hash: ChainHash,
 }
 
 impl Chain {
     /// Fails, with the reason, if the record does not continue the chain.
     fn follow(&mut self, record: &v1::AuditRecord) -> Result<(), String> {
-        let index = record.index;
+        let (index, last) = (record.index, self.last_index);
         let previous = ChainHash::try_from(record.previous_hash.as_slice())
             .map_err(|_| format!("record {index} names no record before it"))?;
         if self.records == 0 {
             self.first_index = index;
-            self.from_the_start = index == 1;
-            if self.from_the_start && previous != CHAIN_START {
+            if index == 1 && previous != CHAIN_START {
                 return Err(format!("record {index} is the first and follows another"));
             }
-        } else {
-            if self.last_index.checked_add(1) != Some(index) {
-                return Err(format!(
-                    "record {index} follows {}: records are missing",
-                    self.last_index
-                ));
-            }
-            if previous != self.hash {
-                return Err(format!(
-                    "record {index} does not follow record {}",
-                    self.last_index
-                ));
-            }
+        } else if last.checked_add(1) != Some(index) {
+            return Err(format!(
+                "record {index} follows {last}: records are missing"
+            ));
+        } else if previous != self.hash {
+            return Err(format!("record {index} does not follow record {last}"));
         }
         let hash = chain_hash(&previous, &record.canonical);
         if record.hash != hash {
@@ -114,19 +104,14 @@ impl Chain {
     }
 
     fn card(self) -> Card {
-        let Chain {
-            records,
-            first_index,
-            last_index,
-            from_the_start,
-            hash,
-        } = self;
+        let (records, first_index, last_index) = (self.records, self.first_index, self.last_index);
+        let from_the_start = first_index == 1;
         let reach = match (records, from_the_start) {
             (0, _) => "empty".to_owned(),
             (_, true) => format!("{first_index} to {last_index}, from the very first"),
             (_, false) => format!("{first_index} to {last_index}; older ones are no longer kept"),
         };
-        let hash = hex(&hash);
+        let hash = hex(&self.hash);
         Card {
             lines: vec![
                 ("chain", "holds".to_owned()),

@@ -42,6 +42,12 @@ struct Column {
     meaning: Meaning,
 }
 
+impl Column {
+    fn is_certainly(&self, kind: Kind) -> bool {
+        self.meaning.kind == kind && self.meaning.is_certain
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Cell<'a> {
     column: &'a Column,
@@ -237,13 +243,7 @@ impl Settlement {
     }
 
     fn has(&self, kind: Kind) -> bool {
-        self.columns.iter().any(|column| {
-            column.meaning
-                == Meaning {
-                    kind,
-                    is_certain: true,
-                }
-        })
+        self.columns.iter().any(|column| column.is_certainly(kind))
     }
 
     pub fn amount_is_open(&self) -> bool {
@@ -360,14 +360,8 @@ impl Settlement {
         evidence: &Evidence,
     ) -> Result<Option<(Kind, i64)>, NotOwed> {
         let stated = [Kind::Open, Kind::Due].into_iter().find_map(|kind| {
-            let certain = Meaning {
-                kind,
-                is_certain: true,
-            };
-            let cell = evidence
-                .open
-                .iter()
-                .find(|(cell, _)| cell.column.meaning == certain);
+            let mut cells = evidence.open.iter();
+            let cell = cells.find(|(cell, _)| cell.column.is_certainly(kind));
             let own = (self.amount_kind == Some(kind)).then_some(amount);
             Some((kind, own.or(cell.map(|(_, open)| *open))?))
         });
@@ -391,16 +385,13 @@ impl Settlement {
 
     /// The open amount of a row that states none. None: the row has no payments or credits.
     fn after_deductions(&self, amount: i64, evidence: &Evidence) -> Result<Option<i64>, NotOwed> {
-        let payments = Meaning {
-            kind: Kind::PaidAmount,
-            is_certain: true,
-        };
+        let is_payments = |cell: Cell| cell.column.is_certainly(Kind::PaidAmount);
         let is_total = self.amount_kind == Some(Kind::Total) && !self.per_item;
         let whole = evidence.total.or((!self.per_item).then_some(amount));
         match evidence.deductions[..] {
             [] => Ok(None),
             [(cell, paid), ..] if whole == Some(paid) => Err(cell.settles()),
-            [(cell, paid)] if is_total && paid < amount && cell.column.meaning == payments => {
+            [(cell, paid)] if is_total && paid < amount && is_payments(cell) => {
                 Ok(Some(amount - paid))
             }
             [(cell, _), ..] => Err(cell.question("and no column has the open amount")),
