@@ -21,6 +21,14 @@ fn run(script: &Script, folder: &Path, words: &str) -> CliResult {
     result
 }
 
+/// Expects this exit code, and `said` in a message.
+#[track_caller]
+fn check(script: &Script, folder: &Path, words: &str, code: u8, said: &str) {
+    let result = run(script, folder, words);
+    assert_eq!(result.code, code, "{}", result.stderr);
+    assert!(result.stderr.contains(said), "{}", result.stderr);
+}
+
 /// Replaces hashes and sizes with placeholders: they change with the ledger's encoding, which this
 /// test does not check.
 fn without_hashes_and_sizes(text: &str) -> String {
@@ -68,17 +76,12 @@ fn an_interrupted_backup_leaves_no_file_and_keeps_the_previous_one() {
         faulty: true,
         ..Script::three_nodes()
     };
-    let result = run(&faulty, folder.path(), "cluster backup --out DIR/new");
-    assert_eq!(result.code, 2, "{}", result.stderr);
-    assert!(result.stderr.contains("cut short"), "{}", result.stderr);
+    let command = "cluster backup --out DIR/new";
+    check(&faulty, folder.path(), command, 2, "cut short");
     assert!(!folder.path().join("new").exists());
     fs::write(folder.path().join("previous"), "previous backup").expect("a file");
-    let result = run(
-        &faulty,
-        folder.path(),
-        "cluster backup --out DIR/previous --force",
-    );
-    assert_eq!(result.code, 2, "{}", result.stderr);
+    let command = "cluster backup --out DIR/previous --force";
+    check(&faulty, folder.path(), command, 2, "cut short");
     let previous = fs::read_to_string(folder.path().join("previous")).expect("the previous backup");
     assert_eq!(previous, "previous backup");
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 1);
@@ -97,9 +100,7 @@ fn a_backup_waits_for_a_slow_node_but_not_without_end() {
             ..Script::three_nodes()
         };
         let command = format!("cluster backup --out DIR/new {flags}");
-        let result = run(&slow, folder.path(), &command);
-        assert_eq!(result.code, code, "{}", result.stderr);
-        assert!(result.stderr.contains(said), "{}", result.stderr);
+        check(&slow, folder.path(), &command, code, said);
     }
 }
 
@@ -108,12 +109,8 @@ fn a_backup_does_not_touch_the_partial_file_of_another_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let partial = folder.path().join("ledger.backup.partial");
     fs::write(&partial, "half a backup").expect("a file");
-    let result = run(
-        &Script::three_nodes(),
-        folder.path(),
-        "cluster backup --out DIR/ledger.backup",
-    );
-    assert_eq!(result.code, 0, "{}", result.stderr);
+    let command = "cluster backup --out DIR/ledger.backup";
+    check(&Script::three_nodes(), folder.path(), command, 0, "");
     assert_eq!(
         fs::read_to_string(&partial).expect("the partial file"),
         "half a backup"
@@ -124,8 +121,7 @@ fn a_backup_does_not_touch_the_partial_file_of_another_run() {
 fn a_scheduled_backup_creates_its_folder_for_the_owner_alone() {
     let folder = tempfile::tempdir().expect("a folder");
     let command = "cluster backup --dir DIR/var/backups --keep 7";
-    let result = run(&Script::three_nodes(), folder.path(), command);
-    assert_eq!(result.code, 0, "{}", result.stderr);
+    check(&Script::three_nodes(), folder.path(), command, 0, "");
     let backups = folder.path().join("var/backups");
     assert_eq!(fs::read_dir(&backups).expect("the folder").count(), 1);
     let mode = fs::metadata(&backups).expect("the folder").mode();
@@ -144,8 +140,7 @@ fn days_ahead(header: u64, entry: u64) -> Script {
 fn a_backup_is_usable_if_one_of_its_two_times_is_right() {
     for script in [days_ahead(365, 0), days_ahead(0, 365)] {
         let folder = tempfile::tempdir().expect("a folder");
-        let result = run(&script, folder.path(), "cluster backup --dir DIR");
-        assert_eq!(result.code, 0, "{}", result.stderr);
+        check(&script, folder.path(), "cluster backup --dir DIR", 0, "");
     }
 }
 
@@ -154,17 +149,12 @@ fn a_backup_that_a_restore_would_refuse_fails_verify_and_replaces_no_other() {
     let folder = tempfile::tempdir().expect("a folder");
     let good = folder.path().join("demo-20260101T020000Z.backup");
     fs::write(&good, "an older backup").expect("a file");
-    let run = |command| run(&days_ahead(365, 365), folder.path(), command);
-    assert_eq!(run("cluster backup --out DIR/ahead").code, 0);
-    for command in [
-        "cluster verify DIR/ahead",
-        "cluster backup --dir DIR --keep 1",
-    ] {
-        let result = run(command);
-        assert_eq!(result.code, 2, "{}", result.stderr);
-        let said = "31536000 s later than this machine's clock";
-        assert!(result.stderr.contains(said), "{}", result.stderr);
-    }
+    let ahead = days_ahead(365, 365);
+    let check = |command, code, said| check(&ahead, folder.path(), command, code, said);
+    check("cluster backup --out DIR/ahead", 0, "");
+    let said = "31536000 s later than this machine's clock";
+    check("cluster verify DIR/ahead", 2, said);
+    check("cluster backup --dir DIR --keep 1", 2, said);
     assert!(good.exists());
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 2);
 }

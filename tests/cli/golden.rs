@@ -150,6 +150,12 @@ transcript_tests! {
     a_lease_request_that_cannot_be_withdrawn_has_an_unknown_outcome: "errors-deaf" {
         withdrawals_unanswered: true,
     },
+    members_are_shown_without_a_leader: "members-leaderless" { leaderless: true },
+    doctor_reports_a_cluster_without_a_leader: "doctor-leaderless" { leaderless: true },
+    a_learner_is_shown_with_its_lag: "members-learner" { lagging_learner: true },
+    a_new_node_is_shown_until_it_has_caught_up: "members-catching-up" { joining_node: true },
+    a_cluster_of_one_node_is_checked: "doctor-alone" { nodes: vec!["127.0.0.1:7101"] },
+    paused_charges_are_shown: "cluster-paused" { nodes: vec!["127.0.0.1:7101"], unhealthy: true },
 }
 
 #[test]
@@ -177,42 +183,4 @@ fn a_cluster_that_no_node_serves_is_reported() {
     ] {
         replay(name, &Script::default());
     }
-}
-
-#[test]
-fn a_cluster_without_a_leader_is_reported() {
-    let leaderless = Script {
-        leaderless: true,
-        ..Script::three_nodes()
-    };
-    replay("members-leaderless", &leaderless);
-    replay("doctor-leaderless", &leaderless);
-}
-
-#[test]
-fn a_new_node_is_shown_until_it_has_caught_up() {
-    let lagging = Script {
-        lagging_learner: true,
-        ..Script::three_nodes()
-    };
-    replay("members-learner", &lagging);
-    let joining = Script {
-        joining_node: true,
-        ..Script::three_nodes()
-    };
-    replay("members-catching-up", &joining);
-}
-
-#[test]
-fn a_cluster_of_one_node_is_checked() {
-    let alone = Script {
-        nodes: vec!["127.0.0.1:7101"],
-        ..Script::default()
-    };
-    replay("doctor-alone", &alone);
-    let paused = Script {
-        unhealthy: true,
-        ..alone
-    };
-    replay("cluster-paused", &paused);
 }

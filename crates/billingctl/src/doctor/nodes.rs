@@ -381,33 +381,26 @@ mod tests {
 
     use super::*;
 
-    fn answer(wall_ms: i64, sent_wall_ms: u64, round_trip_ms: u64) -> NodeAnswer {
+    /// A node says this time. The request was sent at 1,000 s, and its answer came 600 ms later.
+    fn answer(seconds: i64, nanos: i32) -> NodeAnswer {
         NodeAnswer {
             status: v1::GetStatusResponse {
-                wall_time: Some(prost_types::Timestamp {
-                    seconds: wall_ms.div_euclid(1_000),
-                    nanos: i32::try_from(wall_ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0),
-                }),
+                wall_time: Some(prost_types::Timestamp { seconds, nanos }),
                 ..Default::default()
             },
-            sent_wall_ms,
-            round_trip: Duration::from_millis(round_trip_ms),
+            sent_wall_ms: 1_000_000,
+            round_trip: Duration::from_millis(600),
         }
     }
 
     #[test]
     fn an_offset_may_be_wrong_by_half_the_round_trip() {
-        let offset = offset(&answer(1_000_300, 1_000_000, 600)).expect("it says its time");
+        let offset = offset(&answer(1_000, 300_000_000)).expect("it says its time");
         assert_eq!((offset.ms, offset.wrong_by_ms), (0, 300));
     }
 
     #[test]
     fn a_wall_time_beyond_the_calendar_gives_no_offset() {
-        let mut wild = answer(0, 0, 0);
-        wild.status.wall_time = Some(prost_types::Timestamp {
-            seconds: i64::MAX,
-            nanos: 0,
-        });
-        assert!(offset(&wild).is_none());
+        assert!(offset(&answer(i64::MAX, 0)).is_none());
     }
 }

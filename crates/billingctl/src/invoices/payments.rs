@@ -112,24 +112,14 @@ mod tests {
     fn each_line_is_a_payment_or_reported_by_its_number() {
         let file = "reference,invoice_id\ntransfer 1,inv-1\n\n,inv-2\ntransfer 3,inv\t3\ntransfer 4,inv-1\n\"Smith, Ltd\",inv-5\ntransfer 1,inv-1\n";
         let read = read_payments(file.as_bytes(), &Options::default()).expect("it has a header");
-        let good: Vec<_> = read
-            .good
-            .iter()
-            .map(|payment| {
-                let Payment {
-                    line,
-                    invoice_id,
-                    reference,
-                } = payment;
-                format!("{line}: {invoice_id} {reference}")
-            })
-            .collect();
+        let good = read.good.iter();
+        let good = good.map(|it| (it.line, it.invoice_id.as_str(), it.reference.as_str()));
         assert_eq!(
-            good,
+            Vec::from_iter(good),
             [
-                "2: inv-1 transfer 1",
-                "7: inv-5 Smith, Ltd",
-                "8: inv-1 transfer 1"
+                (2, "inv-1", "transfer 1"),
+                (7, "inv-5", "Smith, Ltd"),
+                (8, "inv-1", "transfer 1")
             ]
         );
         let broken: Vec<_> = read
