@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_client::{Client, Failure};
+use billing_client::{Client, Failure, Rejection};
 use billing_core::InvoiceId;
 use billing_explain::balance::{DEFAULT_METHOD, InvoiceState};
 use billing_explain::invoice::id;
@@ -27,23 +27,34 @@ use crate::{
 /// One of several invoices.
 struct Retried {
     invoice_id: String,
+    answer: Result<InvoiceStatus, Rejection>,
+}
+
+impl Retried {
     /// Empty: it was refused.
-    status: String,
+    fn status(&self) -> String {
+        self.answer
+            .as_ref()
+            .map_or_else(|_| String::new(), |now| status(*now))
+    }
+
     /// The reason of a refusal. Empty: it was not refused.
-    refused: String,
+    fn refused(&self) -> String {
+        let rejection = self.answer.as_ref().err();
+        rejection
+            .map(|rejection| explained(rejection).what)
+            .unwrap_or_default()
+    }
 }
 
 impl Row for Retried {
     const HEADERS: &'static [&'static str] = &["INVOICE", "STATUS", "REFUSED"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.invoice_id.clone(),
-            self.status.clone(),
-            self.refused.clone(),
-        ]
+        vec![self.invoice_id.clone(), self.status(), self.refused()]
     }
     fn json(self) -> Json {
-        object! { Retried { invoice_id, status, refused } = self }
+        let (status, refused) = (self.status(), self.refused());
+        object! { invoice_id: self.invoice_id, status, refused }
     }
 }
 
@@ -194,20 +205,12 @@ async fn retry_all(
 ) -> Result<Exit, Problem> {
     let client = &context.cluster.client().await?;
     let retry = |invoice_id: String| async move {
-        let answer = retry_one(client, &invoice_id, reason, default_method).await;
-        let (status, refused) = match or_rejection(answer)? {
-            Ok(now) => (status(now), String::new()),
-            Err(rejection) => (String::new(), explained(&rejection).what),
-        };
-        Ok::<_, Problem>(Retried {
-            invoice_id,
-            status,
-            refused,
-        })
+        let answer = or_rejection(retry_one(client, &invoice_id, reason, default_method).await)?;
+        Ok::<_, Problem>(Retried { invoice_id, answer })
     };
     let mut rows = Vec::new();
     let outcome = call_each(invoice_ids, retry, |retried| rows.push(retried)).await;
-    let refused = rows.iter().filter(|row| row.status.is_empty()).count();
+    let refused = rows.iter().filter(|row| row.answer.is_err()).count();
     let retried = rows.len() - refused;
     let empty = match outcome {
         Ok(()) => "no invoice waits to be tried again.",
