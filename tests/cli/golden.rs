@@ -76,6 +76,7 @@ fn run(script: &Script, command: &str, input: &str) -> CliResult {
         columns: columns.trim_end_matches(" columns)").parse().ok(),
         // With the argument `-`, the input is a file. Otherwise an operator types it.
         interactive: !input.is_empty() && !words.contains(&"-"),
+        stdout_closed: false,
     };
     run_billingctl(script, &terminal, &words)
 }

@@ -1,6 +1,7 @@
 //! `billingctl` in this process, against a fake cluster.
 
 mod backup;
+mod closed_pipe;
 mod completion;
 mod golden;
 mod run;

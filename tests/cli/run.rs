@@ -2,6 +2,7 @@
 //! order of commands does not matter.
 
 use std::{
+    io::{self, Write},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU8, Ordering},
@@ -38,6 +39,19 @@ pub struct Terminal {
     pub columns: Option<u16>,
     /// Standard input is a terminal, so that the command may ask for confirmation.
     pub interactive: bool,
+    /// The reader of standard output has left.
+    pub stdout_closed: bool,
+}
+
+struct ClosedPipe;
+
+impl Write for ClosedPipe {
+    fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::BrokenPipe.into())
+    }
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Runs `billingctl`, whose waits take no real time. `line` has only the arguments.
@@ -49,13 +63,18 @@ pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> Cl
         ..Env::real()
     };
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut closed = ClosedPipe;
+    let out: &mut dyn Write = match terminal.stdout_closed {
+        true => &mut closed,
+        false => &mut stdout,
+    };
     let exit = run(
         ["billingctl"].iter().chain(line).map(Into::into).collect(),
         env,
         Env::clone,
         Streams {
             stdin: &mut terminal.stdin.as_slice(),
-            stdout: &mut stdout,
+            stdout: out,
             stderr: &mut stderr,
             stdout_columns: terminal.columns,
             stderr_is_terminal: false,

@@ -47,7 +47,7 @@ pub enum Problem {
     Unknown(Message),
     /// The message is printed already.
     Reported(Exit),
-    /// The reader of stdout has closed it, as `| head` does. This is no error.
+    /// A stream has stopped because its reader closed stdout, as `| head` does. This is no error.
     OutputClosed,
 }
 

@@ -30,7 +30,7 @@ use billing_env::Env;
 use billing_explain::text;
 use clap::FromArgMatches;
 
-use crate::{args::Cli, failure::Problem};
+use crate::{args::Cli, failure::Problem, output::DeferredErrors};
 
 pub use crate::{commands::run_as_watchdog, failure::Exit};
 pub use jiff::tz::TimeZone;
@@ -60,8 +60,18 @@ pub fn run(
     args: Vec<OsString>,
     env: Env,
     without_credentials: fn(&Env) -> Env,
-    mut streams: Streams<'_>,
+    streams: Streams<'_>,
 ) -> Exit {
+    let mut stdout = DeferredErrors::new(streams.stdout);
+    let mut streams = Streams {
+        stdin: streams.stdin,
+        stdout: &mut stdout,
+        stderr: streams.stderr,
+        stdout_columns: streams.stdout_columns,
+        stderr_is_terminal: streams.stderr_is_terminal,
+        stdin_is_terminal: streams.stdin_is_terminal,
+        local_time_zone: streams.local_time_zone,
+    };
     let columns = usize::from(streams.stdout_columns.unwrap_or(COLUMNS_DEFAULT));
     let cli = match parse(args, columns) {
         Ok(cli) => cli,
@@ -79,9 +89,11 @@ pub fn run(
         Ok(runtime) => runtime.block_on(commands::run(cli, env, &mut streams)),
         Err(error) => Err(Problem::failed(format!("cannot start: {error}"), "")),
     };
-    // stdout is buffered, so a full disk may show only here. An error follows the output.
-    let flushed = streams.stdout.flush().map_err(Problem::from);
-    let outcome = outcome.and_then(|exit| flushed.map(|()| exit));
+    // A failed write may show only here. An error follows the output.
+    let outcome = match streams.stdout.flush().map_err(Problem::from) {
+        Ok(()) | Err(Problem::OutputClosed) => outcome,
+        Err(unwritten) => outcome.and(Err(unwritten)),
+    };
     match outcome {
         Ok(exit) => exit,
         Err(problem) => {

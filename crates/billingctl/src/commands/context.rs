@@ -90,6 +90,10 @@ impl Context<'_, '_> {
                 break;
             }
             listing.row(row)?;
+            // Requests no further page for a reader that has left.
+            if listing.rows().is_multiple_of(u64::from(PAGE_ROWS)) {
+                listing.flush()?;
+            }
         }
         listing.end(more, empty)?;
         if more {

@@ -12,6 +12,8 @@ const AMOUNT_MINOR_MIN: u64 = 100;
 const AMOUNT_MINOR_MAX: u64 = 100_000;
 /// `inv-000001`: up to a million ids sort in the order of their numbers.
 const DIGITS: usize = 6;
+/// Only a flush shows that the reader has left.
+const FLUSH_EVERY_ROWS: u64 = 1_000;
 
 /// Which invoices to generate, within the ledger's bounds.
 #[derive(Clone, Debug)]
@@ -67,18 +69,9 @@ pub fn write_csv(
     invoices: impl Iterator<Item = v1::Invoice>,
 ) -> io::Result<()> {
     let mut writer = csv::Writer::from_writer(out);
-    let mut record = |fields: [&str; COLUMNS.len()]| {
-        // The conversion of the csv crate hides a broken pipe, which is no error here.
-        writer
-            .write_record(fields)
-            .map_err(|error| match error.into_kind() {
-                csv::ErrorKind::Io(error) => error,
-                other => io::Error::other(format!("{other:?}")),
-            })
-    };
-    record(COLUMNS)?;
-    for invoice in invoices {
-        record([
+    writer.write_record(COLUMNS)?;
+    for (number, invoice) in (1_u64..).zip(invoices) {
+        writer.write_record([
             &invoice.invoice_id,
             &invoice.customer_id,
             &invoice.amount_minor.to_string(),
@@ -86,6 +79,9 @@ pub fn write_csv(
             &invoice.due_at.as_ref().map(time).unwrap_or_default(),
             &invoice.priority.to_string(),
         ])?;
+        if number.is_multiple_of(FLUSH_EVERY_ROWS) {
+            writer.flush()?;
+        }
     }
     writer.flush()
 }

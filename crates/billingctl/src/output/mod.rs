@@ -5,6 +5,7 @@ pub mod audit;
 pub mod backup;
 pub mod bundle;
 pub mod certificate;
+mod deferred;
 
 pub mod invoice;
 mod invoice_row;
@@ -20,4 +21,5 @@ pub use billing_explain::{
     fields::InvoiceRow,
     json::{self, Json},
 };
+pub use deferred::DeferredErrors;
 pub use printer::{Card, Listing, Printer, Row};

@@ -208,6 +208,11 @@ impl<R: Row> Listing<'_, '_, R> {
     pub fn row_now(&mut self, row: R) -> io::Result<()> {
         self.row(row)?;
         self.lay_out()?;
+        self.flush()
+    }
+
+    /// Fails if the rows printed so far could not be written.
+    pub fn flush(&mut self) -> io::Result<()> {
         self.printer.out.flush()
     }
 

@@ -132,10 +132,9 @@ pub fn print(
         broken_lines: broken_json(broken_lines),
     };
     let rows = changes.iter().collect();
-    let printed = context
+    context
         .printer()
-        .report("invoices", rows, "no such invoice.", &lines, summary);
-    // A closed pipe must not hide these exit codes.
+        .report("invoices", rows, "no such invoice.", &lines, summary)?;
     if unknown > 0 {
         return Err(Problem::unknown(
             format!(
@@ -149,6 +148,5 @@ pub fn print(
         let what = format!("{} cannot be changed", counted(refused + broken, "invoice"));
         return Err(Problem::refused(what, ""));
     }
-    printed?;
     Ok(Exit::Done)
 }
