@@ -11,7 +11,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use crate::{
-    calls::Repeat,
+    calls::{Repeat, Reply},
     charges::Begun,
     client::Client,
     invoices::add_response,
@@ -45,7 +45,7 @@ pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failu
     }
 }
 
-pub(crate) fn needs_upgrade(method: &str) -> Failure {
+fn needs_upgrade(method: &str) -> Failure {
     Failure::NotApplied(Status::unimplemented(format!(
         "{method} works once the upgrade of the cluster is finished: a node runs an older release"
     )))
@@ -79,6 +79,16 @@ pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
 }
 
 impl Client {
+    /// As [`Client::call`], for a method that has no form in an older release.
+    pub(crate) async fn call_upgraded<R: Unary>(
+        &self,
+        repeat: Repeat,
+        request: R,
+    ) -> Result<Reply<R::Response>, Failure> {
+        let reply = self.call(repeat, self.time_limits(), request).await;
+        if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))
+    }
+
     /// Records a payment, transfer, credit note, refund or dispute, and returns the invoice's new
     /// status. Safe to repeat with the same `entry_id`.
     ///
@@ -145,9 +155,8 @@ impl Client {
             if count == 0 {
                 return Ok(sum);
             }
-            let reply = self.call(Repeat::Freely, self.time_limits(), request_of(part));
-            let reply = if_known(reply.await)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
-            let mut response = reply.value;
+            let reply = self.call_upgraded(Repeat::Freely, request_of(part));
+            let mut response = reply.await?.value;
             for refused in &mut response.refused {
                 refused.position += position;
             }
@@ -194,8 +203,7 @@ impl Client {
     /// Submits the invoice if it is new, and asks for one attempt with this payment method. False:
     /// the invoice has the answer already, or an attempt that will bring one. Safe to repeat.
     pub async fn request_charge(&self, request: v1::RequestChargeRequest) -> Result<bool, Failure> {
-        let reply = self.call(Repeat::Freely, self.time_limits(), request);
-        let reply = if_known(reply.await)?.ok_or_else(|| needs_upgrade("RequestCharge"))?;
+        let reply = self.call_upgraded(Repeat::Freely, request).await?;
         Ok(reply.value.requested)
     }
 
@@ -208,11 +216,7 @@ impl Client {
     ) -> Result<(), Failure> {
         let mut request = v1::OpenCustomerAttemptRequest::default();
         (request.invoice_id, request.terms) = (invoice_id.to_owned(), Some(terms));
-        let reply = self.call(Repeat::Freely, self.time_limits(), request);
-        let reply = if_known(reply.await)?;
-        reply
-            .map(drop)
-            .ok_or_else(|| needs_upgrade("OpenCustomerAttempt"))
+        self.call_upgraded(Repeat::Freely, request).await.map(drop)
     }
 
     /// As [`Client::get_invoice`], with the balance. `balance` is None if the node has a release

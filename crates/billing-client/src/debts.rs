@@ -5,7 +5,8 @@ use billing_core::{OutOfBounds, Rejection};
 use billing_proto::{Failure, v1};
 
 use crate::{
-    balances::{if_known, needs_upgrade, out_of_bounds},
+    balances::{if_known, out_of_bounds},
+    calls::Repeat,
     client::Client,
     unary::missing,
 };
@@ -83,10 +84,8 @@ impl Client {
         &self,
         request: v1::SplitPaymentRequest,
     ) -> Result<v1::InvoiceStatus, Failure> {
-        let response = if_known(self.change(request).await)?;
-        Ok(response
-            .ok_or_else(|| needs_upgrade("SplitPayment"))?
-            .status())
+        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
+        Ok(reply.await?.value.status())
     }
 
     /// As [`Client::retry_invoice`], but workers charge the customer's default payment method
@@ -99,19 +98,15 @@ impl Client {
         let mut request = v1::RetryWithDefaultMethodRequest::default();
         let retry = request.retry.get_or_insert_default();
         (retry.invoice_id, retry.reason) = (invoice_id.to_owned(), reason.to_owned());
-        let response = if_known(self.change(request).await)?;
-        Ok(response
-            .ok_or_else(|| needs_upgrade("RetryWithDefaultMethod"))?
-            .status())
+        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
+        Ok(reply.await?.value.status())
     }
 
     /// Binds the name of a source to one table. Refused with [`Rejection::InvalidArgument`] if the
     /// name has another identity. Safe to repeat.
     pub async fn register_source(&self, request: v1::RegisterSourceRequest) -> Result<(), Failure> {
-        let response = if_known(self.change(request).await)?;
-        response
-            .map(drop)
-            .ok_or_else(|| needs_upgrade("RegisterSource"))
+        let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
+        reply.await.map(drop)
     }
 }
 

@@ -16,7 +16,6 @@ use billing_proto::{Failure, request, v1};
 use futures::future::join_all;
 
 use crate::{
-    balances::{if_known, needs_upgrade},
     calls::Repeat,
     client::Client,
     deadline::{Deadline, Loss},
@@ -307,9 +306,7 @@ impl Session {
                 None => client.call_pipelined(Repeat::Freely, limits, request).await,
                 Some(mut work) => {
                     work.claim = Some(request);
-                    let reply = client.call(Repeat::Freely, limits, work).await;
-                    if_known(reply)
-                        .and_then(|reply| reply.ok_or_else(|| needs_upgrade("ClaimWork")))
+                    client.call_upgraded(Repeat::Freely, work).await
                 }
             };
             match reply {
