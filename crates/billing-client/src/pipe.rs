@@ -89,7 +89,7 @@ struct State {
     others: VecDeque<Queued>,
     /// Tags of sent requests whose callers gave up: the node is to cancel them.
     cancelled: VecDeque<u64>,
-    sent: BTreeMap<u64, Sent>,
+    sent: BTreeMap<u64, Caller>,
     /// How many of `sent` cannot wait for a lease; at most `UNANSWERED_MAX`.
     unanswered: usize,
     tag_last: u64,
@@ -103,13 +103,12 @@ struct State {
 }
 
 struct Queued {
-    tag: u64,
-    request: PipelineRequest,
-    may_wait: bool,
-    result: oneshot::Sender<PipeResult>,
+    message: v1::PipelineRequest,
+    caller: Caller,
 }
 
-struct Sent {
+/// Waits for the result of one request.
+struct Caller {
     may_wait: bool,
     result: oneshot::Sender<PipeResult>,
 }
@@ -224,9 +223,6 @@ impl Shared {
             request: Some(request),
         };
         let bytes = message.encoded_len();
-        let Some(request) = message.request else {
-            return Err(Box::new(PipeResult::Unsupported));
-        };
         if bytes > REQUEST_BYTES_MAX {
             let large = format!("the request has {bytes} bytes, at most {REQUEST_BYTES_MAX} fit");
             let failure = Failure::NotApplied(Status::out_of_range(large));
@@ -248,12 +244,12 @@ impl Shared {
             } else {
                 &mut state.others
             };
-            queue.push_back(Queued {
-                tag,
-                request,
+            let message = v1::PipelineRequest { tag, ..message };
+            let caller = Caller {
                 may_wait: delivery.may_wait,
                 result: sender,
-            });
+            };
+            queue.push_back(Queued { message, caller });
             Ok((tag, result))
         })
     }
@@ -270,7 +266,7 @@ impl Shared {
                 return false;
             }
             for queue in [&mut state.urgent, &mut state.others] {
-                if let Ok(at) = queue.binary_search_by_key(&tag, |queued| queued.tag) {
+                if let Ok(at) = queue.binary_search_by_key(&tag, |queued| queued.message.tag) {
                     queue.remove(at);
                     return true;
                 }
@@ -337,7 +333,7 @@ impl Shared {
             let _ = sent.result.send(end.for_sent());
         }
         for queued in unsent {
-            let _ = queued.result.send(end.for_unsent());
+            let _ = queued.caller.result.send(end.for_unsent());
         }
     }
 }
@@ -359,25 +355,16 @@ impl State {
                 request: Some(PipelineRequest::Cancel(v1::CancelRequest { cancelled_tag })),
             });
         }
-        let queued = match self.urgent.pop_front() {
+        let Queued { message, caller } = match self.urgent.pop_front() {
             Some(queued) => queued,
             None if self.unanswered < UNANSWERED_MAX => self.others.pop_front()?,
             None => return None,
         };
-        let Queued {
-            tag,
-            request,
-            may_wait,
-            result,
-        } = queued;
-        if !may_wait {
+        if !caller.may_wait {
             self.unanswered += 1;
         }
-        self.sent.insert(tag, Sent { may_wait, result });
-        Some(v1::PipelineRequest {
-            tag,
-            request: Some(request),
-        })
+        self.sent.insert(message.tag, caller);
+        Some(message)
     }
 }
 
