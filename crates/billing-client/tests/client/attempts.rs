@@ -43,10 +43,12 @@ fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
         assert_eq!(attempt.attach_object("pi_1").await?, "pi_1");
         assert_eq!(attempt.attach_object("pi_2").await?, "pi_1");
 
-        fake.fail_next("SettleCharge", [Fault::LoseReply]);
+        fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
         let status = attempt.settle(Outcome::charged("pi_1")?).await?;
         assert_eq!(status, v1::InvoiceStatus::Paid);
-        assert_eq!(fake.count("SettleCharge"), 2, "repeated once");
+        assert_eq!(fake.count("SettleCharge"), 3);
+        let read = client.get_invoice("inv-7", false).await?;
+        assert_eq!((read.charge_reference.as_str(), read.attempts), ("pi_1", 1));
         Ok(())
     })
 }

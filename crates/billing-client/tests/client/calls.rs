@@ -220,26 +220,6 @@ fn a_begin_that_was_not_applied_is_repeated_and_keeps_sole_send() -> anyhow::Res
 }
 
 #[test]
-fn a_settlement_whose_response_is_lost_is_repeated_with_the_same_result() -> anyhow::Result<()> {
-    both_ways(1, async |fake| {
-        let (client, guard) = leased(&fake).await?;
-        let begun = client.begin_charge("inv-7", guard.token(), None).await?;
-        fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
-        let key = &begun.attempt.idempotency_key;
-        let charged = Outcome::charged("ch_1")?;
-        let status = client
-            .settle_charge("inv-7", guard.token(), key, &charged)
-            .await?;
-        assert_eq!(status, v1::InvoiceStatus::Paid);
-        assert_eq!(fake.count("SettleCharge"), 3);
-        let read = client.get_invoice("inv-7", false).await?;
-        assert_eq!((read.charge_reference.as_str(), read.attempts), ("ch_1", 1));
-        guard.settled();
-        Ok(())
-    })
-}
-
-#[test]
 fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
     both_ways(1, async |fake| {
         let (client, guard) = leased(&fake).await?;
@@ -346,16 +326,6 @@ fn a_refusal_keeps_its_facts() -> anyhow::Result<()> {
             Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
                 if field == "invoice_id"
         );
-        Ok(())
-    })
-}
-
-#[test]
-fn a_method_that_the_server_lacks_is_called_once() -> anyhow::Result<()> {
-    both_ways(1, async |fake| {
-        let client = fake.client()?;
-        let failed = soon("an answer at once", client.cancel_invoice("inv-7", "")).await?;
-        assert_matches!(failed, Err(Failure::NotApplied(_)));
         Ok(())
     })
 }

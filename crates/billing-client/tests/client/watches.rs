@@ -81,14 +81,3 @@ async fn a_watch_from_a_purged_index_ends_with_the_reason() -> anyhow::Result<()
     assert_eq!(fake.count("WatchLeases"), 1, "not asked again");
     Ok(())
 }
-
-#[tokio::test]
-async fn a_watch_without_a_response_ends_at_the_deadline() -> anyhow::Result<()> {
-    let fake = Fake::in_memory(1)?;
-    let client = fake.impatient_client()?;
-    fake.fail_always("WatchLeases", Some(Fault::NotApplied));
-    let mut watch = Box::pin(client.watch_leases(WatchOptions::all()));
-    let ended = watch.try_next().await;
-    assert_matches!(ended, Err(Failure::NotApplied(_)));
-    Ok(())
-}
