@@ -9,8 +9,8 @@ use billing_core::{
 };
 use billing_env::{Clock, MonoTime, RandomSource, RealRandom};
 use billing_proto::{
-    Failure, convert, request,
-    status::{item_error, outcome_unknown, refused},
+    convert, request,
+    status::{outcome_unknown, refused},
     v1::{self, submit_invoices_response::RefusedInvoice, watch_leases_response::Part},
 };
 use futures::{StreamExt, TryStreamExt, future::ready, stream};
@@ -198,12 +198,12 @@ fn answer_sessions(answers: &mut Answers<FakeLedger>) {
         Ok(v1::OpenSessionResponse { session })
     });
     answers.unary(|ledger, request: v1::KeepAliveRequest| {
-        use v1::keep_alive_response::Result::{Error, Session};
         let tag = request.tag;
-        let result = match ledger.execute((&request).try_into().map(Command::KeepAlive)) {
-            Ok(Reply::Session(session)) => Some(Session(session.into())),
-            Ok(other) => return Err(unexpected(&other)),
-            Err(status) => Some(Error(item_error(&Failure::from(status)))),
+        let result = match ledger.execute((&request).try_into().map(Command::KeepAlive))? {
+            Reply::Session(session) => {
+                Some(v1::keep_alive_response::Result::Session(session.into()))
+            }
+            other => return Err(unexpected(&other)),
         };
         Ok(v1::KeepAliveResponse { tag, result })
     });

@@ -62,11 +62,6 @@ async fn respond(
         ClaimInvoices, GetInvoice, BeginCharge, AttachProviderObject, SettleCharge
     };
     let response = match result {
-        // Only the KeepAlive stream has its errors inside the response.
-        Ok(Response::KeepAlive(v1::KeepAliveResponse {
-            result: Some(v1::keep_alive_response::Result::Error(error)),
-            ..
-        })) => Response::Error(error),
         Ok(response) => response,
         Err(status) if is_broken_connection(&status) => return Err(status),
         Err(status) => Response::Error(item_error(&Failure::from(status))),
