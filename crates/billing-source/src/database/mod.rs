@@ -161,6 +161,10 @@ pub(crate) struct Session<'a> {
 }
 
 impl Session<'_> {
+    pub fn dialect(&self) -> Dialect {
+        self.database.dialect()
+    }
+
     pub async fn rows(&mut self, sql: &Sql) -> Result<Vec<Cells>, Error> {
         let mut rows = Vec::new();
         let mut keep = |row| {
@@ -207,7 +211,7 @@ impl Session<'_> {
 
     /// Returns the number of rows in the result of a query with columns of any type.
     pub async fn count(&mut self, sql: &Sql) -> Result<u64, Error> {
-        match self.database.dialect() {
+        match self.dialect() {
             Dialect::Postgres => self.execute(sql).await,
             Dialect::MySql | Dialect::Sqlite => Ok(self.rows(sql).await?.len() as u64),
         }
@@ -236,7 +240,7 @@ impl Session<'_> {
 
     /// Each later statement sees all that was committed before it.
     pub async fn begin(&mut self) -> Result<(), Error> {
-        self.begin_with(self.database.dialect().begin()).await
+        self.begin_with(self.dialect().begin()).await
     }
 
     async fn begin_with(&mut self, begin: &str) -> Result<(), Error> {

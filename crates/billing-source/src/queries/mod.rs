@@ -48,7 +48,7 @@ impl Queries {
         }
         let database = Database::at(address, config.time_zone.as_deref())?;
         let dialect = database.dialect();
-        let statements = Statements::new(config, dialect, &mut database.session().await?).await?;
+        let statements = Statements::new(config, &mut database.session().await?).await?;
         checks::validate(&database, &checks::reads(&statements), config.row_security).await?;
         let queries = Queries {
             config: config.clone(),

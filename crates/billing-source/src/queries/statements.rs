@@ -65,35 +65,19 @@ pub struct Statements {
 }
 
 impl Statements {
-    pub async fn new(
-        config: &QueryConfig,
-        dialect: Dialect,
-        session: &mut Session<'_>,
-    ) -> Result<Statements, Error> {
+    pub async fn new(config: &QueryConfig, session: &mut Session<'_>) -> Result<Statements, Error> {
+        let dialect = session.dialect();
         let owed = parse("owed", &config.owed, dialect, QUERY_VERBS, &[])?;
         let columns = result_columns("owed", &owed, &OWED_COLUMNS, session).await?;
         let id = required("owed", &columns, "id")?;
         let id_type = IdType::named(dialect, &id.sql_type).ok_or_else(|| {
             setup_error!("owed: id must be an integer, a uuid or text; convert it with CAST")
         })?;
-        let state = text_query(
-            "state",
-            config.state.as_deref(),
-            &STATE_COLUMNS,
-            dialect,
-            session,
-        )
-        .await?;
-        let payments = text_query(
-            "payments",
-            config.payments.as_deref(),
-            &["reference"],
-            dialect,
-            session,
-        )
-        .await?;
+        let (state, payments) = (config.state.as_deref(), config.payments.as_deref());
+        let state = text_query("state", state, &STATE_COLUMNS, session).await?;
+        let payments = text_query("payments", payments, &["reference"], session).await?;
         let find_in_origin = match &id.origin {
-            Some(origin) => find_in(origin, dialect, session).await?,
+            Some(origin) => find_in(origin, session).await?,
             None => None,
         };
         let find_row = match &config.lock {
@@ -337,12 +321,12 @@ async fn text_query(
     name: &str,
     text: Option<&str>,
     names: &[&str],
-    dialect: Dialect,
     session: &mut Session<'_>,
 ) -> Result<Option<Template>, Error> {
     let Some(text) = text else {
         return Ok(None);
     };
+    let dialect = session.dialect();
     let query = by_id(name, text, dialect)?;
     let columns = result_columns(name, &query, names, session).await?;
     required(name, &columns, names[0])?;
@@ -357,11 +341,8 @@ async fn text_query(
 }
 
 /// `None`: the database has named a subquery, or a view whose rows it cannot lock.
-async fn find_in(
-    origin: &Origin,
-    dialect: Dialect,
-    session: &mut Session<'_>,
-) -> Result<Option<Template>, Error> {
+async fn find_in(origin: &Origin, session: &mut Session<'_>) -> Result<Option<Template>, Error> {
+    let dialect = session.dialect();
     if dialect == Dialect::MySql {
         // MySQL accepts FOR UPDATE on a view of sums, and locks nothing.
         let fixed_view = Sql {
