@@ -40,7 +40,9 @@ pub(crate) trait Layout: Send + Sync {
     /// The column that has the ids. `None`: the query computes them.
     fn origin(&self) -> Option<Origin>;
 
-    fn name(&self) -> String;
+    fn name(&self) -> String {
+        self.origin().map_or("owed".to_owned(), |it| it.table)
+    }
 
     fn mapping(&self) -> String;
 

@@ -141,16 +141,9 @@ impl TableSchema {
     pub fn column(&self, name: &str) -> Result<&Column, Error> {
         let found = self.columns.iter().find(|column| column.name == name);
         found.ok_or_else(|| {
-            setup_error!(
-                "{:?} has no column {name:?}, only {:?}",
-                self.name,
-                self.column_names()
-            )
+            let names = Vec::from_iter(self.columns.iter().map(|column| &column.name));
+            setup_error!("{:?} has no column {name:?}, only {names:?}", self.name)
         })
-    }
-
-    pub fn column_names(&self) -> Vec<&str> {
-        self.columns.iter().map(|column| &*column.name).collect()
     }
 }
 

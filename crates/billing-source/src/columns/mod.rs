@@ -182,10 +182,6 @@ impl Layout for ResultColumns {
         })
     }
 
-    fn name(&self) -> String {
-        self.config.table.clone()
-    }
-
     /// Released state files have this text. `ignore` is added only where a file has it.
     fn mapping(&self) -> String {
         let config = &self.config;

@@ -109,11 +109,6 @@ impl ColumnConfig {
         toml::to_string(self).map_err(|error| setup_error!("{error}"))
     }
 
-    /// Whether rows can say how their customers pay.
-    pub fn has_payer_columns(&self) -> bool {
-        self.columns.provider_customer.is_some() || self.columns.payment_method.is_some()
-    }
-
     pub(crate) fn read_columns(&self) -> impl Iterator<Item = &String> {
         let columns = &self.columns;
         let optional = [

@@ -294,10 +294,10 @@ impl<'a> Proposer<'a> {
         }
         let update = match table.dialect {
             Dialect::Sqlite => return Vec::new(),
-            Dialect::Postgres if !written.is_empty() => {
+            Dialect::Postgres => {
                 format!("SELECT, UPDATE ({})", Vec::from_iter(written).join(", "))
             }
-            Dialect::Postgres | Dialect::MySql => "SELECT, UPDATE".to_owned(),
+            Dialect::MySql => "SELECT, UPDATE".to_owned(),
         };
         let privileges = [(table, update)].into_iter().chain(self.plan.reads.clone());
         let booking = self.plan.booking.as_ref().filter(|it| it.is_complete);

@@ -205,11 +205,6 @@ impl Layout for Queries {
         self.statements.origin.clone()
     }
 
-    fn name(&self) -> String {
-        let origin = self.statements.origin.as_ref();
-        origin.map_or("owed", |origin| &origin.table).to_owned()
-    }
-
     fn mapping(&self) -> String {
         let config = &self.config;
         "version=2 ".to_owned()
