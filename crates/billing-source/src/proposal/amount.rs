@@ -254,26 +254,9 @@ impl<'a> Proposer<'a> {
 
     /// For a table without an amount: proposes the sum of the invoice's items.
     async fn sum_items(&mut self) -> Result<(), Error> {
-        let items = self
-            .plan
-            .references
-            .iter()
-            .filter(|it| !it.is_weak)
-            .find_map(|it| {
-                let Reference {
-                    table,
-                    column: reference,
-                    key: own,
-                    ..
-                } = *it;
-                let name = folded(&table.name);
-                let mut ends = ["item", "items", "line", "lines"].into_iter();
-                let amount = *usual_columns(table, "amount").first()?;
-                (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number())
-                    .then_some((table, reference, amount, own))
-            });
-        let (Some((table, reference, amount, own)), FileVersion::Queries) = (items, self.version)
-        else {
+        let mut references = self.plan.references.iter().filter(|it| !it.is_weak);
+        let items = references.find_map(|it| Some((*it, item_amount(it.table)?)));
+        let (Some((reference, amount)), FileVersion::Queries) = (items, self.version) else {
             let mut columns = self.unexamined();
             columns.retain(|column| column.is_number() && !folded(&column.name).ends_with("id"));
             let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
@@ -286,9 +269,10 @@ impl<'a> Proposer<'a> {
             self.plan.unit = self.choices.amounts;
             return Ok(());
         };
-        self.survey.learn_names(table, [reference, amount]).await?;
+        let Reference { table, column, .. } = reference;
+        self.survey.learn_names(table, [column, amount]).await?;
         let sum = self.rounded(amount, &format!("sum({})", self.survey.number(amount)));
-        let sum = self.survey.subquery(&sum, table, reference, own, None);
+        let sum = reference.subquery(&self.survey, &sum, None);
         self.plan
             .references
             .retain(|it| it.table.name != table.name);
@@ -380,6 +364,14 @@ impl<'a> Proposer<'a> {
             false => sql.to_owned(),
         }
     }
+}
+
+/// The column with an item's amount, if `table` has the items of invoices.
+fn item_amount(table: &TableSchema) -> Option<&Column> {
+    let name = folded(&table.name);
+    let mut ends = ["item", "items", "line", "lines"].into_iter();
+    let amount = *usual_columns(table, "amount").first()?;
+    (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number()).then_some(amount)
 }
 
 fn names_minor_units(column: &Column) -> bool {

@@ -2,11 +2,12 @@
 //! the existing rows do not complete stays a comment.
 
 use super::Proposer;
-use super::constraints::{has_triggers, mentions, sequences};
+use super::constraints::{has_triggers, sequences};
 use super::evidence::Referring;
 use super::fields::usual_columns;
 use super::profile::Profile;
 use super::references::{Reference, TableSum, points_at};
+use super::survey::and;
 use crate::database::Dialect;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
@@ -34,12 +35,10 @@ impl<'a> Proposer<'a> {
         rows: &Referring<'a>,
         notes: &mut Vec<String>,
     ) -> Result<Booking<'a>, Error> {
-        let (
-            survey,
-            Reference {
-                table, column, key, ..
-            },
-        ) = (&self.survey, sum.reference);
+        let survey = &self.survey;
+        let Reference {
+            table, column, key, ..
+        } = sum.reference;
         let reference = self.reference_column(sum, rows)?;
         let (mut names, mut values, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
         for (own, profile) in rows
@@ -47,10 +46,6 @@ impl<'a> Proposer<'a> {
             .iter()
             .filter(|(it, _)| it.name != sum.amount.name)
         {
-            let is_selected = sum
-                .condition
-                .as_ref()
-                .is_some_and(|sql| mentions(sql, &own.name));
             // Such as "Invoice" in `payable_type`.
             let names_table = profile.texts().any(|it| points_at(it, &survey.table.name));
             let is_serial = own.is_text()
@@ -58,7 +53,7 @@ impl<'a> Proposer<'a> {
                 && profile
                     .texts()
                     .all(|it| it.contains(char::is_numeric) && !it.contains(' '));
-            let is_state = is_selected
+            let is_state = sum.selects_by(own)
                 || names_table && profile.values.len() == 1
                 || Sign::of(own) == Some(Sign::Status);
             // The application may join by a key that every row has, and miss a row without it.
@@ -98,11 +93,7 @@ impl<'a> Proposer<'a> {
             survey.name(&column.name),
             survey.name(&key.name)
         );
-        let counted = sum
-            .condition
-            .as_ref()
-            .map(|sql| format!(" AND {sql}"))
-            .unwrap_or_default();
+        let counted = and(sum.condition.as_deref());
         let reference = reference.map(|it| survey.name(&it.name));
         let obstacle = match has_triggers(survey.database, table).await? {
             // With a trigger that raises the paid amount, on_paid would book 50 as 100.
@@ -175,12 +166,7 @@ impl<'a> Proposer<'a> {
             return is_needed.then(|| uuid.to_owned());
         }
         let shared = survey.table.columns.iter().find(|own| {
-            let is_used = |field| {
-                self.plan
-                    .columns
-                    .get(field)
-                    .is_some_and(|it| it.name == own.name)
-            };
+            let is_used = |field| self.is_used_as(field, own);
             let is_party =
                 is_used("customer") || is_used("currency") || Sign::of(own) == Some(Sign::Tenant);
             is_party && (own.name == *name || folded(&own.name) == folded(name) + "id")

@@ -120,15 +120,7 @@ impl<'a> Proposer<'a> {
                 let currency = Currency::new(code.trim()).ok().zip(self.plan.unit);
                 let currency = currency.map(|(currency, unit)| scale(currency, unit));
                 let owed = number(&owed).unwrap_or(0.0);
-                invoices.insert(
-                    id,
-                    Invoice {
-                        standing,
-                        owed,
-                        total: owed,
-                        currency,
-                    },
-                );
+                invoices.insert(id, Invoice::new(standing, owed, currency));
             }
         }
         Ok(Reading {
@@ -186,12 +178,10 @@ impl<'a> Proposer<'a> {
     fn untouched(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
         let columns = evidence.columns.iter().filter(|(column, profile)| {
             let is_named = matches!(Sign::of(column), Some(Sign::PaidAmount | Sign::Settled));
-            let changed = self.plan.changes.iter().map(|it| it.column);
             let reference = self.candidates("reference").unwrap_or_default();
-            let mut used = changed
-                .chain(self.plan.columns.values().copied())
-                .chain(reference);
-            (is_named || profile.follows_payment()) && used.all(|it| it.name != column.name)
+            let mut used = self.plan.columns.values().chain(&reference);
+            let is_used = self.is_changed(column) || used.any(|it| it.name == column.name);
+            (is_named || profile.follows_payment()) && !is_used
         });
         let names: Vec<_> = columns.map(|(column, _)| &column.name).collect();
         (self.version == FileVersion::Queries && !names.is_empty()).then(|| {

@@ -1,7 +1,6 @@
 //! Applies `--deduct` and `--payments`, and asks where the data contradicts them.
 
 use super::booking::Booking;
-use super::constraints::mentions;
 use super::evidence::{Evidence, Referring};
 use super::question::{Question, Rank, guess, option};
 use super::references::{Reference, TableSum};
@@ -44,12 +43,7 @@ impl<'a> Proposer<'a> {
         }
         for text in std::collections::BTreeSet::from_iter(&choices.deduct) {
             match table.column(text) {
-                Ok(_)
-                    if self
-                        .plan
-                        .columns
-                        .get("amount_paid")
-                        .is_some_and(|it| it.name == *text) => {}
+                Ok(column) if self.is_used_as("amount_paid", column) => {}
                 Ok(column) => {
                     let is_negative = self.is_negative(table, column, None).await?;
                     self.plan.examined.insert(&column.name);
@@ -63,13 +57,9 @@ impl<'a> Proposer<'a> {
             }
         }
         for sum in self.plan.sums.iter().filter(|it| it.is_deducted) {
-            let Reference {
-                table, column, key, ..
-            } = sum.reference;
             let value = format!("sum({})", self.survey.number(sum.amount));
-            let sql = self
-                .survey
-                .subquery(&value, table, column, key, sum.condition.as_deref());
+            let condition = sum.condition.as_deref();
+            let sql = sum.reference.subquery(&self.survey, &value, condition);
             terms.push((term(&sql, sum.is_negative), sum.amount));
         }
         Ok(terms)
@@ -261,11 +251,7 @@ impl<'a> Proposer<'a> {
             );
         }
         let mut kinds = evidence.kinds(sum.reference, rows);
-        kinds.retain(|(it, _)| {
-            !sum.condition
-                .as_ref()
-                .is_some_and(|sql| mentions(sql, &it.name))
-        });
+        kinds.retain(|(it, _)| !sum.selects_by(it));
         if !kinds.is_empty() && !self.is_ignored(table) {
             ask(
                 format!(
@@ -290,7 +276,7 @@ impl<'a> Proposer<'a> {
             let kinds: Vec<_> = others
                 .columns
                 .iter()
-                .filter(|(it, _)| mentions(condition, &it.name))
+                .filter(|(it, _)| sum.selects_by(it))
                 .collect();
             let example = kinds
                 .first()

@@ -56,10 +56,7 @@ impl<'a> Proposer<'a> {
         let has_balance = self.plan.amount_is_open
             && (self.plan.columns.get("amount"))
                 .is_some_and(|it| Sign::of(it) == Some(Sign::OpenAmount));
-        let is_gross = has_balance
-            || ["total", "gross", "due"]
-                .iter()
-                .any(|it| amount.contains(it));
+        let is_gross = has_balance || contains_any(&amount, "total gross due");
         let as_number = Sign::of(&Column {
             name: column.name.clone(),
             sql_type: "integer".to_owned(),
@@ -275,21 +272,13 @@ impl<'a> Proposer<'a> {
             let Some((table, key)) = link.or(same_name) else {
                 continue;
             };
-            let amounts = table
-                .columns
-                .iter()
-                .filter(|it| it.readable && survey.may_be_amount(table, it));
+            let amounts = survey.amount_columns(table).filter(|it| it.readable);
             let amounts: Vec<_> = amounts
                 .map(|it| survey.subquery(&survey.number(it), table, key, from, None))
                 .collect();
             let is_answered = self.is_ignored(&table.name)
                 || (self.choices.conditions.iter()).any(|sql| survey.reads_rows(sql, table, key));
-            let is_customer = self
-                .plan
-                .columns
-                .get("customer")
-                .is_some_and(|it| it.name == from.name);
-            if amounts.is_empty() || is_answered || is_customer {
+            if amounts.is_empty() || is_answered || self.is_used_as("customer", from) {
                 continue;
             }
             let rows = self

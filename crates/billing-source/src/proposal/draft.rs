@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::survey::and;
 use super::{Change, FileVersion, Proposal, Proposer};
 use crate::config::{Config, Location, Unit};
 use crate::database::Dialect;
@@ -32,11 +33,7 @@ impl<'a> Proposer<'a> {
         }
         if self.is_chosen("paid_at")
             && let Some(column) = self.find("paid_at")?
-            && !self
-                .plan
-                .changes
-                .iter()
-                .any(|it| it.column.name == column.name)
+            && !self.is_changed(column)
         {
             self.change(column, ":paid_at", "NULL");
         }
@@ -132,26 +129,22 @@ impl<'a> Proposer<'a> {
             });
         }
         // The search path may differ between roles, and must not lead to a second pair of tables.
-        let schema = self.survey.table.schema.as_deref();
-        let names = schema
-            .filter(|name| !name.contains('.'))
-            .map(OwnTables::names_in);
-        let (results, events) = names
-            .as_ref()
-            .map(|[results, events]| (&**results, &**events))
-            .unzip();
-        parts.extend(results.zip(events).map(|(results, events)| {
-            format!(
-                "{OWN_TABLES}\nresults = {}\nevents = {}",
-                string(results),
-                string(events)
-            )
-        }));
+        let (dialect, schema) = (self.survey.table.dialect, &self.survey.table.schema);
+        let own_tables = match schema.as_deref().filter(|name| !name.contains('.')) {
+            Some(schema) => {
+                let names = OwnTables::names_in(schema);
+                let [results, events] = names.each_ref().map(|name| string(name));
+                parts.push(format!(
+                    "{OWN_TABLES}\nresults = {results}\nevents = {events}"
+                ));
+                OwnTables::new(dialect, Some(&names[0]), Some(&names[1]))
+            }
+            None => OwnTables::new(dialect, None, None),
+        };
         let location = toml::to_string(location).map_err(|error| setup_error!("{error}"))?;
         parts.push(format!("[database]\n{location}"));
         let text = parts.join("\n\n");
         Config::parse(&text)?;
-        let own_tables = OwnTables::new(self.survey.table.dialect, results, events);
         self.plan
             .notes
             .extend(own_tables.warnings(self.survey.database).await?);
@@ -278,7 +271,7 @@ impl<'a> Proposer<'a> {
             "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
             self.survey.table_name(self.survey.table),
             assignments.join(",\n    "),
-            guard.map(|sql| format!(" AND {sql}")).unwrap_or_default()
+            and(guard.as_deref())
         ))
     }
 

@@ -74,12 +74,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
             position(table, reading.id),
             reading.total.map(|it| position(table, it)),
         );
-        let other = Invoice {
-            standing: reading.others,
-            owed: 0.0,
-            total: 0.0,
-            currency: None,
-        };
+        let other = Invoice::new(reading.others, 0.0, None);
         let mut paid_rows = 0;
         let scan = survey.scan(table, "1 = 1", ROWS_MAX, |cells| {
             let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
@@ -112,9 +107,8 @@ impl<'s, 'a> Evidence<'s, 'a> {
         let Reference {
             table, column, key, ..
         } = reference;
-        let is_amount =
-            |it: &&Column| it.name != column.name && self.survey.may_be_amount(table, it);
-        let amounts = table.columns.iter().filter(is_amount);
+        let amounts = self.survey.amount_columns(table);
+        let amounts = amounts.filter(|it| it.name != column.name);
         let amounts: Vec<_> = amounts.map(|it| position(table, it)).collect();
         let positions = self.positions.get(&position(self.survey.table, key));
         let (own, mut columns) = (position(table, column), profiles(table));
@@ -169,6 +163,11 @@ impl<'s, 'a> Evidence<'s, 'a> {
 impl Survey<'_> {
     pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
         column.is_number() && !self.is_key(table, column)
+    }
+
+    pub fn amount_columns<'t>(&self, table: &'t TableSchema) -> impl Iterator<Item = &'t Column> {
+        let columns = table.columns.iter();
+        columns.filter(move |it| self.may_be_amount(table, it))
     }
 
     pub fn is_key(&self, table: &TableSchema, column: &Column) -> bool {

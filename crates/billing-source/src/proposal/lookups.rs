@@ -209,10 +209,7 @@ impl<'a> Proposer<'a> {
         let links: Vec<_> = links.filter(|link| link.table.name == table).collect();
         // An invoice may refer to one table twice, as to its customer and to its author.
         let is_expected = |link: &&Link<'_>| {
-            self.plan
-                .columns
-                .get("customer")
-                .is_some_and(|it| it.name == link.from.name)
+            self.is_used_as("customer", link.from)
                 || is_among(&link.from.name, "currency currency_id")
         };
         let link = match links[..] {

@@ -257,6 +257,18 @@ impl<'a> Proposer<'a> {
             .any(|confirmed| confirmed == name)
     }
 
+    /// Whether `field` is read from this column of the invoice.
+    fn is_used_as(&self, field: &str, column: &Column) -> bool {
+        let used = self.plan.columns.get(field);
+        used.is_some_and(|it| it.name == column.name)
+    }
+
+    /// Whether a payment writes this column.
+    fn is_changed(&self, column: &Column) -> bool {
+        let mut changes = self.plan.changes.iter();
+        changes.any(|it| it.column.name == column.name)
+    }
+
     fn is_in_condition(&self, name: &str) -> bool {
         let mut conditions = self.choices.conditions.iter();
         conditions.any(|sql| self.survey.reads_column(sql, name))

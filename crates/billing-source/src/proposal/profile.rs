@@ -30,6 +30,16 @@ pub struct Invoice {
 }
 
 impl Invoice {
+    /// Its total is `owed`, until a column shows another one.
+    pub fn new(standing: Standing, owed: f64, currency: Option<(Currency, u32)>) -> Invoice {
+        Invoice {
+            standing,
+            owed,
+            total: owed,
+            currency,
+        }
+    }
+
     pub fn is_open(&self) -> bool {
         matches!(self.standing, Standing::Due | Standing::DueLater)
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::constraints::mentions;
 use super::profile::{day, is_set};
 use super::survey::{CELL_CHARS_MAX, ROWS_MAX, Survey, cell, position};
 use crate::database::Cells;
@@ -37,7 +38,20 @@ pub struct TableSum<'a> {
     pub is_negative: bool,
 }
 
+impl Reference<'_> {
+    /// A subquery over the rows that refer to the invoice and satisfy `condition`.
+    pub fn subquery(self, survey: &Survey<'_>, value: &str, condition: Option<&str>) -> String {
+        survey.subquery(value, self.table, self.column, self.key, condition)
+    }
+}
+
 impl TableSum<'_> {
+    /// Whether its condition reads this column of its table.
+    pub fn selects_by(&self, column: &Column) -> bool {
+        let condition = self.condition.as_ref();
+        condition.is_some_and(|sql| mentions(sql, &column.name))
+    }
+
     pub fn follows(&self, other: &Reference<'_>) -> bool {
         self.reference.table.name == other.table.name
             && (other.is_weak || self.reference.column.name == other.column.name)

@@ -399,9 +399,7 @@ impl<'a> Survey<'a> {
         if self.table.dialect == Dialect::Postgres && key.is_text() != own.is_text() {
             sides = sides.map(|it| Dialect::Postgres.text(&it));
         }
-        let condition = condition
-            .map(|sql| format!(" AND {sql}"))
-            .unwrap_or_default();
+        let condition = and(condition);
         format!(
             "(SELECT {value} FROM {}{alias} WHERE {}{condition})",
             self.table_name(table),
@@ -422,6 +420,11 @@ pub fn cell(dialect: Dialect, column: &Column) -> String {
         Dialect::MySql if column.sql_type.starts_with("bit") => format!("{name} + 0"),
         Dialect::MySql | Dialect::Sqlite => dialect.text(&name),
     }
+}
+
+/// SQL that adds `condition` to a WHERE.
+pub fn and(condition: Option<&str>) -> String {
+    condition.map_or_else(String::new, |sql| format!(" AND {sql}"))
 }
 
 /// True for `deleted_at`, `paidOn` and `date_paid`, of any type.

@@ -67,15 +67,7 @@ impl Unread {
                 };
                 let owed = number(&row.raw.amount).unwrap_or(0.0);
                 let currency = Some(scale(debt.currency, unit));
-                invoices.insert(
-                    row.id,
-                    Invoice {
-                        standing,
-                        owed,
-                        total: owed,
-                        currency,
-                    },
-                );
+                invoices.insert(row.id, Invoice::new(standing, owed, currency));
             }
         }
         // The file itself works, so a time-out in this search must not fail the check.
@@ -121,10 +113,7 @@ impl Unread {
             .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
         let survey = Survey::new(database, &tables, table).await?;
         let is_read = |column: &Column| survey.reads_column(sql, &column.name);
-        let amounts = table
-            .columns
-            .iter()
-            .filter(|it| is_read(it) && survey.may_be_amount(table, it));
+        let amounts = survey.amount_columns(table).filter(|it| is_read(it));
         let first = amounts.min_by_key(|it| (it.is_integer(), sql.find(&it.name)));
         let total = usual_columns(table, "amount").first().copied().or(first);
         let references = survey.references(id).await?;

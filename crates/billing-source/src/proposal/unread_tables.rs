@@ -21,12 +21,8 @@ impl<'a> Evidence<'_, 'a> {
         is_open: bool,
     ) -> Result<Vec<Question>, Error> {
         let has_amounts = |it: &Reference<'_>| {
-            let mut others = it
-                .table
-                .columns
-                .iter()
-                .filter(|own| own.name != it.column.name);
-            others.any(|own| self.survey.may_be_amount(it.table, own))
+            let mut amounts = self.survey.amount_columns(it.table);
+            amounts.any(|own| own.name != it.column.name)
         };
         let mut unread = self
             .references
@@ -230,13 +226,8 @@ impl<'a> Evidence<'_, 'a> {
 
     /// SQL: no row that satisfies `condition` refers to the invoice.
     pub fn has_none(&self, reference: Reference<'a>, condition: Option<&str>) -> String {
-        let Reference {
-            table, column, key, ..
-        } = reference;
-        format!(
-            "NOT EXISTS {}",
-            self.survey.subquery("1", table, column, key, condition)
-        )
+        let rows = reference.subquery(self.survey, "1", condition);
+        format!("NOT EXISTS {rows}")
     }
 }
 
