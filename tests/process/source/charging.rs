@@ -26,8 +26,7 @@ async fn the_first_hour(shop: Shop) -> Result<()> {
     )
     .await?;
     let totals = "1,204 due, 25,037.97 EUR; 3 customers without a payment method";
-    shop.source(&["check"])?
-        .expect(0, &[totals, "nothing charged"])?;
+    shop.check(0, &[totals, "nothing charged"])?;
     let billing = Billing::start(&shop).await?;
     let ten = "--source billing.toml --limit 10";
     billing

@@ -131,26 +131,24 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
 
 #[tokio::test]
 async fn a_reopened_failure_is_reported() -> Result<()> {
-    check_reopened_failure(&Shop::sqlite()?, COLUMNS).await?;
-    check_reopened_failure(&Shop::sqlite()?, QUERIES).await
-}
-
-async fn check_reopened_failure(shop: &Shop, config: &str) -> Result<()> {
-    open_shop(shop, config, "(1, 'ana')").await?;
-    shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclinedExpiredCard'")
-        .await?;
-    let billing = Billing::start(shop).await?;
-    billing.charge_all(0, &["declined=1"]).await?;
-    assert_eq!(shop.sql(STATUSES).await?, "failed");
-    shop.sql("UPDATE invoices SET status = 'open', card = 'pm_card_visa'")
-        .await?;
-    billing
-        .charge_all(1, &["row \"1\": it is open again", "invoice retry"])
-        .await?;
-    assert_eq!(shop.sql(STATUSES).await?, "open");
-    billing.operator("invoice retry 1").await?;
-    billing.charge_all(0, &["charged=1 "]).await?;
-    assert_eq!(shop.sql(STATUSES).await?, "paid");
+    for config in [COLUMNS, QUERIES] {
+        let shop = &Shop::sqlite()?;
+        open_shop(shop, config, "(1, 'ana')").await?;
+        shop.sql("UPDATE invoices SET card = 'pm_card_chargeDeclinedExpiredCard'")
+            .await?;
+        let billing = Billing::start(shop).await?;
+        billing.charge_all(0, &["declined=1"]).await?;
+        assert_eq!(shop.sql(STATUSES).await?, "failed");
+        shop.sql("UPDATE invoices SET status = 'open', card = 'pm_card_visa'")
+            .await?;
+        billing
+            .charge_all(1, &["row \"1\": it is open again", "invoice retry"])
+            .await?;
+        assert_eq!(shop.sql(STATUSES).await?, "open");
+        billing.operator("invoice retry 1").await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        assert_eq!(shop.sql(STATUSES).await?, "paid");
+    }
     Ok(())
 }
 
@@ -175,7 +173,7 @@ async fn ignored_columns_hold_a_row_until_the_user_decides(shop: Shop) -> Result
         "row \"3\": amount_paid is",
         "row \"4\": balance is",
     ];
-    let check = shop.source(&["check"])?.expect(1, &held)?;
+    let check = shop.check(1, &held)?;
     assert!(
         check.starts_with("2 due, 20.00 EUR; 3 held rows"),
         "{check}"
@@ -253,8 +251,7 @@ async fn an_id_of_two_rows_and_an_update_that_misses_book_nothing(shop: Shop) ->
         on_paid = ["UPDATE invoices SET status = 'paid' WHERE status = 'sent'",
             "INSERT INTO payments VALUES (:id)"]"#,
     )?;
-    shop.source(&["check"])?
-        .expect(2, &["add a condition with :id"])?;
+    shop.check(2, &["add a condition with :id"])?;
     shop.edit_mapping("'sent'", "'sent' AND id = :id")?;
     let lock = "lock = 'SELECT 1 FROM invoices WHERE id = :id AND tenant = 1'";
     shop.edit_mapping("version = 2", &format!("version = 2\n{lock}"))?;
@@ -348,8 +345,7 @@ async fn postgres_that_cannot_take_the_result_gets_no_charge() -> Result<()> {
         .await?;
     shop.url = shop.url.replace("admin@", "billing_worker@");
     let billing = Billing::start(&shop).await?;
-    shop.source(&["check"])?
-        .expect(0, &["2 due, 20.00 EUR", "would charge nothing"])?;
+    shop.check(0, &["2 due, 20.00 EUR", "would charge nothing"])?;
     billing.charge_all(2, &["permission denied"]).await?;
     shop.admin("GRANT UPDATE ON invoices TO billing_worker")
         .await?;
@@ -363,15 +359,13 @@ async fn postgres_that_cannot_take_the_result_gets_no_charge() -> Result<()> {
         shop.write_config(config)?;
         shop.admin("ALTER ROLE billing_worker SET default_transaction_read_only = on")
             .await?;
-        shop.source(&["check"])?
-            .expect(0, &["2 due", "read-only"])?;
+        shop.check(0, &["2 due", "read-only"])?;
         billing.charge_all(2, &["read-only"]).await?;
         shop.admin(
             "ALTER ROLE billing_worker RESET ALL; ALTER TABLE invoices ENABLE ROW LEVEL SECURITY",
         )
         .await?;
-        shop.source(&["check"])?
-            .expect(2, &["row-level security"])?;
+        shop.check(2, &["row-level security"])?;
         shop.admin("CREATE POLICY reads ON invoices FOR SELECT USING (true)")
             .await?;
         billing.charge_all(2, &["row-level security"]).await?;
@@ -414,8 +408,7 @@ async fn a_server_that_has_become_a_replica_gets_no_charge() -> Result<()> {
     shop.admin("SET GLOBAL read_only = 1").await?;
     add(&shop, "(2, 'ben')").await?;
     worker.wait_for_words("is a replica").await?;
-    shop.source(&["check"])?
-        .expect(1, &["1 due", "is a replica"])?;
+    shop.check(1, &["1 due", "is a replica"])?;
     assert_eq!(billing.charges().await?, "1:1000");
     Ok(())
 }
@@ -467,19 +460,13 @@ async fn a_read_only_file_gets_no_charge() -> Result<()> {
 async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
     let shop = Shop::sqlite()?;
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/27cb240");
-    let path = |name| {
-        shop.folder
-            .path()
-            .canonicalize()
-            .map(|folder| folder.join(name))
-    };
     for name in ["shop.db", "billing.toml"] {
-        std::fs::copy(released.join(name), path(name)?)?;
+        std::fs::copy(released.join(name), shop.path(name))?;
     }
     // That release stored the database's absolute path, which this copy leaves out.
     let state = std::fs::read_to_string(released.join("billing.toml.state"))?;
-    let state = state.replace("shop.db", &path("shop.db")?.display().to_string());
-    std::fs::write(path("billing.toml.state")?, state)?;
+    let database = shop.path("shop.db").canonicalize()?.display().to_string();
+    shop.write("billing.toml.state", &state.replace("shop.db", &database))?;
     // The ledger is a new one, whose tokens begin again.
     shop.sql("UPDATE invoices SET billing_fence = 0, payment_method = 'pm_card_visa'")
         .await?;

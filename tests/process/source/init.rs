@@ -42,6 +42,19 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
     Ok(said)
 }
 
+/// An SQLite table with `columns` beside those of [`PLAIN`]. A row has id, status and `columns`.
+async fn plain_shop(columns: &str, rows: &str) -> Result<Shop> {
+    let shop = Shop::sqlite()?;
+    let names = columns.split(", ").filter_map(|it| it.split(' ').next());
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, {columns});
+        INSERT INTO invoices (id, status, {}) VALUES {rows}",
+        Vec::from_iter(names).join(", ")
+    ))
+    .await?;
+    Ok(shop)
+}
+
 fn file(shop: &Shop) -> Result<String> {
     shop.read("billing.toml")
 }
@@ -153,7 +166,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
             &flags,
             &open.iter().map(|it| it.0).collect::<Vec<_>>(),
         )?;
-        shop.source(&["check"])?.expect(1, &[open[0].0])?;
+        shop.check(1, &[open[0].0])?;
         flags.push(open.remove(0).1);
     }
     init(&shop, &flags, &[])?;
@@ -261,20 +274,17 @@ async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
     init(&shop, &flags, &questions)?;
     assert!(file(&shop).is_err());
     let payers = "customer_id,provider_customer,payment_method\nana,,pm_card_visa\n";
-    fs::write(shop.path("payers.csv"), payers)?;
+    shop.write("payers.csv", payers)?;
     // A result column asks for version 1, too.
     flags[1] = "--columns=amount=total,reason=,next_attempt=";
     flags.extend(["--currency=USD", "--amounts=minor", "--payers=payers.csv"]);
     init_with_grants(&mut shop, &flags).await?;
-    shop.source(&["check"])?
-        .expect(0, &["2 due, 14.50 USD; 1 customer without"])?;
-    let payers = format!("{payers}ben,,pm_card_visa\n");
-    fs::write(shop.path("payers.csv"), payers)?;
+    shop.check(0, &["2 due, 14.50 USD; 1 customer without"])?;
+    shop.write("payers.csv", &format!("{payers}ben,,pm_card_visa\n"))?;
     Billing::start(&shop).await?.charge_all(0, &[]).await?;
     assert_eq!(shop.count("paid").await?, 3);
     shop.edit_mapping("id = \"id\"", "id = \"customer\"")?;
-    shop.source(&["check"])?
-        .expect(2, &["CREATE UNIQUE INDEX"])?;
+    shop.check(2, &["CREATE UNIQUE INDEX"])?;
     Ok(())
 }
 
@@ -312,14 +322,7 @@ async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
             "1:100:EUR",
         ),
     ] {
-        let shop = Shop::sqlite()?;
-        let names = columns.split(", ").filter_map(|it| it.split(' ').next());
-        shop.sql(&format!(
-            "CREATE TABLE invoices ({PLAIN}, {columns});
-            INSERT INTO invoices (id, status, {}) VALUES {rows}",
-            names.collect::<Vec<_>>().join(", ")
-        ))
-        .await?;
+        let shop = plain_shop(columns, rows).await?;
         init(&shop, &["--add-columns"], &[question])?;
         assert!(
             shop.sql("SELECT billing_fence FROM invoices")
@@ -334,13 +337,8 @@ async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
 
 #[tokio::test]
 async fn check_compares_with_the_books_and_shows_what_the_file_leaves_unread() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    shop.sql(&format!(
-        "CREATE TABLE invoices ({PLAIN}, amount int, due date, storniert boolean);
-        INSERT INTO invoices (id, amount, due, storniert) VALUES
-            (1, 1000, NULL, 0), (2, 250, NULL, 1), (3, 400, '2999-01-01', 0)"
-    ))
-    .await?;
+    let rows = "(1, NULL, 1000, NULL, 0), (2, NULL, 250, NULL, 1), (3, NULL, 400, '2999-01-01', 0)";
+    let shop = plain_shop("amount int, due date, storniert boolean", rows).await?;
     shop.write_queries(
         "amounts = 'minor'
         owed = 'SELECT id, customer_id AS customer, amount, currency, due FROM invoices'",
@@ -364,12 +362,8 @@ async fn check_compares_with_the_books_and_shows_what_the_file_leaves_unread() -
 
 #[tokio::test]
 async fn an_amount_due_that_keeps_the_total_is_no_balance() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    shop.sql(&format!(
-        "CREATE TABLE invoices ({PLAIN}, total int, amount_due int, amount_paid int);
-        INSERT INTO invoices VALUES (1, 'a', 'EUR', 'open', 900, 800, 300)"
-    ))
-    .await?;
+    let columns = "total int, amount_due int, amount_paid int";
+    let shop = plain_shop(columns, "(1, 'open', 900, 800, 300)").await?;
     let flags = ["--amounts=minor", "--paid=paid"];
     init(&shop, &flags, &["stay as it is"])?;
     shop.sql("INSERT INTO invoices VALUES (2, 'a', 'EUR', 'paid', 100, 100, 100)")
@@ -383,15 +377,13 @@ async fn an_amount_due_that_keeps_the_total_is_no_balance() -> Result<()> {
 #[tokio::test]
 async fn version_1_assumes_paid_only_without_another_convention() -> Result<()> {
     for (rows, questions) in [
-        ("(1, 'Open')", &[][..]),
-        ("(1, 'Open'), (2, 'Done')", &["means paid?"]),
+        ("(1, 'Open', 1, NULL)", &[][..]),
+        (
+            "(1, 'Open', 1, NULL), (2, 'Done', 1, NULL)",
+            &["means paid?"],
+        ),
     ] {
-        let shop = Shop::sqlite()?;
-        shop.sql(&format!(
-            "CREATE TABLE invoices ({PLAIN}, amount_cents int DEFAULT 1, deleted_at text);
-            INSERT INTO invoices (id, status) VALUES {rows}"
-        ))
-        .await?;
+        let shop = plain_shop("amount_cents int, deleted_at text", rows).await?;
         init(&shop, &["--add-columns"], questions)?;
         let assumes = file(&shop).is_ok_and(|text| text.contains("paid = \"Paid\""));
         assert_eq!(assumes, questions.is_empty());
@@ -401,12 +393,7 @@ async fn version_1_assumes_paid_only_without_another_convention() -> Result<()> 
 
 #[tokio::test]
 async fn only_an_unedited_draft_is_replaced_and_paths_stay_relative() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    shop.sql(&format!(
-        "CREATE TABLE invoices ({PLAIN}, amount_cents int);
-        INSERT INTO invoices VALUES (1, 'ada', 'EUR', 'open', 100)"
-    ))
-    .await?;
+    let shop = plain_shop("amount_cents int", "(1, 'open', 100)").await?;
     init(&shop, &["shop.db"], &["means paid?"])?;
     shop.edit_mapping("'open'", "'due'")?;
     shop.source(&["init", "--paid=paid"])?
@@ -416,10 +403,9 @@ async fn only_an_unedited_draft_is_replaced_and_paths_stay_relative() -> Result<
     shop.source(&["init", "--paid=paid"])?
         .expect(1, &["--force"])?;
 
-    let folder = shop.folder.path();
-    fs::create_dir(folder.join("etc"))?;
-    fs::write(
-        folder.join("payers.csv"),
+    fs::create_dir(shop.path("etc"))?;
+    shop.write(
+        "payers.csv",
         "customer_id,provider_customer,payment_method\n",
     )?;
     let flags = [
@@ -438,7 +424,7 @@ async fn only_an_unedited_draft_is_replaced_and_paths_stay_relative() -> Result<
         "CREATE TABLE",
     ];
     shop.source(&flags)?.expect(0, &fields)?;
-    let text = fs::read_to_string(folder.join("etc/b.toml"))?;
+    let text = shop.read("etc/b.toml")?;
     assert!(
         text.contains("\"../shop.db\"") && text.contains("\"../payers.csv\""),
         "{text}"
@@ -508,7 +494,7 @@ async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
         "{said}"
     );
     if text("owed").is_none() {
-        shop.source(&["check"])?.expect(1, &["open question"])?;
+        shop.check(1, &["open question"])?;
     }
     Ok(())
 }

@@ -35,7 +35,6 @@ async fn write(table: &Source, row: &Row, token: u64, stage: Stage) -> Result<bo
         disputes: Vec::new(),
         struck: Vec::new(),
         attempts: 1,
-
         reason: None,
         next_attempt_s: None,
     };
@@ -163,7 +162,7 @@ async fn only_rows_that_are_due_in_the_files_zone_are_read(mut shop: Shop) -> Re
     assert!(pay(&table, &rows[0], 1).await?);
     assert_eq!(shop.count(&format!("paid_at = '{paid_at}'")).await?, 1);
     shop.edit_mapping(zone, "+09:00")?;
-    shop.source(&["check"])?.expect(2, &["time_zone must be"])?;
+    shop.check(2, &["time_zone must be"])?;
     Ok(())
 }
 
@@ -227,8 +226,7 @@ async fn postgres_gives_new_tables_to_no_public_role_and_warns_of_open_ones() ->
     shop.admin(r#"GRANT INSERT ON billingd_results TO anon; DROP TABLE "it's $do$ %s""#)
         .await?;
     table.replace_lost_tables().await?;
-    shop.source(&["check"])?
-        .expect(0, &[r#"REVOKE ALL ON "billingd_results" FROM anon;"#])?;
+    shop.check(0, &[r#"REVOKE ALL ON "billingd_results" FROM anon;"#])?;
     Ok(())
 }
 
@@ -248,8 +246,7 @@ async fn amounts_and_dates_are_exact_or_reported() -> Result<()> {
     .await?;
     shop.init(&["--amounts=decimal"]).await?;
     let totals = "3 due, 0.29 EUR, 500 JPY, 1.234 KWD; 10 bad rows";
-    shop.source(&["check"])?
-        .expect(1, &[totals, "at most 2 decimal places, not \"1.005\""])?;
+    shop.check(1, &[totals, "at most 2 decimal places, not \"1.005\""])?;
     Ok(())
 }
 
@@ -304,6 +301,6 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
         "REVOKE UPDATE (billing_fence) ON {name} FROM billing_worker"
     ))
     .await?;
-    shop.source(&["check"])?.expect(2, &["permission denied"])?;
+    shop.check(2, &["permission denied"])?;
     Ok(())
 }

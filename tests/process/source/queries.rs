@@ -166,8 +166,7 @@ async fn a_view_of_sums_is_charged_and_hostile_text_stays_text(shop: Shop) -> Re
         lock = "SELECT 1 FROM bills WHERE id = :id"
         on_paid = ["INSERT INTO journal VALUES (:id, :customer, :amount, ':id?$1', :paid_at)"]"#,
     )?;
-    shop.source(&["check"])?
-        .expect(1, &["11 due, 110.55 EUR", "padded "])?;
+    shop.check(1, &["11 due, 110.55 EUR", "padded "])?;
 
     let billing = Billing::start(&shop).await?;
     billing.charge_all(1, &["row \"padded \""]).await?;
@@ -199,8 +198,7 @@ async fn only_the_one_row_of_an_id_is_charged_and_only_once(shop: Shop) -> Resul
         INSERT INTO tags VALUES (2), (2), (3), (4), (4)",
     )
     .await?;
-    shop.source(&["check"])?
-        .expect(1, &["2 due, 39.98 EUR", "returns this id 2 times"])?;
+    shop.check(1, &["2 due, 39.98 EUR", "returns this id 2 times"])?;
     // A database that compares these ids as numbers finds row 1.
     let alike = ["01", "1.0", "1x"].map(|id| invoice(id, "ana", 1999));
     billing.cluster.submit(alike).await?;

@@ -60,10 +60,7 @@ pub struct Shop {
 }
 
 impl Shop {
-    pub fn sqlite() -> Result<Shop> {
-        let folder = tempfile::tempdir()?;
-        let url = folder.path().join("shop.db").display().to_string();
-        fs::write(&url, "")?;
+    fn new(url: String, folder: tempfile::TempDir) -> Result<Shop> {
         Ok(Shop {
             database: Database::open(&url)?,
             url,
@@ -73,19 +70,21 @@ impl Shop {
         })
     }
 
+    pub fn sqlite() -> Result<Shop> {
+        let folder = tempfile::tempdir()?;
+        let url = folder.path().join("shop.db").display().to_string();
+        fs::write(&url, "")?;
+        Shop::new(url, folder)
+    }
+
     pub async fn postgres(tls: Option<[&str; 2]>) -> Result<Option<Shop>> {
         let Some(postgres) = required("PostgreSQL", Postgres::start(tls).await?) else {
             return Ok(None);
         };
         postgres.psql("CREATE ROLE billing_worker LOGIN PASSWORD 'hunter2'")?;
-        let url = postgres.url("admin");
-        Ok(Some(Shop {
-            database: Database::open(&url)?,
-            url,
-            postgres: Some(postgres),
-            mariadb: None,
-            folder: tempfile::tempdir()?,
-        }))
+        let mut shop = Shop::new(postgres.url("admin"), tempfile::tempdir()?)?;
+        shop.postgres = Some(postgres);
+        Ok(Some(shop))
     }
 
     pub async fn mariadb() -> Result<Option<Shop>> {
@@ -98,14 +97,9 @@ impl Shop {
             return Ok(None);
         };
         mariadb.sql("CREATE USER billing_worker IDENTIFIED BY 'hunter2'")?;
-        let url = mariadb.url("root");
-        Ok(Some(Shop {
-            database: Database::open(&url)?,
-            url,
-            postgres: None,
-            mariadb: Some(mariadb),
-            folder: tempfile::tempdir()?,
-        }))
+        let mut shop = Shop::new(mariadb.url("root"), tempfile::tempdir()?)?;
+        shop.mariadb = Some(mariadb);
+        Ok(Some(shop))
     }
 
     /// Runs a script as the administrator, with the server's own client. For SQLite, each statement
@@ -194,7 +188,7 @@ impl Shop {
         let sql = self
             .source(&[&["init", &self.url, "--file-version=1"], flags].concat())?
             .expect(0, &[])?;
-        self.source(&["check"])?.expect(2, &["ALTER TABLE"])?;
+        self.check(2, &["ALTER TABLE"])?;
         self.sql(&sql).await?;
         if let Some(postgres) = &self.postgres {
             self.url = postgres.url("billing_worker");
@@ -207,6 +201,11 @@ impl Shop {
         let mut command = command("billingctl source")?;
         command.args(arguments).env("DATABASE_URL", &self.url);
         run(command.current_dir(&self.folder))
+    }
+
+    /// Runs `billingctl source check`, checks its exit code and words, and returns stdout.
+    pub fn check(&self, code: i32, words: &[&str]) -> Result<String> {
+        self.source(&["check"])?.expect(code, words)
     }
 
     /// The rows that `source check` would charge, as `id:minor units:currency`.
