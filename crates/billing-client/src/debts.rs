@@ -35,16 +35,8 @@ impl Client {
 
     /// As [`Client::state_debts`] for one debt, whose refusal is [`Failure::Rejected`].
     pub async fn state_debt(&self, statement: v1::DebtStatement) -> Result<(), Failure> {
-        let mut response = self
-            .state_debts(statements_request(vec![statement]))
-            .await?;
-        let Some(refused) = response.refused.pop() else {
-            return Ok(());
-        };
-        let rejection = refused
-            .rejection
-            .and_then(|it| Rejection::try_from(it).ok());
-        Err(rejection.map_or_else(|| missing("rejection"), Failure::Rejected))
+        let request = statements_request(vec![statement]);
+        check_accepted(self.state_debts(request).await?)
     }
 
     /// As [`Client::withdraw_invoice`], with a typed reason. Until the cluster is upgraded, the
@@ -108,6 +100,17 @@ impl Client {
         let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
         reply.await.map(drop)
     }
+}
+
+/// Fails if the only item of a request was refused, also if this client cannot decode the reason.
+pub(crate) fn check_accepted(mut response: v1::SubmitInvoicesResponse) -> Result<(), Failure> {
+    let Some(refused) = response.refused.pop() else {
+        return Ok(());
+    };
+    let rejection = refused
+        .rejection
+        .and_then(|it| Rejection::try_from(it).ok());
+    Err(rejection.map_or_else(|| missing("rejection"), Failure::Rejected))
 }
 
 fn statements_request(statements: Vec<v1::DebtStatement>) -> v1::StateDebtsRequest {

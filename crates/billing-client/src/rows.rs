@@ -2,7 +2,7 @@
 
 use billing_proto::{Failure, balance, v1};
 
-use crate::{balances::out_of_bounds, client::Client};
+use crate::{balances::out_of_bounds, client::Client, debts::check_accepted};
 
 impl Client {
     /// Says that the open amount of the invoice's row already counts this payment, and returns the
@@ -15,14 +15,7 @@ impl Client {
     ) -> Result<v1::InvoiceStatus, Failure> {
         let found = self.get_balance(invoice_id, false).await?;
         let row = balance::row_counting(&found, entry_id).map_err(out_of_bounds)?;
-        let refused = self
-            .report_rows(&found.source, vec![row])
-            .await?
-            .refused
-            .pop();
-        match refused.and_then(|it| it.rejection?.try_into().ok()) {
-            Some(rejection) => Err(Failure::Rejected(rejection)),
-            None => Ok(self.get_invoice(invoice_id, false).await?.status()),
-        }
+        check_accepted(self.report_rows(&found.source, vec![row]).await?)?;
+        Ok(self.get_invoice(invoice_id, false).await?.status())
     }
 }
