@@ -41,8 +41,8 @@ fn the_next_call_goes_to_the_leader_that_a_response_names() -> anyhow::Result<()
 #[test]
 fn a_call_is_repeated_at_once_at_the_leader_that_an_error_names() -> anyhow::Result<()> {
     both_ways(2, async |fake| {
-        // One endpoint is configured; the client learns the other one from a response.
-        let client = fake.builder().endpoints(Vec::<String>::new()).build()?;
+        // Both nodes are endpoints. Either may get the first attempt, whose error names node 1.
+        let client = fake.builder().build()?;
         fake.set_hint(&fake.addresses[1]);
         fake.fail_next("BeginCharge", [Fault::NotApplied]);
         let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
