@@ -26,7 +26,9 @@ use crate::machines::provider::ProviderMachine;
 use crate::machines::worker::{Worker, WorkerSettings};
 use crate::machines::{Machine, OPERATOR, OTHER_LEDGER, caller_name, node_name, worker_name};
 use crate::profile::{self, Guarantees, PROVIDER, Provider};
-use crate::properties::{self, FinalState, NodeView, Observation, Property, Verdict, broken};
+use crate::properties::{
+    self, FinalState, NamedProperty, NodeView, Observation, Property, Verdict, broken,
+};
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
 use crate::replay::{Replay, SeenRecord};
@@ -131,7 +133,7 @@ pub struct World {
     excused: BTreeMap<u64, Duration>,
     /// The greatest id that a node ever had.
     id_last: u64,
-    properties: Vec<Box<dyn Property>>,
+    properties: Vec<NamedProperty>,
     replay: Replay,
     /// All audit records.
     records: Vec<SeenRecord>,
@@ -297,7 +299,7 @@ impl World {
 
     /// Checks only this property. Scenarios still make the checks of their own.
     pub fn check_only(&mut self, property: &str) -> Result<()> {
-        self.properties.retain(|asked| asked.name() == property);
+        self.properties.retain(|(name, _)| *name == property);
         if self.properties.is_empty() {
             bail!("there is no property {property}");
         }
@@ -416,9 +418,8 @@ impl World {
             books: books.as_ref(),
             guarantees: &self.guarantees,
         };
-        for property in &mut self.properties {
-            let verdict = property.observe(&observation);
-            name_property(property.name(), verdict)?;
+        for (name, property) in &mut self.properties {
+            name_property(name, property.observe(&observation))?;
         }
         self.take_new_records(now, applied)
     }
@@ -435,8 +436,8 @@ impl World {
             }
             let (properties, guarantees) = (&mut self.properties, &self.guarantees);
             self.replay.step(&record, now + self.skipped, |step| {
-                for property in properties.iter_mut() {
-                    name_property(property.name(), property.step(step, guarantees))?;
+                for (name, property) in properties.iter_mut() {
+                    name_property(name, property.step(step, guarantees))?;
                 }
                 anyhow::Ok(())
             })?;
@@ -763,7 +764,7 @@ impl World {
         host.disk.crash(crash);
         self.roles.remove(&id);
         self.taken.remove(&id);
-        for property in &mut self.properties {
+        for (_, property) in &mut self.properties {
             property.crashed(id);
         }
     }
@@ -830,7 +831,7 @@ impl World {
             self.replay.step(&seen.record, seen.at, |_| ());
         }
         let last = self.records.last().map(|seen| seen.record.at);
-        for property in &mut self.properties {
+        for (_, property) in &mut self.properties {
             property.restored(kept, last.unwrap_or_default());
         }
         self.note(format_args!("records from {} on are lost", kept + 1));
@@ -856,9 +857,8 @@ impl World {
             record: &self.record,
             invoices: &self.invoices,
         };
-        for property in &mut self.properties {
-            let verdict = ask(&mut **property, &end);
-            name_property(property.name(), verdict)?;
+        for (name, property) in &mut self.properties {
+            name_property(name, ask(&mut **property, &end))?;
         }
         Ok(())
     }

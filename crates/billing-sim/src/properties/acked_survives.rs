@@ -8,13 +8,10 @@ use billing_core::{AuditRecord, LeaseEventKind, What};
 use super::{FinalState, Property, Verdict};
 use crate::record::Acknowledgement;
 
+#[derive(Default)]
 pub struct AckedSurvives;
 
 impl Property for AckedSurvives {
-    fn name(&self) -> &'static str {
-        "acked_survives"
-    }
-
     fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
         self.end(end)
     }

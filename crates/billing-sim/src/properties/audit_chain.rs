@@ -46,10 +46,6 @@ impl AuditChain {
 }
 
 impl Property for AuditChain {
-    fn name(&self) -> &'static str {
-        "audit_chain"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for (node, records) in observation.applied {
             for record in records {

@@ -15,10 +15,6 @@ pub struct ClockNeverBack {
 }
 
 impl Property for ClockNeverBack {
-    fn name(&self) -> &'static str {
-        "clock_never_back"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for (&id, node) in observation.nodes {
             let before = self.nodes.insert(id, node.cluster_time).unwrap_or_default();

@@ -25,10 +25,6 @@ impl DoubtNeedsEvidence {
 }
 
 impl Property for DoubtNeedsEvidence {
-    fn name(&self) -> &'static str {
-        "doubt_needs_evidence"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for send in observation.sends {
             let sends = self.sends.entry(send.key.clone()).or_default();

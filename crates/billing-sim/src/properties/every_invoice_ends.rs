@@ -7,13 +7,10 @@ use billing_core::What;
 use super::{FinalState, Property, Verdict};
 use crate::replay::{Replay, SeenRecord};
 
+#[derive(Default)]
 pub struct EveryInvoiceEnds;
 
 impl Property for EveryInvoiceEnds {
-    fn name(&self) -> &'static str {
-        "every_invoice_ends"
-    }
-
     fn end(&mut self, end: &FinalState<'_>) -> Verdict {
         for invoice in end.invoices.keys() {
             if is_under_way(end.replay, end.records, invoice) {

@@ -21,10 +21,6 @@ pub struct IssuedKeysOnly {
 }
 
 impl Property for IssuedKeysOnly {
-    fn name(&self) -> &'static str {
-        "issued_keys_only"
-    }
-
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
         let record = step.record;
         if let Some(payment) = self.outside.take()

@@ -15,6 +15,7 @@ use super::{FinalState, Property, Verdict};
 use crate::record::{Call, CallAnswer, CallRequest, Forgotten};
 use crate::replay::SeenRecord;
 
+#[derive(Default)]
 pub struct Linearizable;
 
 /// An event in the history of an invoice.
@@ -183,10 +184,6 @@ pub(super) fn history(
 }
 
 impl Property for Linearizable {
-    fn name(&self) -> &'static str {
-        "linearizable"
-    }
-
     fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
         self.end(end)
     }

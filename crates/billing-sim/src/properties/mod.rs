@@ -105,8 +105,6 @@ pub struct FinalState<'a> {
 }
 
 pub trait Property {
-    fn name(&self) -> &'static str;
-
     /// Called every few steps.
     fn observe(&mut self, _observation: &Observation<'_>) -> Verdict {
         Ok(())
@@ -134,24 +132,31 @@ pub trait Property {
     }
 }
 
+/// A property, and the name under which it is reported.
+pub type NamedProperty = (&'static str, Box<dyn Property>);
+
+fn named<P: Property + Default + 'static>(name: &'static str) -> NamedProperty {
+    (name, Box::<P>::default())
+}
+
 /// All properties.
-pub fn all() -> Vec<Box<dyn Property>> {
+pub fn all() -> Vec<NamedProperty> {
     vec![
-        Box::new(replicas_agree::ReplicasAgree::default()),
-        Box::new(audit_chain::AuditChain::default()),
-        Box::new(clock_never_back::ClockNeverBack::default()),
-        Box::new(tokens_grow::TokensGrow),
-        Box::new(one_holder::OneHolder::default()),
-        Box::new(one_open_attempt::OneOpenAttempt),
-        Box::new(stale_token_refused::StaleTokenRefused),
-        Box::new(doubt_needs_evidence::DoubtNeedsEvidence::default()),
-        Box::new(issued_keys_only::IssuedKeysOnly::default()),
-        Box::new(sends_in_time::SendsInTime::default()),
-        Box::new(one_charge::OneCharge),
-        Box::new(acked_survives::AckedSurvives),
-        Box::new(same_request_same_answer::SameRequestSameAnswer),
-        Box::new(linearizable::Linearizable),
-        Box::new(every_invoice_ends::EveryInvoiceEnds),
+        named::<replicas_agree::ReplicasAgree>("replicas_agree"),
+        named::<audit_chain::AuditChain>("audit_chain"),
+        named::<clock_never_back::ClockNeverBack>("clock_never_back"),
+        named::<tokens_grow::TokensGrow>("tokens_grow"),
+        named::<one_holder::OneHolder>("one_holder"),
+        named::<one_open_attempt::OneOpenAttempt>("one_open_attempt"),
+        named::<stale_token_refused::StaleTokenRefused>("stale_token_refused"),
+        named::<doubt_needs_evidence::DoubtNeedsEvidence>("doubt_needs_evidence"),
+        named::<issued_keys_only::IssuedKeysOnly>("issued_keys_only"),
+        named::<sends_in_time::SendsInTime>("sends_in_time"),
+        named::<one_charge::OneCharge>("one_charge"),
+        named::<acked_survives::AckedSurvives>("acked_survives"),
+        named::<same_request_same_answer::SameRequestSameAnswer>("same_request_same_answer"),
+        named::<linearizable::Linearizable>("linearizable"),
+        named::<every_invoice_ends::EveryInvoiceEnds>("every_invoice_ends"),
     ]
 }
 

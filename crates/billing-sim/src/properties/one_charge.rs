@@ -5,13 +5,10 @@ use billing_core::What;
 
 use super::{FinalState, Observation, Property, Verdict};
 
+#[derive(Default)]
 pub struct OneCharge;
 
 impl Property for OneCharge {
-    fn name(&self) -> &'static str {
-        "one_charge"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         let Some(books) = observation.books else {
             return Ok(());

@@ -18,10 +18,6 @@ pub struct OneHolder {
 }
 
 impl Property for OneHolder {
-    fn name(&self) -> &'static str {
-        "one_holder"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for act in observation.acts {
             let last = self

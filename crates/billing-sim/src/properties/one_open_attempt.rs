@@ -7,13 +7,10 @@ use super::{Property, Verdict, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
+#[derive(Default)]
 pub struct OneOpenAttempt;
 
 impl Property for OneOpenAttempt {
-    fn name(&self) -> &'static str {
-        "one_open_attempt"
-    }
-
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
         let (record, before) = (step.record, step.before);
         match (&record.what, &before.attempt) {

@@ -15,10 +15,6 @@ pub struct ReplicasAgree {
 }
 
 impl Property for ReplicasAgree {
-    fn name(&self) -> &'static str {
-        "replicas_agree"
-    }
-
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for (&id, node) in observation.nodes {
             let state = node.state;

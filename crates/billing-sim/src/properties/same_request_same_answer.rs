@@ -9,13 +9,10 @@ use super::{FinalState, Property, Verdict};
 use crate::record::RunRecord;
 use crate::replay::SeenRecord;
 
+#[derive(Default)]
 pub struct SameRequestSameAnswer;
 
 impl Property for SameRequestSameAnswer {
-    fn name(&self) -> &'static str {
-        "same_request_same_answer"
-    }
-
     fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
         self.end(end)
     }

@@ -25,10 +25,6 @@ pub struct SendsInTime {
 }
 
 impl Property for SendsInTime {
-    fn name(&self) -> &'static str {
-        "sends_in_time"
-    }
-
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
         let record = step.record;
         if let (What::Begun, Some(key)) = (&record.what, &record.key) {

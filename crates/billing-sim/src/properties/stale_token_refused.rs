@@ -6,13 +6,10 @@ use super::{Property, Verdict, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
+#[derive(Default)]
 pub struct StaleTokenRefused;
 
 impl Property for StaleTokenRefused {
-    fn name(&self) -> &'static str {
-        "stale_token_refused"
-    }
-
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
         let mut attempt = step.before.attempt.iter();
         let may_decline_late = attempt.any(|it| it.withdrawn || it.was_pending);

@@ -6,13 +6,10 @@ use super::{Property, Verdict, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
+#[derive(Default)]
 pub struct TokensGrow;
 
 impl Property for TokensGrow {
-    fn name(&self) -> &'static str {
-        "tokens_grow"
-    }
-
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
         if let What::Acquired { .. } = &step.record.what
             && step.record.token.0 <= step.token_last
