@@ -53,7 +53,6 @@ pub struct Attempt {
     pub taken_over: bool,
     /// No attempt that a restore lost can have used this key.
     pub key_is_new: bool,
-    pub closing: bool,
     /// An operator withdrew the invoice. No request may be sent under this attempt.
     pub withdrawn: bool,
     /// The provider has said that its payment is under way.
@@ -157,7 +156,6 @@ impl Replay {
                 .map(|wall| wall.min(true_wall_ms(seen))),
             taken_over: false,
             key_is_new: !self.restored,
-            closing: false,
             withdrawn: false,
             was_pending: false,
         });
@@ -199,18 +197,6 @@ impl Replay {
                     invoice.attempt = None;
                 }
             }
-            What::NotCharged {
-                proven: false,
-                counted: false,
-                ..
-            } => {}
-            What::Declined { proven, .. } | What::NotCharged { proven, .. } => {
-                if *proven {
-                    invoice.attempt = None;
-                } else if let Some(attempt) = &mut invoice.attempt {
-                    attempt.closing = true;
-                }
-            }
             What::ObjectForgotten { object, .. } => {
                 if invoice.object.as_ref() == Some(object) {
                     invoice.object = None;
@@ -226,7 +212,10 @@ impl Replay {
                     .object
                     .take_if(|object| object.as_str() == reference.as_str());
             }
-            What::LookedUpNone { counts: true } | What::Resolved { .. } => invoice.attempt = None,
+            What::Declined { proven: true, .. }
+            | What::NotCharged { proven: true, .. }
+            | What::LookedUpNone { counts: true }
+            | What::Resolved { .. } => invoice.attempt = None,
             What::WithdrawalAsked { .. } => {
                 // A withdrawal opens an attempt of its own when none is open.
                 let attempt = invoice.attempt.take().or(begun);
@@ -256,7 +245,9 @@ impl Replay {
                 invoice.closed = false;
             }
             What::CustomerAttemptOpened => (invoice.attempt, invoice.closed) = (begun, false),
-            What::LookedUpNone { counts: false }
+            What::Declined { proven: false, .. }
+            | What::NotCharged { proven: false, .. }
+            | What::LookedUpNone { counts: false }
             | What::Unknown { .. }
             | What::WaitingEnded
             | What::Postponed { .. }

@@ -18,12 +18,6 @@ pub struct DoubtNeedsEvidence {
     sole: BTreeSet<String>,
 }
 
-impl DoubtNeedsEvidence {
-    fn sends_of(&self, key: &str) -> u32 {
-        self.sends.get(key).copied().unwrap_or(0)
-    }
-}
-
 impl Property for DoubtNeedsEvidence {
     fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
         for send in observation.sends {
@@ -76,7 +70,7 @@ impl Property for DoubtNeedsEvidence {
                 }
                 if *finality == Finality::SoleSend {
                     let key = attempt.key.to_string();
-                    let sends = self.sends_of(&key);
+                    let sends = self.sends.get(&key).copied().unwrap_or(0);
                     if sends > 1 {
                         return on(record, format!("SOLE_SEND, and {sends} came under {key}"));
                     }
@@ -109,14 +103,8 @@ impl Property for DoubtNeedsEvidence {
                     );
                 }
             }
-            What::Resolved { .. } => {
-                let charged = matches!(
-                    &record.what,
-                    What::Resolved {
-                        verdict: billing_core::Verdict::Charged(_),
-                        ..
-                    }
-                );
+            What::Resolved { verdict, .. } => {
+                let charged = matches!(verdict, billing_core::Verdict::Charged(_));
                 let quiet = guarantees.quiet_after_ms();
                 if !charged && record.at.0 < attempt.begun_at.0 + quiet {
                     return on(record, "not charged, said too early".to_owned());

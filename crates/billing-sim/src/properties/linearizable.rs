@@ -195,10 +195,7 @@ impl Property for Linearizable {
             by_invoice.entry(&call.invoice).or_default().push(call);
         }
         for (invoice, calls) in by_invoice {
-            let own = |seen: &&SeenRecord| {
-                let id = seen.record.invoice.as_ref();
-                id.is_some_and(|id| id.as_str() == invoice)
-            };
+            let own = |seen: &&SeenRecord| seen.is_of(invoice);
             let records: Vec<_> = end.records.iter().filter(own).collect();
             let history = history(&calls, &records, &forgotten);
             let wrong = |what: &str| Err((Some(invoice.to_owned()), what.to_owned()));

@@ -30,12 +30,8 @@ impl Property for OneCharge {
             let rows = end.books.charges_of(invoice);
             let charged: Vec<_> = rows.iter().filter(|row| row.succeeded).collect();
             let last = end.records.iter().rev().find_map(|seen| {
-                let record = &seen.record;
-                let own = record
-                    .invoice
-                    .as_ref()
-                    .is_some_and(|id| id.as_str() == invoice);
-                (own && closes(&record.what)).then_some(&record.what)
+                let what = &seen.record.what;
+                (seen.is_of(invoice) && closes(what)).then_some(what)
             });
             let wrong = |what: String| Err((Some(invoice.clone()), what));
             match last {
