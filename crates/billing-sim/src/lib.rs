@@ -21,5 +21,4 @@ mod random;
 mod record;
 mod replay;
 mod scenarios;
-mod trace;
 mod world;

@@ -1,5 +1,8 @@
 //! Collects what happens in a run, with true simulated times: the trace, the acts of lease holders,
 //! acknowledgements, and the calls of all clients. The properties judge it.
+//!
+//! Packets and log lines are not in the trace, because they contain real dates. The same seed must
+//! give the same trace, so changing the text of an event changes every recorded hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +12,10 @@ use std::time::Duration;
 use billing_core::{IdempotencyKey, SessionId};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::trace::Trace;
+/// Formats an event as one line of the trace.
+pub fn trace_line(at: Duration, event: &str) -> String {
+    format!("{:>9} {event}", at.as_millis())
+}
 
 /// A lease holder did something that only one client may do at a time, while its guard said that
 /// the lease is valid.
@@ -140,7 +146,9 @@ impl Forgotten {
 #[derive(Default)]
 struct Inner {
     exemptions: BTreeMap<String, u64>,
-    trace: Trace,
+    trace: Vec<(Duration, String)>,
+    /// Also print each event to standard error when it happens.
+    loud: bool,
     now: Duration,
     acts: Vec<HolderAct>,
     sends: Vec<Send>,
@@ -160,7 +168,7 @@ impl RunRecord {
     }
 
     pub fn set_loud(&self) {
-        self.inner().trace.loud = true;
+        self.inner().loud = true;
     }
 
     /// Sets the driver's time.
@@ -175,8 +183,12 @@ impl RunRecord {
 
     /// Adds an event to the trace.
     pub fn note(&self, event: fmt::Arguments<'_>) {
-        let now = self.now();
-        self.inner().trace.note(now, event);
+        let (now, event) = (self.now(), event.to_string());
+        let mut inner = self.inner();
+        if inner.loud {
+            eprintln!("{}", trace_line(now, &event));
+        }
+        inner.trace.push((now, event));
     }
 
     pub fn act(&self, invoice: &str, token: u64, who: &str) {
@@ -274,21 +286,27 @@ impl RunRecord {
         self.inner().exemptions.clone()
     }
 
-    pub fn events(&self) -> u64 {
-        self.inner().trace.events()
+    pub fn events(&self) -> usize {
+        self.inner().trace.len()
+    }
+
+    /// The whole trace, one event a line.
+    pub fn text(&self) -> String {
+        let lines = self.lines().into_iter();
+        String::from_iter(lines.map(|(at, event)| trace_line(at, &event) + "\n"))
     }
 
     pub fn hash(&self) -> String {
-        self.inner().trace.hash()
+        blake3::hash(self.text().as_bytes()).to_hex()[..16].to_owned()
     }
 
     /// The events after the first `known` ones.
     pub fn lines_after(&self, known: usize) -> Vec<(Duration, String)> {
-        self.inner().trace.lines()[known..].to_vec()
+        self.inner().trace[known..].to_vec()
     }
 
     /// The whole trace.
     pub fn lines(&self) -> Vec<(Duration, String)> {
-        self.inner().trace.lines().to_vec()
+        self.inner().trace.clone()
     }
 }

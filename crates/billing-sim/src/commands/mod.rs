@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 
 use crate::properties::BrokenProperty;
 use crate::random::SeededRandom;
-use crate::scenarios;
+use crate::scenarios::{self, Scenario};
 use crate::world::World;
 
 const AFTER: &str = "\
@@ -76,7 +76,7 @@ struct Run {
 /// Reads the arguments, runs the command, and returns the exit code that `--help` explains.
 pub fn main() -> ExitCode {
     let done = match Args::parse().command {
-        Command::Run(run) => return run_seed(&run),
+        Command::Run(run) => run_seed(&run),
         Command::Sweep(sweep) => sweep.run(),
         Command::Twice(twice) => twice.run(),
         #[cfg(feature = "sabotage")]
@@ -110,13 +110,31 @@ fn switch_off(_rule: &str) -> anyhow::Result<()> {
     anyhow::bail!("only billing-sim-sabotaged can switch rules off: `make sim-canary` builds it")
 }
 
+/// Returns the scenario and its world before the first step.
+fn prepare(run: &Run) -> anyhow::Result<(Scenario, World)> {
+    if let Some(rule) = &run.without {
+        switch_off(rule)?;
+    }
+    let scenario = scenarios::ALL
+        .into_iter()
+        .find(|scenario| scenario.name == run.scenario)
+        .context("no such scenario")?;
+    let settings = (scenario.settings)(&SeededRandom::new(run.seed, "setting"));
+    let mut world = World::new(run.seed, settings)?;
+    if let Some(property) = &run.only {
+        world.check_only(property)?;
+    }
+    Ok((scenario, world))
+}
+
 /// How a person repeats a run.
 fn repeat_line(scenario: &str, seed: u64, without: Option<&str>) -> String {
     let without = without.map_or(String::new(), |rule| format!(" WITHOUT={rule}"));
     format!("repeat with: make sim-one SCENARIO={scenario} SEED={seed}{without}")
 }
 
-fn run_seed(run: &Run) -> ExitCode {
+/// Returns true when every property held.
+fn run_seed(run: &Run) -> anyhow::Result<bool> {
     if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
         tracing_subscriber::fmt()
             .with_env_filter(filter)
@@ -131,29 +149,7 @@ fn run_seed(run: &Run) -> ExitCode {
         eprintln!("broken: assertion\n{line}");
         usual(info);
     }));
-    let made = run
-        .without
-        .as_deref()
-        .map_or(Ok(()), switch_off)
-        .and_then(|()| {
-            let scenario = scenarios::ALL
-                .iter()
-                .find(|scenario| scenario.name == run.scenario)
-                .context("no such scenario")?;
-            let settings = (scenario.settings)(&SeededRandom::new(run.seed, "setting"));
-            let mut world = World::new(run.seed, settings)?;
-            if let Some(property) = &run.only {
-                world.check_only(property)?;
-            }
-            Ok((scenario, world))
-        });
-    let (scenario, mut world) = match made {
-        Ok(made) => made,
-        Err(error) => {
-            eprintln!("billing-sim: the run cannot be made: {error:#}");
-            return ExitCode::from(2);
-        }
-    };
+    let (scenario, mut world) = prepare(run).context("the run cannot be made")?;
     if run.verbose {
         world.record.set_loud();
     }
@@ -161,32 +157,19 @@ fn run_seed(run: &Run) -> ExitCode {
         .wait_until_bootstrapped()
         .and_then(|()| (scenario.run)(&mut world));
     if let Some(path) = &run.trace {
-        let written = timeline::write_trace(&world, path);
-        if let Err(error) = written {
-            eprintln!(
-                "billing-sim: the trace cannot be written to {}: {error}",
-                path.display()
-            );
-            return ExitCode::from(2);
-        }
+        std::fs::write(path, world.record.text())
+            .with_context(|| format!("the trace cannot be written to {}", path.display()))?;
     }
-    let result = match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let broken = error.downcast_ref::<BrokenProperty>();
-            let property = broken.map_or("liveness", |broken| broken.property.as_str());
-            eprintln!(
-                "scenario {} failed at {:?}: {error:#}",
-                scenario.name,
-                world.elapsed()
-            );
-            if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref()) {
-                eprint!("{}", timeline::describe(&world, invoice));
-            }
-            eprintln!("broken: {property}\n{repeat}");
-            ExitCode::FAILURE
+    if let Err(error) = &ended {
+        let broken = error.downcast_ref::<BrokenProperty>();
+        let property = broken.map_or("liveness", |broken| broken.property.as_str());
+        let (name, at) = (scenario.name, world.elapsed());
+        eprintln!("scenario {name} failed at {at:?}: {error:#}");
+        if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref()) {
+            eprint!("{}", timeline::describe(&world, invoice));
         }
-    };
+        eprintln!("broken: {property}\n{repeat}");
+    }
     println!(
         "scenario={} seed={} simulated_ms={} events={}{} trace={}",
         scenario.name,
@@ -196,5 +179,5 @@ fn run_seed(run: &Run) -> ExitCode {
         sweep::exemption_pairs(&world.record.exemptions()),
         world.record.hash()
     );
-    result
+    Ok(ended.is_ok())
 }

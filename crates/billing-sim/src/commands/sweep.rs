@@ -69,7 +69,7 @@ pub fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// A run in a process of its own.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub struct Job {
     pub scenario: String,
     pub seed: u64,
@@ -86,9 +86,7 @@ impl Job {
         Job {
             scenario: scenario.to_owned(),
             seed,
-            without: None,
-            only: None,
-            trace: None,
+            ..Job::default()
         }
     }
 }
@@ -298,17 +296,10 @@ pub struct Twice {
 impl Twice {
     /// Returns true when each seed gave the same trace twice.
     pub fn run(&self) -> Result<bool> {
-        let folder = std::env::temp_dir().join(format!("billing-sim-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).context("a folder for traces")?;
-        let compared = self.compare(&folder);
-        std::fs::remove_dir_all(&folder).context("the folder of traces")?;
-        compared
-    }
-
-    fn compare(&self, folder: &Path) -> Result<bool> {
+        let folder = tempfile::tempdir().context("a folder for traces")?;
         let mut same = true;
         for seed in self.first_seed..self.first_seed.saturating_add(self.seeds) {
-            let path = |time: u32| folder.join(format!("{seed}-{time}.trace"));
+            let path = |time: u32| folder.path().join(format!("{seed}-{time}.trace"));
             let jobs = [1, 2].map(|time| Job {
                 trace: Some(path(time)),
                 ..Job::new(&self.scenario, seed)

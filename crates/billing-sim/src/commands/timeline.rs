@@ -2,10 +2,8 @@
 //! provider.
 
 use std::fmt::Write;
-use std::io;
-use std::path::Path;
 
-use crate::trace;
+use crate::record::trace_line;
 use crate::world::World;
 
 /// Every event that names the invoice, and its charges in the provider's books.
@@ -19,20 +17,11 @@ pub fn describe(world: &World, invoice: &str) -> String {
     for (at, event) in world.record.lines() {
         if names(&event) {
             // Writing to a String cannot fail.
-            let _ = writeln!(text, "{}", trace::line(at, &event));
+            let _ = writeln!(text, "{}", trace_line(at, &event));
         }
     }
     for row in world.provider.books().charges_of(invoice) {
         let _ = writeln!(text, "          in the books: {row:?}");
     }
     text
-}
-
-pub fn write_trace(world: &World, path: &Path) -> io::Result<()> {
-    let mut text = String::new();
-    for (at, event) in world.record.lines() {
-        text.push_str(&trace::line(at, &event));
-        text.push('\n');
-    }
-    std::fs::write(path, text)
 }
