@@ -157,9 +157,7 @@ impl Faults {
         self.due.retain(|(_, cure)| !of_a_node(cure));
         for id in world.node_ids() {
             world.hosts[&id].disk.set_fault(DiskFault::None);
-            if world.machines()[&node_name(id)].clock.is_stopped() {
-                world.resume_machine(&node_name(id));
-            }
+            resume_if_stopped(world, &node_name(id));
         }
     }
 
@@ -301,9 +299,7 @@ impl Faults {
                 };
                 if let Some(client) = world.random.pick(among) {
                     // The new process runs even if the old one was stopped.
-                    if world.machines()[&client].clock.is_stopped() {
-                        world.resume_machine(&client);
-                    }
+                    resume_if_stopped(world, &client);
                     world.bounce_client(&client);
                 }
             }
@@ -474,9 +470,7 @@ impl Faults {
 
     fn kill(&mut self, world: &mut World, node: u64) -> Result<()> {
         let crash = draw_crash(world, node, 4);
-        if world.machines()[&node_name(node)].clock.is_stopped() {
-            world.resume_machine(&node_name(node));
-        }
+        resume_if_stopped(world, &node_name(node));
         world.crash_as(node, crash)?;
         let down = world.random.between_ms(100, 8_000);
         self.later(world, down, Cure::Start(node));
@@ -554,6 +548,12 @@ fn wall_may_be_wrong(world: &World, name: &str) -> bool {
     2 * wrong.count() < nodes.len()
 }
 
+fn resume_if_stopped(world: &mut World, name: &str) {
+    if world.machines()[name].clock.is_stopped() {
+        world.resume_machine(name);
+    }
+}
+
 fn some_invoice(world: &World) -> Option<String> {
     let invoices: Vec<String> = world.invoices.keys().cloned().collect();
     world.random.pick(&invoices)
@@ -561,17 +561,9 @@ fn some_invoice(world: &World) -> Option<String> {
 
 fn end_fault(world: &mut World, cure: &Cure) -> Result<()> {
     match cure {
-        Cure::Reach(a, b) => {
-            world.network().repair(a.as_str(), b.as_str());
-        }
-        Cure::Release(a, b) => {
-            world.network().release(a.as_str(), b.as_str());
-        }
-        Cure::Thaw(name) => {
-            if world.machines()[name].clock.is_stopped() {
-                world.resume_machine(name);
-            }
-        }
+        Cure::Reach(a, b) => world.network().repair(a.as_str(), b.as_str()),
+        Cure::Release(a, b) => world.network().release(a.as_str(), b.as_str()),
+        Cure::Thaw(name) => resume_if_stopped(world, name),
         Cure::Start(id) => {
             if world.hosts[id].node().is_none() {
                 world.restart(*id);

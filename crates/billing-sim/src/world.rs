@@ -69,8 +69,6 @@ pub struct WorldSettings {
     pub locks: u64,
     pub by_hand: u64,
     pub worker_ttl: Duration,
-    /// The drift of clocks that clients allow for.
-    pub drift_declared: f64,
     /// After a 500 the provider may still execute the charge, and the gates' profile says so.
     pub late_completion: bool,
     /// Workers receive webhooks.
@@ -102,7 +100,6 @@ impl Default for WorldSettings {
             locks: 3,
             by_hand: 0,
             worker_ttl: Duration::from_secs(3),
-            drift_declared: 0.01,
             late_completion: false,
             webhooks: false,
             live: false,
@@ -254,22 +251,19 @@ impl World {
         self.id_last = self.id_last.max(id);
     }
 
-    /// The greatest id that a node ever had.
-    pub fn ids_used(&self) -> u64 {
-        self.id_last
+    /// Returns an id that no node ever had.
+    pub fn new_node_id(&self) -> u64 {
+        self.id_last + 1
     }
 
     fn add_worker(&mut self, number: u64) -> Result<()> {
         let settings = WorkerSettings {
             nodes: self.settings.nodes,
             session_ttl: self.settings.worker_ttl,
-            concurrency: 4,
-            gate: self.settings.gate()?,
             webhooks: self.settings.webhooks,
-            drift: self.settings.drift_declared,
         };
         let machine = self.machine(worker_name(number));
-        let worker = Arc::new(Worker::new(machine, settings));
+        let worker = Arc::new(Worker::new(machine, settings, self.settings.gate()?));
         add_host(&mut self.sim, &worker_name(number), &worker, Worker::run);
         self.workers.insert(number, worker);
         Ok(())
@@ -289,7 +283,6 @@ impl World {
             nodes: self.settings.nodes,
             locks: named("lock", self.settings.locks),
             by_hand: named("hand", self.settings.by_hand),
-            drift: self.settings.drift_declared,
         };
         let machine = self.machine(caller_name(number));
         let caller = Arc::new(Caller::new(machine, settings));

@@ -11,7 +11,7 @@ use billing_client::{
 use billing_core::{Charged, DeclineCode, Finality, IdempotencyKey, Reference};
 use billing_env::Clock;
 
-use super::{Machine, endpoints};
+use super::{DRIFT_DECLARED, Machine, endpoints};
 use crate::profile;
 use crate::record::{Acknowledgement, Call, CallAnswer, CallRequest};
 
@@ -25,7 +25,6 @@ pub struct CallerSettings {
     /// ones.
     pub locks: Vec<String>,
     pub by_hand: Vec<String>,
-    pub drift: f64,
 }
 
 /// The machine of one caller.
@@ -53,10 +52,11 @@ impl Caller {
         let client = Client::builder()
             .endpoints(endpoints(self.settings.nodes))
             .env(self.machine.env())
-            .drift(self.settings.drift)
+            .drift(DRIFT_DECLARED)
             .build()?;
         let life = CallerProcess {
             caller: &self,
+            machine: &self.machine,
             client,
         };
         while !self.resting.load(Ordering::Relaxed) {
@@ -69,21 +69,22 @@ impl Caller {
 /// One process of a caller.
 struct CallerProcess<'a> {
     caller: &'a Caller,
+    machine: &'a Machine,
     client: Client,
 }
 
 impl CallerProcess<'_> {
     fn below(&self, bound: u64) -> u64 {
-        self.caller.machine.random.below(bound)
+        self.machine.random.below(bound)
     }
 
     async fn sleep(&self, duration: Duration) {
-        self.caller.machine.clock.sleep(duration).await;
+        self.machine.clock.sleep(duration).await;
     }
 
     async fn one_session(&self) {
         let ttl = Duration::from_millis(1_500 + self.below(4_000));
-        let options = SessionOptions::new(self.caller.machine.name.clone(), ttl);
+        let options = SessionOptions::new(self.machine.name.clone(), ttl);
         let session = match self.client.open_session(options).await {
             Ok(session) => session,
             Err(_) => return self.sleep(PAUSE_AFTER_FAILURE).await,
@@ -103,13 +104,13 @@ impl CallerProcess<'_> {
     }
 
     async fn one_turn(&self, session: &Session) {
-        let by_hand = !self.settings().by_hand.is_empty() && self.below(3) == 0;
+        let by_hand = !self.caller.settings.by_hand.is_empty() && self.below(3) == 0;
         let among = if by_hand {
-            &self.settings().by_hand
+            &self.caller.settings.by_hand
         } else {
-            &self.settings().locks
+            &self.caller.settings.locks
         };
-        let Some(invoice) = self.caller.machine.random.pick(among) else {
+        let Some(invoice) = self.machine.random.pick(among) else {
             return;
         };
         if self.below(4) == 0 {
@@ -143,13 +144,9 @@ impl CallerProcess<'_> {
         }
     }
 
-    fn settings(&self) -> &CallerSettings {
-        &self.caller.settings
-    }
-
     /// Acts as the lease holder every [`ACT_EVERY`] while the guard is valid, for at most `lasts`.
     async fn act_for(&self, guard: &LeaseGuard, lasts: Duration) {
-        let clock = &self.caller.machine.clock;
+        let clock = &self.machine.clock;
         let since = clock.monotonic();
         loop {
             if !guard.is_valid() {
@@ -157,11 +154,9 @@ impl CallerProcess<'_> {
             }
             // There is no await between the check and the act: a stall there is possible in any
             // program, and only a fencing token helps.
-            self.caller.machine.record.act(
-                guard.invoice_id(),
-                guard.token().0,
-                &self.caller.machine.name,
-            );
+            self.machine
+                .record
+                .act(guard.invoice_id(), guard.token().0, &self.machine.name);
             if clock.monotonic().since(since) >= lasts {
                 return;
             }
@@ -178,7 +173,7 @@ impl CallerProcess<'_> {
             invoice: invoice.to_owned(),
             request,
             answer: CallAnswer::Unknown,
-            called: self.caller.machine.record.now(),
+            called: self.machine.record.now(),
             returned: None,
         }
     }
@@ -187,19 +182,18 @@ impl CallerProcess<'_> {
     fn end_call(&self, mut call: Call, answer: Option<CallAnswer>) {
         let Some(answer) = answer else { return };
         if answer != CallAnswer::Unknown {
-            call.returned = Some(self.caller.machine.record.now());
+            call.returned = Some(self.machine.record.now());
         }
-        self.caller.machine.record.note(format_args!(
+        self.machine.record.note(format_args!(
             "{} {} {:?}: {answer:?}",
-            self.caller.machine.name, call.invoice, call.request
+            self.machine.name, call.invoice, call.request
         ));
         call.answer = answer;
-        self.caller.machine.record.call(call);
+        self.machine.record.call(call);
     }
 
     fn acknowledged(&self, invoice: &str, acknowledgement: Acknowledgement) {
-        let record = &self.caller.machine.record;
-        record.acknowledged(invoice, acknowledgement);
+        self.machine.record.acknowledged(invoice, acknowledgement);
     }
 
     async fn acquire(&self, session: &Session, invoice: &str) -> Option<LeaseGuard> {

@@ -24,6 +24,8 @@ pub const CLIENT_PORT: u16 = 7101;
 /// name, the recorded seeds would no longer find their failures.
 pub const OPERATOR: &str = "desk";
 pub const OTHER_LEDGER: &str = "other-ledger";
+/// The drift of clocks that callers and workers allow for.
+const DRIFT_DECLARED: f64 = 0.01;
 
 pub fn node_name(id: u64) -> String {
     format!("node-{id}")

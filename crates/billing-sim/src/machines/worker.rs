@@ -13,7 +13,7 @@ use billing_worker::source::SourceOptions;
 use billing_worker::{Config, RunOptions, Stopper, WebhookOptions};
 use parking_lot::Mutex;
 
-use super::{Machine, endpoints};
+use super::{DRIFT_DECLARED, Machine, endpoints};
 
 pub const WEBHOOK_PORT: u16 = 7401;
 pub const WEBHOOK_SECRET: &str = "whsec_simulated";
@@ -25,11 +25,7 @@ const SCAN_EVERY: Duration = Duration::from_millis(1_500);
 pub struct WorkerSettings {
     pub nodes: u64,
     pub session_ttl: Duration,
-    pub concurrency: usize,
-    pub gate: GateConfig,
     pub webhooks: bool,
-    /// The drift of clocks that the client allows for.
-    pub drift: f64,
 }
 
 /// What `--source` names.
@@ -59,10 +55,10 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(machine: Machine, settings: WorkerSettings) -> Worker {
+    pub fn new(machine: Machine, settings: WorkerSettings, gate: GateConfig) -> Worker {
         Worker {
             machine,
-            gate: Mutex::new(settings.gate.clone()),
+            gate: Mutex::new(gate),
             source: Mutex::default(),
             api: Mutex::default(),
             settings,
@@ -103,11 +99,11 @@ impl Worker {
         let env = self.machine.env();
         let cluster = Client::builder()
             .endpoints(endpoints(self.settings.nodes))
-            .drift(self.settings.drift);
+            .drift(DRIFT_DECLARED);
         let options = RunOptions {
             holder: self.machine.name.clone(),
             session_ttl: self.settings.session_ttl,
-            concurrency: self.settings.concurrency,
+            concurrency: 4,
             until_empty: false,
             patience: Duration::from_secs(600),
             grace: Duration::from_secs(5),

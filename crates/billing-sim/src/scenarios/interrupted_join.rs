@@ -11,8 +11,7 @@ use billing_store::sim::Crash;
 use super::restore::{backup_length, lose_all, restore, take_backup};
 use super::snapshot_install::purge_beyond;
 use super::steps::{
-    begin_add, begin_promote, begin_remove, finish_run, insist, new_node_id, rest_callers,
-    wait_until_idle,
+    begin_add, begin_promote, begin_remove, finish_run, insist, rest_callers, wait_until_idle,
 };
 use crate::machines::node::NodeSettings;
 use crate::random::SeededRandom;
@@ -100,7 +99,7 @@ fn purge_all(world: &mut World) -> Result<()> {
 /// Adds a learner that crashes after `syncs`, and waits until it has caught up. Returns its id, and
 /// whether it has crashed.
 fn join(world: &mut World, syncs: u64) -> Result<(u64, bool)> {
-    let fresh = new_node_id(world);
+    let fresh = world.new_node_id();
     let job = begin_add(world, fresh)?;
     world.done("add a learner", job)?;
     let added_at = world.statuses().values().map(|it| it.last_log).max();

@@ -309,15 +309,10 @@ pub fn begin_remove(world: &World, id: u64) -> Result<oneshot::Receiver<()>> {
     )
 }
 
-/// Returns an id that no node ever had.
-pub fn new_node_id(world: &World) -> u64 {
-    world.ids_used() + 1
-}
-
 /// Replaces a node that must not start again under its id by a new one with an empty disk, as
 /// `billingd join` does: added as a learner, started, then made a voter.
 pub fn rejoin(world: &mut World, lost: u64) -> Result<()> {
-    let fresh = new_node_id(world);
+    let fresh = world.new_node_id();
     world.retire(lost);
     let job = begin_add(world, fresh)?;
     world.done("add a learner", job)?;

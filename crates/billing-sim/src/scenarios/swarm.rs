@@ -60,7 +60,7 @@ pub fn run(world: &mut World) -> Result<()> {
     // Some seeds have many faults, others long pauses between them.
     faulty.pause_ms = 200 + world.random.below(6_000);
     faulty.run_for(world, lasts, |_| Ok(()))?;
-    faulty.end_faults(world)?;
+    faulty.faults.cure_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     end(world)
 }
@@ -69,7 +69,7 @@ pub fn run(world: &mut World) -> Result<()> {
 pub(super) struct FaultyPhase {
     submissions: Submissions,
     kinds: Vec<Kind>,
-    faults: Faults,
+    pub faults: Faults,
     /// The average pause between two faults, in ms.
     pause_ms: u64,
 }
@@ -144,21 +144,6 @@ impl FaultyPhase {
         let known = world.done("submit all invoices again", job)?;
         ensure!(known == wanted, "only {known} of {wanted} were submitted");
         Ok(())
-    }
-
-    /// All nodes lose their disks. The other faults continue.
-    pub fn nodes_are_lost(&mut self, world: &mut World) {
-        self.faults.nodes_are_lost(world);
-    }
-
-    /// Lets the messages that nodes have sent arrive.
-    pub fn let_arrive(&mut self, world: &mut World) -> Result<()> {
-        self.faults.let_arrive(world)
-    }
-
-    /// Ends all faults.
-    pub fn end_faults(&mut self, world: &mut World) -> Result<()> {
-        self.faults.cure_all(world)
     }
 }
 

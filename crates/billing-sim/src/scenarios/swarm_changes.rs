@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tokio::sync::oneshot;
 
-use super::steps::{begin_add, begin_promote, begin_remove, new_node_id, pick, wait_until_ended};
+use super::steps::{begin_add, begin_promote, begin_remove, pick, wait_until_ended};
 use super::swarm::{self, FaultyPhase};
 use crate::faults::Kind;
 use crate::random::SeededRandom;
@@ -37,7 +37,7 @@ pub fn run(world: &mut World) -> Result<()> {
 fn run_faults(world: &mut World, faulty: &mut FaultyPhase, changes: &mut Changes) -> Result<()> {
     let lasts = world.random.between_ms(15_000, 40_000);
     faulty.run_for(world, lasts, |world| changes.advance(world))?;
-    faulty.end_faults(world)?;
+    faulty.faults.cure_all(world)?;
     changes.finish(world)
 }
 
@@ -100,7 +100,7 @@ impl Changes {
                 then: Then::Removed,
             }
         } else {
-            let fresh = new_node_id(world);
+            let fresh = world.new_node_id();
             let replaces = (voters.len() > 3 || world.random.below(2) == 0).then_some(victim);
             Change {
                 what: "add a learner",

@@ -48,17 +48,17 @@ pub fn run(world: &mut World) -> Result<()> {
         })?;
         lose_all(world)?;
         greatest = greatest.max(greatest_token(world));
-        faulty.nodes_are_lost(world);
+        faulty.faults.nodes_are_lost(world);
         run_faults(world, &mut faulty, 0, 20_000)?;
-        faulty.let_arrive(world)?;
+        faulty.faults.let_arrive(world)?;
         world.run_for(ALL_ARRIVED)?;
         restore(world, &file, kept, u8::try_from(attempt)?)?;
         run_faults(world, &mut faulty, 1_000, 30_000)?;
-        faulty.end_faults(world)?;
+        faulty.faults.cure_all(world)?;
         check_until_charges_allowed(world, greatest, |world| faulty.submit_again(world))?;
     }
     run_faults(world, &mut faulty, 15_000, 40_000)?;
-    faulty.end_faults(world)?;
+    faulty.faults.cure_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     swarm::end(world)
 }
@@ -76,7 +76,7 @@ fn back_up(world: &mut World, faulty: &mut FaultyPhase) -> Result<Vec<u8>> {
     match job.try_recv() {
         Ok(file) => Ok(file),
         Err(oneshot::error::TryRecvError::Empty) => {
-            faulty.end_faults(world)?;
+            faulty.faults.cure_all(world)?;
             world.done("take a backup", job)
         }
         Err(error) => Err(error).context("a backup"),
