@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::steps::{all_but, finish_run, pick, writes};
+use super::steps::{all_but, finish_run, highest_term, pick, writes};
 use crate::machines::node_name;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
@@ -119,11 +119,7 @@ fn now(world: &mut World) -> Result<Now> {
     let statuses = world.statuses();
     Ok(Now {
         at: world.elapsed(),
-        term: statuses
-            .values()
-            .map(|status| status.term)
-            .max()
-            .unwrap_or(0),
+        term: highest_term(world)?,
         cluster_ms: statuses[&leader].cluster_time.0,
     })
 }

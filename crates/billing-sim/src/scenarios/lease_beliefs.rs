@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use super::queue::{hold_silently, leader_waiters};
 use super::raw;
-use super::steps::{all_but, finish_run, insist, pick};
+use super::steps::{all_but, finish_run, insist, pick, release};
 use crate::machines::node_name;
 use crate::properties::{broken, missed};
 use crate::record::RunRecord;
@@ -154,10 +154,8 @@ fn believe_a_stopped_follower(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let follower = pick(world, &all_but(world, &[leader]))?;
     let token = hold_silently(world, INVOICE.to_owned(), LONG_TTL)?;
-    let (request, record) = (
-        raw::plain_request(world, INVOICE, 2 * SECOND, WAIT),
-        world.record.clone(),
-    );
+    let request = raw::plain_request(world, INVOICE, 2 * SECOND, WAIT);
+    let record = world.record.clone();
     let waiter = world.start_as_operator(async move |client| {
         let send = async |channel| raw::acquire(channel, request).await;
         if let Some(Ok(token)) = raw::once(client.env(), follower, WAIT, send).await {
@@ -167,9 +165,7 @@ fn believe_a_stopped_follower(world: &mut World) -> Result<()> {
     world.wait_until("it waits", |world| leader_waiters(world) == Some(1))?;
     world.run_for(SECOND / 10)?;
     world.stop_machine(&node_name(follower), false);
-    insist(world, "release the lease", async move |client| {
-        client.release_lease(INVOICE, token).await
-    })?;
+    release(world, INVOICE, token.0)?;
     let rival = start_rival(world, INVOICE)?;
     world.done("the rival is granted the lease", rival)?;
     world.resume_machine(&node_name(follower));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_core::{
-    AcquireLease, Actor, Command, HolderId, InvoiceId, OpenSession, Requester, Seq, SessionId,
-    TtlMs, WaitMs,
+    AcquireLease, Actor, AmountMinor, Command, Currency, CustomerId, HolderId, InvoiceId,
+    OpenSession, Priority, Requester, Seq, SessionId, SubmitInvoice, TtlMs, WaitMs,
 };
 
 use crate::world::World;
@@ -33,6 +33,18 @@ pub fn acquire(session: SessionId, seq: u64, done_below: u64, invoice: &str) -> 
         },
         wait: WaitMs::new(0)?,
     }))
+}
+
+/// An invoice in dollars that is due at once.
+pub fn invoice(id: &str, customer: &str, amount: u64) -> Result<SubmitInvoice> {
+    Ok(SubmitInvoice {
+        invoice: InvoiceId::new(id)?,
+        customer: CustomerId::new(customer)?,
+        amount: AmountMinor::new(amount)?,
+        currency: Currency::new("USD")?,
+        due_at: None,
+        priority: Priority::default(),
+    })
 }
 
 /// Starts tasks on the node that propose one tick after the other. They end when the returned flag

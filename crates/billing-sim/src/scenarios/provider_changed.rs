@@ -71,12 +71,6 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-/// Whether one of these attempts is open.
-fn is_open(world: &World, keys: &[IdempotencyKey]) -> bool {
-    let open = open_keys(world);
-    keys.iter().any(|key| open.contains(key))
-}
-
 fn untouched(world: &World, keys: &[IdempotencyKey], since: Duration) -> Result<()> {
     let mut posts = posts(world).into_iter();
     match posts.find(|(at, key)| *at >= since && keys.contains(key)) {
@@ -134,7 +128,7 @@ fn resolve_as_operator(world: &mut World, foreign: &[IdempotencyKey]) -> Result<
     }
     world.check_properties()?;
     ensure!(
-        !is_open(world, foreign),
+        open_keys(world).iter().all(|key| !foreign.contains(key)),
         "an attempt that the operator resolved is still open"
     );
     Ok(())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use billing_client::{FencingToken, Rejection, v1};
+use billing_client::{Rejection, v1};
 use billing_core::SessionId;
 use billing_env::RandomSource as _;
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
@@ -15,7 +15,9 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::raw;
-use super::steps::{all_but, bill, finish_run, insist, pick, submit_bills, transfer_leadership};
+use super::steps::{
+    all_but, bill, finish_run, insist, pick, release, submit_bills, transfer_leadership,
+};
 use crate::machines::{OPERATOR, node_name};
 use crate::properties::broken;
 use crate::world::World;
@@ -93,7 +95,7 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
                 _ => None,
             };
             if let Some((invoice, token)) = &ended {
-                released(world, invoice, *token)?;
+                release(world, invoice, *token)?;
             }
             if world.random.below(2) == 0 {
                 // The next leader must know the answer.
@@ -149,12 +151,4 @@ fn compare(early: &ClaimAnswer, late: &ClaimAnswer) -> Result<()> {
     let invoice = leases.keys().next().map(String::as_str);
     let what = format!("the second copy of a claim should get {early:?}, but got {late:?}");
     Err(broken("same_request_same_answer", invoice, what))
-}
-
-fn released(world: &mut World, invoice: &str, token: u64) -> Result<()> {
-    let invoice = invoice.to_owned();
-    insist(world, "release a lease", async move |client| {
-        let released = client.release_lease(&invoice, FencingToken(token));
-        released.await.map(drop)
-    })
 }

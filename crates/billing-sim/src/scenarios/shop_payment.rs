@@ -5,13 +5,12 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::Client;
 use billing_core::What;
 use billing_sandbox::Faults;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
-use super::steps::{bill, finish_run, pick, submit_bills, until_done};
+use super::steps::{bill, finish_run, insist, pick, submit_bills};
 use crate::machines::worker_name;
 use crate::pauses::CHARGE_PAUSE_POINTS;
 use crate::profile::{PROVIDER, PROVIDER_PORT, Provider, id_at_provider};
@@ -71,12 +70,10 @@ fn one_round(world: &mut World, invoice: &str) -> Result<()> {
         .pauses
         .stall_at(place, lasts);
     let id = invoice.to_owned();
-    world.run_as_operator("retry the invoice", move |client| {
-        until_done(client, async move |client: Client| {
-            client
-                .retry_waiting_invoice(&id, "the card works again")
-                .await
-        })
+    insist(world, "retry the invoice", async move |client| {
+        client
+            .retry_waiting_invoice(&id, "the card works again")
+            .await
     })?;
     wait_for_record(world, invoice, "the invoice is paid", |what| {
         matches!(what, What::Paid)

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_core::RequestId;
-use billing_env::RandomSource as _;
 use billing_proto::v1;
 
 use super::queue::{Queue, hold_silently, leader_waiters, waiters};
@@ -45,7 +44,7 @@ pub fn run(world: &mut World) -> Result<()> {
     let had = world.status(away).and_then(|status| status.last_log);
     submit(world, 5)?;
 
-    let request = answered_request(world);
+    let request = answered_request(world)?;
     let answer = one_copy(world, leader, request.clone())?;
     let Answer::Granted(token) = answer else {
         let what = format!("a free lease was not granted: {answer:?}");
@@ -125,16 +124,11 @@ pub(super) fn has_purged(world: &World) -> Option<u64> {
     leader.and_then(|status| status.purged)
 }
 
-fn answered_request(world: &World) -> v1::AcquireLeaseRequest {
-    let id = RequestId::new(world.random.id());
+fn answered_request(world: &World) -> Result<v1::AcquireLeaseRequest> {
+    let request = raw::plain_request(world, ANSWERED, ANSWERED_TTL, Duration::ZERO);
+    let id = RequestId::new(request.request_id.as_slice().try_into()?);
     world.record.one_request(id.session(), 1);
-    v1::AcquireLeaseRequest {
-        invoice_id: ANSWERED.to_owned(),
-        holder: "plain".to_owned(),
-        ttl_ms: u64::try_from(ANSWERED_TTL.as_millis()).unwrap_or(u64::MAX),
-        request_id: id.as_bytes().to_vec(),
-        ..Default::default()
-    }
+    Ok(request)
 }
 
 fn one_copy(world: &mut World, first: u64, request: v1::AcquireLeaseRequest) -> Result<Answer> {

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
-use super::steps::{finish_run, writes};
+use super::steps::{finish_run, highest_term, writes};
 use crate::machines::node_name;
 use crate::world::World;
 
@@ -18,7 +18,7 @@ const LASTS_MS: (u64, u64) = (1_000, 1_900);
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     let leader = world.wait_for_leader(&all)?;
-    let before = term(world)?;
+    let before = highest_term(world)?;
     for _ in 0..ROUNDS {
         world.run_between_ms(0, 1_000)?;
         for &id in &all {
@@ -31,7 +31,7 @@ pub fn run(world: &mut World) -> Result<()> {
         }
         writes(world, 1)?;
         world.run_for(Duration::from_secs(3))?;
-        let after = term(world)?;
+        let after = highest_term(world)?;
         ensure!(
             world.current_leader() == Some(leader) && after == before,
             "node {leader} led in term {before}, and after {lasts:?} of standstill {:?} leads in term {after}",
@@ -39,11 +39,4 @@ pub fn run(world: &mut World) -> Result<()> {
         );
     }
     finish_run(world)
-}
-
-/// The greatest term of all nodes.
-fn term(world: &mut World) -> Result<u64> {
-    let terms = world.statuses();
-    let terms = terms.values().map(|status| status.term);
-    terms.max().context("no node says its term")
 }

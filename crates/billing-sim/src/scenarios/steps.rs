@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, v1};
-use billing_core::{IdempotencyKey, InvoiceId};
+use billing_core::{FencingToken, IdempotencyKey, InvoiceId};
 use billing_server::node::Role;
 use tokio::sync::oneshot;
 
@@ -166,6 +166,20 @@ pub fn writes(world: &mut World, times: u64) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+pub fn release(world: &mut World, invoice: &str, token: u64) -> Result<()> {
+    let invoice = invoice.to_owned();
+    insist(world, "release a lease", async move |client| {
+        let released = client.release_lease(&invoice, FencingToken(token));
+        released.await.map(drop)
+    })
+}
+
+/// The greatest term of all nodes.
+pub fn highest_term(world: &World) -> Result<u64> {
+    let terms = world.statuses().into_values().map(|status| status.term);
+    terms.max().context("no node says its term")
 }
 
 /// The callers start nothing new from now on.

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use billing_core::{
-    AmountMinor, Currency, CustomerId, InvoiceId, InvoiceStatus, Priority, SubmitInvoice, What,
-};
+use billing_core::{InvoiceId, InvoiceStatus, What};
 use billing_sandbox::Faults;
 
+use super::proposals;
 use super::steps::{bill, finish_run, pick, submit_bills};
 use crate::machines::other_ledger::OtherLedger;
 use crate::machines::{OTHER_LEDGER, worker_name};
@@ -110,8 +109,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
                 to_other(other, &bills)?;
             }
             cut_off_for_a_while(world, &cut_off)?;
-            let some = world.random.between_ms(0, 15_000);
-            world.run_for(some)
+            world.run_between_ms(0, 15_000)
         }
         Order::ClusterFirst => {
             to_cluster(world, &bills)?;
@@ -192,14 +190,7 @@ fn to_cluster(world: &mut World, bills: &[Bill]) -> Result<()> {
 
 fn to_other(other: &OtherLedger, bills: &[Bill]) -> Result<()> {
     for (invoice, customer, amount) in bills {
-        let submitted = other.submit(SubmitInvoice {
-            invoice: InvoiceId::new(invoice)?,
-            customer: CustomerId::new(customer)?,
-            amount: AmountMinor::new(*amount)?,
-            currency: Currency::new("USD")?,
-            due_at: None,
-            priority: Priority::default(),
-        });
+        let submitted = other.submit(proposals::invoice(invoice, customer, *amount)?);
         submitted.map_err(|rejection| anyhow!("{invoice} was not submitted: {rejection}"))?;
     }
     Ok(())

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1;
-use billing_core::{FencingToken, Rejection};
+use billing_core::Rejection;
 use tokio::sync::oneshot;
 
 use super::queue::{hold_silently, leader_waiters};
 use super::raw;
-use super::steps::{all_but, cut_off_from_nodes, finish_run, insist, pick};
+use super::steps::{all_but, cut_off_from_nodes, finish_run, pick, release};
 use crate::properties::{broken, missed};
 use crate::world::World;
 
@@ -56,12 +56,6 @@ fn wait_for_waiters(world: &mut World, count: u64) -> Result<()> {
     })
 }
 
-fn release(world: &mut World, invoice: &'static str, token: u64) -> Result<bool> {
-    insist(world, "release the lease", async move |client| {
-        client.release_lease(invoice, FencingToken(token)).await
-    })
-}
-
 /// The token that this waiter is granted within `patience`. Else `property` is broken.
 fn granted(world: &mut World, waiter: Call, patience: Duration, property: &str) -> Result<u64> {
     let answer = world.done_within(patience, "the waiter is granted the lease", waiter);
@@ -93,7 +87,7 @@ fn repeat_after_broken_connection(world: &mut World) -> Result<()> {
         release(world, INVOICE, token)?;
         token = granted(world, waiter, SECOND, "waiters_in_order")?;
     }
-    release(world, INVOICE, token).map(drop)
+    release(world, INVOICE, token)
 }
 
 /// The node ends a wait and a call that has just arrived. The waiter goes on at another node.
@@ -116,7 +110,7 @@ fn wait_at_cut_off_node(world: &mut World, node: u64, invoice: &'static str) -> 
     release(world, invoice, held.0)?;
     let token = granted(world, repeat, SECOND, "waiters_in_order")?;
     world.reconnect(node);
-    release(world, invoice, token).map(drop)
+    release(world, invoice, token)
 }
 
 /// A node crashes, and its waiters never return. The next waiter gets the lease after one TTL.

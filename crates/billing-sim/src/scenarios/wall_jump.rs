@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_core::{
-    AccountId, Actor, AmountMinor, BeginCharge, Command, Currency, CustomerId, Fingerprint,
-    InFlightMs, InvoiceId, Priority, ProviderId, Rejection, SubmitInvoice, Terms, ValidForMs, What,
+    AccountId, Actor, BeginCharge, Command, Fingerprint, InFlightMs, ProviderId, Rejection, Terms,
+    ValidForMs, What,
 };
 
+use super::proposals;
 use super::queue::hold_silently;
 use super::steps::{finish_run, submit_payable, under_way};
 use crate::clock::{YEAR_MS, runs_ahead};
@@ -49,7 +50,7 @@ pub fn run(world: &mut World) -> Result<()> {
         terms: Arc::new(terms(world.settings.provider)?),
     };
     let commands = [
-        Command::SubmitInvoice(invoice()?),
+        Command::SubmitInvoice(proposals::invoice(SUBMITTED, CUSTOMERS[0].0, AMOUNT)?),
         Command::BeginCharge(begin),
     ];
     world.invoices.insert(SUBMITTED.to_owned(), AMOUNT);
@@ -90,17 +91,6 @@ pub fn run(world: &mut World) -> Result<()> {
         return Err(broken("every_invoice_ends", Some(first.as_str()), what));
     }
     finish_run(world)
-}
-
-fn invoice() -> Result<SubmitInvoice> {
-    Ok(SubmitInvoice {
-        invoice: InvoiceId::new(SUBMITTED)?,
-        customer: CustomerId::new(CUSTOMERS[0].0)?,
-        amount: AmountMinor::new(AMOUNT)?,
-        currency: Currency::new("USD")?,
-        due_at: None,
-        priority: Priority::default(),
-    })
 }
 
 /// The terms of the worker's gate, so that the worker can look the attempt up.
