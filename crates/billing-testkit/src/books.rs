@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use billing_client::{Client, v1};
+use billing_client::Client;
+use billing_client::v1::{self, InvoiceStatus as Status};
 use futures::TryStreamExt;
 use serde::Deserialize;
 
@@ -61,6 +62,7 @@ pub async fn ledger(client: &Client) -> Result<BTreeMap<String, LedgerEntry>> {
     };
     let mut found = std::pin::pin!(client.invoices(request));
     while let Some(found) = found.try_next().await? {
+        let status = found.status();
         let Some(invoice) = found.invoice else {
             continue;
         };
@@ -68,13 +70,6 @@ pub async fn ledger(client: &Client) -> Result<BTreeMap<String, LedgerEntry>> {
         if invoice.customer_id.is_empty() {
             continue;
         }
-        let status = match v1::InvoiceStatus::try_from(found.status) {
-            Ok(v1::InvoiceStatus::Paid) => Status::Paid,
-            Ok(v1::InvoiceStatus::Failed) => Status::Failed,
-            Ok(v1::InvoiceStatus::InDoubt) => Status::InDoubt,
-            Ok(v1::InvoiceStatus::Review) => Status::Review,
-            _ => Status::Other,
-        };
         let entry = LedgerEntry {
             status,
             amount_minor: invoice.amount_minor.unsigned_abs(),
@@ -87,17 +82,6 @@ pub async fn ledger(client: &Client) -> Result<BTreeMap<String, LedgerEntry>> {
     Ok(all)
 }
 
-/// The ledger's status, as far as a comparison needs it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
-    Paid,
-    Failed,
-    InDoubt,
-    Review,
-    /// Not finished: PENDING, leased, WAITING or CANCELLED.
-    Other,
-}
-
 /// Counts over all invoices, and the contradictions between ledger and provider.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Comparison {
@@ -106,6 +90,7 @@ pub struct Comparison {
     pub failed: usize,
     pub in_doubt: usize,
     pub review: usize,
+    /// Any other status: PENDING, leased, WAITING or CANCELLED.
     pub unfinished: usize,
     /// Successful charges in the provider's books.
     pub charges: usize,
@@ -130,7 +115,7 @@ pub fn compare(ledger: &BTreeMap<String, LedgerEntry>, books: &Books) -> Compari
             Status::Failed => result.failed += 1,
             Status::InDoubt => result.in_doubt += 1,
             Status::Review => result.review += 1,
-            Status::Other => result.unfinished += 1,
+            _ => result.unfinished += 1,
         }
         let booked = books.invoices.get(invoice).map_or(&[][..], Vec::as_slice);
         let succeeded: Vec<_> = booked.iter().filter(|charge| charge.succeeded()).collect();
@@ -235,36 +220,20 @@ mod tests {
         let result = compare(&ledger(&[("a", Status::Paid)]), &books(twice));
         assert!(!result.holds() && result.charged_twice == 1 && result.charges == 2);
 
-        let result = compare(
-            &ledger(&[("a", Status::Paid)]),
-            &books(r#"{"invoices":{}}"#),
-        );
-        assert!(
-            !result.holds() && result.missing == 1,
-            "paid without a charge"
-        );
-
         let other_sum = r#"{"invoices":{"a":[["ch_1",999,"usd","succeeded"]]}}"#;
-        let result = compare(&ledger(&[("a", Status::Paid)]), &books(other_sum));
-        assert!(
-            !result.holds() && result.missing == 1,
-            "charged with another sum"
-        );
-
         let once = r#"{"invoices":{"a":[["ch_1",1500,"usd","succeeded"]]}}"#;
-        let result = compare(&ledger(&[("a", Status::Failed)]), &books(once));
-        assert!(
-            !result.holds() && result.missing == 1,
-            "charged, and the ledger does not know"
-        );
+        let (paid, failed) = ([("a", Status::Paid)], [("a", Status::Failed)]);
+        for (case, entries, json) in [
+            ("paid without a charge", &paid[..], r#"{"invoices":{}}"#),
+            ("charged with another sum", &paid[..], other_sum),
+            ("charged, and the ledger does not know", &failed[..], once),
+            ("charged, and never submitted", &[], once),
+        ] {
+            let result = compare(&ledger(entries), &books(json));
+            assert!(!result.holds() && result.missing == 1, "{case}");
+        }
 
-        let result = compare(&ledger(&[]), &books(once));
-        assert!(
-            !result.holds() && result.missing == 1,
-            "charged, and never submitted"
-        );
-
-        for status in [Status::InDoubt, Status::Review, Status::Other] {
+        for status in [Status::InDoubt, Status::Review, Status::Pending] {
             assert!(!compare(&ledger(&[("a", status)]), &books(r#"{"invoices":{}}"#)).holds());
         }
     }
