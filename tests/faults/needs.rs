@@ -3,7 +3,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
 };
 
 use anyhow::Result;
@@ -23,13 +23,7 @@ pub enum Need {
 
 /// Whether the command succeeds.
 fn succeeds(program: &str, arguments: &[&str]) -> bool {
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    command.status().is_ok_and(|status| status.success())
+    run(Command::new(program).args(arguments)).is_ok_and(|finished| finished.code == Some(0))
 }
 
 impl Need {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{AcquireOptions, Client};
+use billing_client::AcquireOptions;
 use billing_testkit::harness::{
     AcquireLoad, Cluster, ClusterOptions, Output, Process, TIMEOUT, VirtualNetwork, binary,
     wait_until,
@@ -55,7 +55,6 @@ struct TestBed {
     folder: tempfile::TempDir,
     lan: VirtualNetwork,
     cluster: Cluster,
-    client: Client,
     load: AcquireLoad,
     leader: usize,
     term: u64,
@@ -69,15 +68,13 @@ impl TestBed {
         options.hosts = lan.hosts();
         options.flags.push("--insecure".to_owned());
         let mut cluster = Cluster::start(options).await?;
-        let client = cluster.client.clone();
         let (leader, term) = cluster.wait_for_agreement().await?;
-        let load = AcquireLoad::start(&client, 2).await?;
+        let load = AcquireLoad::start(&cluster.client, 2).await?;
         load.wait_for_grants(GRANTS).await?;
         Ok(TestBed {
             folder,
             lan,
             cluster,
-            client,
             load,
             leader,
             term,
@@ -111,7 +108,7 @@ impl TestBed {
         let (_, term) = self.cluster.wait_for_agreement().await?;
         println!("  term {} before, {term} after", self.term);
         self.load.wait_for_grants(GRANTS).await?;
-        let checked = self.load.stop_and_check(&self.client).await?;
+        let checked = self.load.stop_and_check(&self.cluster.client).await?;
         println!("  {checked} acknowledged leases kept their tokens");
         self.cluster.stop().await
     }
@@ -120,10 +117,8 @@ impl TestBed {
 async fn leader_is_alone() -> Result<()> {
     let test = TestBed::start().await?;
     let (old_leader, term) = (test.leader, test.term);
-    let held = test
-        .client
-        .acquire("held", "ana", AcquireOptions::default())
-        .await?;
+    let (client, options) = (test.cluster.client.clone(), AcquireOptions::default());
+    let held = client.acquire("held", "ana", options).await?;
     let (read, acquire) = (["lease", "get", "held"], ["lease", "acquire", "new"]);
     test.lan.disconnect(old_leader)?;
     // Immediately after the cut, the old leader still believes that it leads.
@@ -132,13 +127,10 @@ async fn leader_is_alone() -> Result<()> {
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} grants by the majority took {elapsed:.1?}");
     held.release().await?;
-    let next = test
-        .client
-        .acquire("held", "ben", AcquireOptions::default())
-        .await?;
+    let next = client.acquire("held", "ben", options).await?;
     let others = (1..=NODES).filter(|&id| id != old_leader);
     for id in others {
-        let view = test.client.status_of(&test.cluster.endpoint(id)).await?;
+        let view = client.status_of(&test.cluster.endpoint(id)).await?;
         ensure!(
             view.term > term && view.leader_id != old_leader as u64,
             "node {id} follows {} in term {}",
@@ -149,7 +141,7 @@ async fn leader_is_alone() -> Result<()> {
     // Later, the old leader has stepped down.
     test.expect_failure_at(old_leader, &read).await?;
     test.lan.reconnect(old_leader)?;
-    let found = test.client.get_lease("held", false).await?;
+    let found = client.get_lease("held", false).await?;
     ensure!(found.map(|lease| lease.token) == Some(next.token().0));
     next.release().await?;
     test.stop_and_check().await
@@ -166,7 +158,7 @@ async fn follower_cannot_receive() -> Result<()> {
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} more grants in {elapsed:.1?}");
     let leader = test.cluster.endpoint(test.leader);
-    let view = test.client.status_of(&leader).await?;
+    let view = test.cluster.client.status_of(&leader).await?;
     ensure!(
         (view.leader_id, view.term) == (test.leader as u64, test.term),
         "the follower disturbed the others: node {} leads in term {}, not {}",
@@ -214,12 +206,8 @@ async fn leader_partly_cut_off(cut: Cut) -> Result<()> {
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} later grants took {elapsed:.1?}");
     // Asks only the nodes that the clients can reach.
-    let mut terms = Vec::new();
-    for id in 1..=NODES {
-        if let Ok(view) = test.client.status_of(&test.cluster.endpoint(id)).await {
-            terms.push((id, view.term, view.leader_id));
-        }
-    }
+    let views = test.cluster.views().await.into_iter().flatten();
+    let terms = Vec::from_iter(views.map(|view| (view.node_id, view.term, view.leader_id)));
     println!("  (node, term, leader) during the cut: {terms:?}");
     let highest = terms.iter().map(|(_, term, _)| *term).max();
     ensure!(

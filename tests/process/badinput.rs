@@ -36,8 +36,7 @@ const REPLACE: &[&str] = &[
 async fn bootstrapped() -> Result<NodeSetup> {
     let setup = NodeSetup::new()?;
     let mut process = setup.serve(BOOTSTRAP).await?;
-    process.signal(Signal::TERM)?;
-    process.expect_exit(0, &["ended"]).await?;
+    process.terminate(&["ended"]).await?;
     Ok(setup)
 }
 
@@ -274,17 +273,13 @@ async fn connections_never_use_up_the_file_descriptors_that_the_node_needs() -> 
     silent_connections
         .iter()
         .for_each(|connections| connections.abort());
-    process.signal(Signal::TERM)?;
-    process
-        .expect_exit(0, &["snapshot written", "ended"])
-        .await?;
+    process.terminate(&["snapshot written", "ended"]).await?;
     let printed = process.printed();
     ensure!(!printed.contains("Too many open files"), "{printed}");
     // The node raises a soft limit up to the hard limit.
     let mut restarted = start_limited(&setup, "-Sn 100", "")?;
     restarted.wait_for_words(SERVING).await?;
-    restarted.signal(Signal::TERM)?;
-    restarted.expect_exit(0, &["ended"]).await?;
+    restarted.terminate(&["ended"]).await?;
     let printed = restarted.printed();
     ensure!(!printed.contains("client connections fit"), "{printed}");
     Ok(())

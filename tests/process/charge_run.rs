@@ -3,7 +3,7 @@
 use anyhow::Result;
 use billing_client::AcquireOptions;
 use billing_client::v1::{self, InvoiceStatus};
-use billing_testkit::harness::{Process, Signal, invoices};
+use billing_testkit::harness::{Process, invoices};
 
 use crate::common::TestBed;
 
@@ -29,8 +29,7 @@ async fn a_stopped_worker_finishes_its_charges_and_releases_its_leases() -> Resu
     // Few charges at a time, so that a short run is still under way when the worker is stopped.
     let mut stopped = worker(&test, "stopped", &["--concurrency", "4"])?;
     test.provider.wait_for_charges(5).await?;
-    stopped.signal(Signal::TERM)?;
-    stopped.expect_exit(0, &[]).await?;
+    stopped.terminate(&[]).await?;
     assert_eq!(
         count(&test, InvoiceStatus::InDoubt).await?,
         0,

@@ -281,8 +281,7 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
     billingctl(&earlier, "whoami", 0, &["unix:"]).await?;
     assert!(!cluster.printed().contains("INFO"));
     let children = cluster.children();
-    cluster.process.signal(Signal::TERM)?;
-    cluster.process.expect_exit(0, &["stays in old"]).await?;
+    cluster.process.terminate(&["stays in old"]).await?;
     assert_eq!(Vec::from_iter(children.into_iter().map(runs)), [false; 3]);
     Ok(())
 }

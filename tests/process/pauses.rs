@@ -274,8 +274,7 @@ async fn suspend_and_resume_at(
         .wait_for_words("session lost; opening another")
         .await?;
     // It finishes its charge before it exits.
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &[]).await?;
+    worker.terminate(&[]).await?;
     let after = client.get_invoice(&id, false).await?;
     ensure!(
         after.status() == v1::InvoiceStatus::Paid

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use billing_client::v1;
-use billing_testkit::harness::{Signal, TIMEOUT, invoice, wait_until};
+use billing_testkit::harness::{TIMEOUT, invoice, wait_until};
 
 use crate::common::TestBed;
 
@@ -46,8 +46,7 @@ async fn a_customer_added_to_the_payers_file_is_charged_by_the_running_worker() 
     worker.wait_for_words("payers are not used").await?;
     test.write_payers(&["early,,pm_card_visa", "late,,pm_card_visa"])?;
     wait_until_paid(&test, "late").await?;
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &[]).await?;
+    worker.terminate(&[]).await?;
     assert_eq!(test.provider.charged().await?, 2);
     test.cluster.stop().await
 }

@@ -104,8 +104,7 @@ async fn charge_new_row(files: &Path, endpoint: &str, sandbox: &str) -> Result<(
         Ok(!shop.query(booked, &[]).await?.is_empty())
     })
     .await?;
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &[]).await?;
+    worker.terminate(&[]).await?;
 
     let paid_once = "SELECT id FROM invoices JOIN payments ON invoice_id = id \
         WHERE status = 'paid' AND paid = total GROUP BY id HAVING count(*) = 1";

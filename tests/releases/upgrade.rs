@@ -19,8 +19,8 @@ use billing_env::VERSION;
 use billing_testkit::{
     books,
     harness::{
-        Cluster, ClusterOptions, Finished, NodeView, Process, Provider, ReleasedPrograms, Signal,
-        TIMEOUT, binary, free_ports, invoice, run, wait_for, wait_until,
+        Cluster, ClusterOptions, Finished, NodeView, Provider, ReleasedPrograms, Signal, TIMEOUT,
+        binary, free_ports, invoice, run, wait_for, wait_until,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -263,7 +263,7 @@ impl Upgrade {
                 .worker("rest", &self.cluster.endpoints(), &["--payers", payers])?;
         (self.solvent, self.broke) = (self.solvent + 1, self.broke - 1);
         self.wait_until_charged().await?;
-        stop(&mut worker).await?;
+        worker.terminate(&[]).await?;
         let books = self.provider.books().await?;
         let charges = books.invoices.get(IN_PARTS).into_iter().flatten();
         let charged = Vec::from_iter(charges.filter(|it| it.succeeded()).map(|it| it.1));
@@ -430,11 +430,6 @@ fn restore_with(billingd: &Path, backup: &Path, peers: &str, folder: &Path) -> R
     run(restore.arg(folder))
 }
 
-async fn stop(worker: &mut Process) -> Result<()> {
-    worker.signal(Signal::TERM)?;
-    worker.expect_exit(0, &[]).await
-}
-
 /// Restores a backup with the old release. Then a new node joins the old leader, and an old node
 /// joins the new leader. Both need a snapshot, because a restored log begins after one.
 async fn exchange_snapshots(
@@ -497,7 +492,7 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
         !selected.is_empty(),
         "UPGRADE_FROM is `all` or one of {versions:?}"
     );
-    let commits = Vec::from_iter(selected.iter().map(|release| release.commit.to_owned()));
+    let commits = Vec::from_iter(selected.iter().map(|release| release.commit));
     for (release, programs) in selected.iter().zip(ReleasedPrograms::build(&commits)?) {
         let upgraded = upgrade_from(release, &programs).await;
         upgraded.with_context(|| format!("upgrade from version {}", release.version))?;
@@ -553,8 +548,8 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         .expect(0, &["the nodes run different versions"])?;
 
     // Without workers the ledgers stand still, and can be compared.
-    stop(&mut old_worker).await?;
-    stop(&mut new_worker).await?;
+    old_worker.terminate(&[]).await?;
+    new_worker.terminate(&[]).await?;
     let backup = test.compare_nodes(folder.path()).await?;
     let restored = folder.path().join("restored");
     exchange_snapshots(release, released, &backup, &restored).await?;
@@ -602,10 +597,10 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     test.cluster.client.pause_charges(false, "a test").await?;
 
     // The old clients work with the upgraded cluster.
-    stop(&mut new_worker).await?;
+    new_worker.terminate(&[]).await?;
     test.submit().await?;
     test.wait_until_charged().await?;
-    stop(&mut old_worker).await?;
+    old_worker.terminate(&[]).await?;
     for (line, words) in [
         ("cluster status", "LEADER"),
         ("invoice get inv-0", "PAID"),

@@ -42,10 +42,14 @@ pub fn run(command: &mut Command) -> Result<Finished> {
     })
 }
 
+/// Runs a command that must succeed.
+pub(super) fn execute(command: &mut Command) -> Result<()> {
+    run(command)?.expect(0, &[]).map(drop)
+}
+
 /// Copies a folder with its content. `to` must not exist.
 pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
-    run(Command::new("cp").arg("-r").arg(from).arg(to))?.expect(0, &[])?;
-    Ok(())
+    execute(Command::new("cp").arg("-r").arg(from).arg(to))
 }
 
 /// Compiles a C file to a library for `LD_PRELOAD`. Returns false if the test must be skipped for
@@ -56,6 +60,6 @@ pub fn compile_library(source: &Path, library: &Path) -> Result<bool> {
     }
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]);
-    run(compiler.arg(library).arg(source))?.expect(0, &[])?;
+    execute(compiler.arg(library).arg(source))?;
     Ok(true)
 }

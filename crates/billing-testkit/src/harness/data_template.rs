@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result};
 
-use super::run;
+use super::command::execute;
 
 /// Fills the folder `data` as `create` does with `options`. The first caller runs the command, and
 /// leaves a template beside the test program. Another `server` program gets another template.
@@ -29,7 +29,7 @@ pub(super) fn create_data_folder(
     if template.exists() {
         return copy_with_owners(&template, data);
     }
-    run(create.args(options))?.expect(0, &[])?;
+    execute(create.args(options))?;
     let Ok(staging) = tempfile::tempdir_in(templates) else {
         return Ok(()); // A user who cannot write there gets no template.
     };
@@ -41,6 +41,5 @@ pub(super) fn create_data_folder(
 }
 
 fn copy_with_owners(from: &Path, to: &Path) -> Result<()> {
-    run(Command::new("cp").arg("-a").arg(from).arg(to))?.expect(0, &[])?;
-    Ok(())
+    execute(Command::new("cp").arg("-a").arg(from).arg(to))
 }

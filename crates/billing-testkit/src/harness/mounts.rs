@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::run;
+use super::command::execute;
 
 const NEEDED: &str = "private mounts need root (CAP_SYS_ADMIN)";
 
@@ -17,8 +17,7 @@ pub fn private_mounts() -> Result<()> {
 
 /// Runs `mount` with these arguments.
 pub fn mount(arguments: &[&str]) -> Result<()> {
-    run(Command::new("mount").args(arguments))?.expect(0, &[])?;
-    Ok(())
+    execute(Command::new("mount").args(arguments))
 }
 
 #[allow(unsafe_code)]

@@ -200,6 +200,12 @@ impl Process {
         Ok(())
     }
 
+    /// Sends SIGTERM. Fails unless it then ends with exit code 0 and has printed all `words`.
+    pub async fn terminate(&mut self, words: &[&str]) -> Result<()> {
+        self.signal(Signal::TERM)?;
+        self.expect_exit(0, words).await
+    }
+
     /// Sends SIGTERM, and SIGKILL if the process has not ended after `patience`.
     pub async fn stop(&mut self, patience: Duration) -> Result<()> {
         if self.exited()?.is_some() {

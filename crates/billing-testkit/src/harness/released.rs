@@ -18,7 +18,6 @@ const PROGRAMS: [&str; 3] = ["billingd", "billing-worker", "billingctl"];
 /// The programs of a released version.
 #[derive(Debug)]
 pub struct ReleasedPrograms {
-    pub commit: String,
     pub billingd: PathBuf,
     pub worker: PathBuf,
     pub billingctl: PathBuf,
@@ -27,7 +26,7 @@ pub struct ReleasedPrograms {
 impl ReleasedPrograms {
     /// Builds the programs of these commits in `target/released/`, which takes minutes. Later calls
     /// find them there.
-    pub fn build(commits: &[String]) -> Result<Vec<ReleasedPrograms>> {
+    pub fn build(commits: &[&str]) -> Result<Vec<ReleasedPrograms>> {
         // Above `target/debug`, which contains the programs of this version.
         let target = binary("billingd")?;
         let target = target.ancestors().nth(2).context("a folder for builds")?;
@@ -48,7 +47,6 @@ impl ReleasedPrograms {
             }
             let [billingd, worker, billingctl] = programs;
             built.push(ReleasedPrograms {
-                commit: commit.clone(),
                 billingd,
                 worker,
                 billingctl,

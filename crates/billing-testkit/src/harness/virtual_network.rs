@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use super::{NodeHost, Output, Process, run};
+use super::{NodeHost, Output, Process, command::execute};
 
 const BRIDGE: &str = "br0";
 /// This process has the last address; the machines count from 1. The range is reserved for
@@ -153,11 +153,6 @@ fn network_of(pid: u32) -> PathBuf {
 
 fn ip(arguments: &str) -> Result<()> {
     execute(Command::new("ip").args(arguments.split(' ')))
-}
-
-fn execute(command: &mut Command) -> Result<()> {
-    run(command)?.expect(0, &[])?;
-    Ok(())
 }
 
 #[allow(unsafe_code)]
