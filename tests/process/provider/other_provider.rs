@@ -2,8 +2,7 @@
 //! one is suspended for longer than its session's TTL.
 //!
 //! Needs a Python with localstripe, which `PYTHON` names (python3 by default), and is skipped
-//! without it. `OTHER_PROVIDER_INVOICES=2000` makes the run longer. `OTHER_PROVIDER_FOLDER` names a
-//! folder where the logs and the provider's books are kept.
+//! without it.
 
 use std::{collections::BTreeMap, path::Path, process::Command, time::Duration};
 
@@ -78,21 +77,13 @@ fn charged(books: &Books) -> usize {
 }
 
 async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
-    let invoices = match std::env::var("OTHER_PROVIDER_INVOICES") {
-        Ok(count) => count.parse().context("OTHER_PROVIDER_INVOICES")?,
-        Err(_) => INVOICES,
-    };
     let temporary = tempfile::tempdir()?;
-    let folder = match std::env::var_os("OTHER_PROVIDER_FOLDER") {
-        Some(kept) => std::path::absolute(kept)?.join(format!("run{}", flags.concat())),
-        None => temporary.path().to_owned(),
-    };
-    std::fs::create_dir_all(&folder)?;
+    let folder = temporary.path();
     let flags = [&["--lose-reply-every", "3"], flags].concat();
-    let Some(mut provider) = OtherProvider::start(&folder, &flags).await? else {
+    let Some(mut provider) = OtherProvider::start(folder, &flags).await? else {
         return Ok(());
     };
-    let proxy = TlsProxy::start(&provider.address, &folder, "localhost", false).await?;
+    let proxy = TlsProxy::start(&provider.address, folder, "localhost", false).await?;
 
     // One invoice was paid by hand before it was submitted to the ledger.
     let customer = provider.call("POST /v1/customers", "name=Ana").await?;
@@ -111,7 +102,7 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     } else {
         20
     };
-    let solvent = (0..invoices).map(|number| {
+    let solvent = (0..INVOICES).map(|number| {
         let has_customer = number > 0 && number % known_every == 0;
         let customer = if has_customer { "ana" } else { "solvent" };
         invoice(format!("inv-{number}"), customer, amount(number))
@@ -127,12 +118,11 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     );
     std::fs::write(&payers, table)?;
     let worker = |name: &str, ttl: &str| -> Result<Process> {
-        // So slow that even a short run is not finished when its workers are killed and suspended.
-        let rate = (invoices / 3).max(15);
-        let line = format!("--rate {rate} --holder {name} --session-ttl {ttl} --until-empty");
+        // So slow that the run is not finished when its workers are killed and suspended.
+        let line = format!("--rate 15 --holder {name} --session-ttl {ttl} --until-empty");
         let mut command = worker_command(&cluster, &proxy.url, &line)?;
         command.args(["--provider-ca", &proxy.authority, "--payers", "payers.csv"]);
-        start_in(&folder, name, command)
+        start_in(folder, name, command)
     };
     // The test leases one invoice, so that no worker ends its run before `suspended` has lost its
     // session.
@@ -147,7 +137,7 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     wait_until(
         "a sixth of the invoices is charged",
         RUN_TIMEOUT,
-        async || Ok(charged(&provider.books().await?) >= invoices / 6),
+        async || Ok(charged(&provider.books().await?) >= INVOICES / 6),
     )
     .await?;
     killed.kill()?;
@@ -168,8 +158,7 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
     suspended.expect_exit(0, &[]).await?;
 
     let books = provider.books().await?;
-    std::fs::write(folder.join("books.json"), serde_json::to_vec(&books)?)?;
-    let expected = (0..invoices).map(|number| (format!("inv-{number}"), amount(number)));
+    let expected = (0..INVOICES).map(|number| (format!("inv-{number}"), amount(number)));
     for (invoice, amount) in expected.chain([("by-hand".to_owned(), 777)]) {
         let rows = books.get(&invoice).map_or(&[][..], Vec::as_slice);
         let succeeded: Vec<_> = rows.iter().filter(|row| row.2 == "succeeded").collect();
@@ -179,14 +168,14 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
         );
     }
     ensure!(
-        charged(&books) == invoices + 1,
+        charged(&books) == INVOICES + 1,
         "other invoices were charged, too"
     );
     let url = format!("http://{}", provider.address);
     let mut reconcile = worker_command(&cluster, &url, "reconcile --since yesterday")?;
     run(&mut reconcile)?.expect(0, &["0 twice, 0 missing, 0 with another amount\n"])?;
     let lost = proxy.replies_lost();
-    ensure!(lost > invoices / 3, "only {lost} replies were lost");
+    ensure!(lost > INVOICES / 3, "only {lost} replies were lost");
     for process in [&killed, &suspended, &steady, &provider.process] {
         let name = process.name();
         ensure!(
@@ -194,11 +183,6 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
             "the key is in the log of {name}"
         );
     }
-    println!(
-        "{flags:?}: {} successful charges for {} invoices, each with its amount; {lost} replies lost",
-        charged(&books),
-        invoices + 1
-    );
     provider.process.kill()?;
     cluster.stop().await
 }
