@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 use anyhow::Result;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
 
-use crate::common::{TestBed, billingctl, one_node, start_cluster};
+use crate::common::{TestBed, back_up, restore, start_cluster};
 
 /// Waits until `doctor` prints `line`, however wide its columns are.
 async fn check(cluster: &Cluster, line: &str) -> Result<()> {
@@ -35,17 +35,10 @@ async fn only_voters_that_work_count_as_votes() -> Result<()> {
 
 #[tokio::test]
 async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
-    let (folder, mut lost) = start_cluster(1, &[]).await?;
-    billingctl(&lost, "cluster backup --out backup", 0, &[]).await?;
+    let (_folder, mut lost) = start_cluster(1, &[]).await?;
+    back_up(&lost).await?;
     lost.stop().await?;
-
-    let peers = lost.peers();
-    let mut options = one_node(folder.path().join("restored"));
-    std::fs::create_dir(&options.folder)?;
-    let restore = format!("cluster restore backup --peers {peers} --node=1=restored/node-1");
-    billingctl(&lost, &restore, 0, &[]).await?;
-    options.ports = lost.ports();
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = restore(&lost, "restored").await?;
     check(&cluster, "WARN leases no lease is granted for another").await?;
     cluster.stop().await
 }

@@ -17,7 +17,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use tokio::io::AsyncReadExt;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status, Streaming};
 use v1::balance_service_client::BalanceServiceClient;
 use v1::lease_service_client::LeaseServiceClient;
 
@@ -93,6 +93,11 @@ async fn code_of(channel: &Channel, path: &str, request: Request<()>) -> Result<
     Ok(response.map_or_else(|status| status.code(), |_| Code::Ok))
 }
 
+async fn first<T>(responses: Response<Streaming<T>>) -> Result<T> {
+    let first = responses.into_inner().message().await?;
+    first.context("no response")
+}
+
 /// Whether the table in the manual lets `role` call `method`.
 fn is_documented_for(role: &str, method: &str) -> bool {
     let mut rows = include_str!("../../docs/operate/roles.md").lines();
@@ -158,12 +163,7 @@ async fn every_method_and_every_pipelined_request_needs_its_documented_role() ->
         for role in ROLES {
             let requests = stream::iter([v1::PipelineRequest::decode(&*empty)?]);
             let mut leases = LeaseServiceClient::new(channel.clone());
-            let mut responses = leases.pipeline(bed.request(role, requests)?).await?;
-            let response = responses
-                .get_mut()
-                .message()
-                .await?
-                .context("no response")?;
+            let response = first(leases.pipeline(bed.request(role, requests)?).await?).await?;
             let refused = matches!(
                 response.result,
                 Some(v1::pipeline_response::Result::Error(error)) if error.code == Code::PermissionDenied as i32
@@ -279,12 +279,7 @@ async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Res
         ] {
             let session_id = session.as_bytes().to_vec();
             let requests = stream::iter([v1::KeepAliveRequest { tag: 1, session_id }]);
-            let mut responses = leases.keep_alive(bed.request(name, requests)?).await?;
-            let response = responses
-                .get_mut()
-                .message()
-                .await?
-                .context("no response")?;
+            let response = first(leases.keep_alive(bed.request(name, requests)?).await?).await?;
             let kept = matches!(
                 response.result,
                 Some(v1::keep_alive_response::Result::Session(_))

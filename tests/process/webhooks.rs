@@ -89,18 +89,17 @@ impl TestBed {
         self.wait_for(status).await
     }
 
+    /// Adds the sandbox's new events, and returns the first of all that is `wanted`.
+    async fn find_event(&mut self, wanted: impl Fn(&Value) -> bool) -> Result<Option<Value>> {
+        let new = self.stripe("/_config/events", "").await?;
+        self.events.append(&mut serde_json::from_value(new)?);
+        Ok(self.events.iter().find(|event| wanted(event)).cloned())
+    }
+
     /// Waits for the first event of this type.
     async fn event(&mut self, kind: &str) -> Result<Value> {
-        wait_for(kind, TIMEOUT, async || {
-            let new = self.stripe("/_config/events", "").await?;
-            self.events.append(&mut serde_json::from_value(new)?);
-            Ok(self
-                .events
-                .iter()
-                .find(|event| event["type"] == kind)
-                .cloned())
-        })
-        .await
+        let find = async || self.find_event(|event| event["type"] == kind).await;
+        wait_for(kind, TIMEOUT, find).await
     }
 
     /// A guest pays on the shop's own page. Returns the event.
@@ -116,11 +115,8 @@ impl TestBed {
             currency.to_lowercase()
         );
         let paid = self.stripe("/v1/payment_intents", &form).await?;
-        let new = self.stripe("/_config/events", "").await?;
-        self.events.append(&mut serde_json::from_value(new)?);
-        let mut events = self.events.iter();
-        let event = events.find(|event| event["data"]["object"]["id"] == paid["id"]);
-        event.cloned().context("no event")
+        let event = self.find_event(|event| event["data"]["object"]["id"] == paid["id"]);
+        event.await?.context("no event")
     }
 
     async fn return_debit(&mut self) -> Result<Value> {

@@ -51,9 +51,11 @@ fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_in_another_process() -> Result<()> {
-    let lines = run("smoke", &[7, 7])?;
-    ensure!(lines[0] == lines[1], "{lines:#?}");
-    ensure!(lines[0].contains("trace="), "{lines:#?}");
+    for (scenario, seed) in [("smoke", 7), ("shop_stories", 16)] {
+        let lines = run(scenario, &[seed, seed])?;
+        ensure!(lines[0] == lines[1], "{lines:#?}");
+        ensure!(lines[0].contains("trace="), "{lines:#?}");
+    }
     Ok(())
 }
 
@@ -67,13 +69,6 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
     for scenario in ["lease_beliefs", "waits", "tunnel"] {
         run(scenario, &[1, 2])?;
     }
-    Ok(())
-}
-
-#[test]
-fn a_shop_is_repeatable() -> Result<()> {
-    let lines = run("shop_stories", &[16, 16])?;
-    ensure!(lines[0] == lines[1], "{lines:#?}");
     Ok(())
 }
 

@@ -25,16 +25,12 @@ pub async fn wait_for_answer(address: &str, path: &str, expected: &str) -> Resul
     waited.await.with_context(|| format!("{path}: {last:?}"))
 }
 
-/// The value of a series, which is named without `billingd_`.
-pub fn value_in(scrape: &str, series: &str) -> Result<f64> {
+/// Scrapes `address` for the value of a series, which is named without `billingd_`.
+pub async fn value(address: &str, series: &str) -> Result<f64> {
+    let scrape = get(address, "/metrics").await?;
     let start = format!("billingd_{series} ");
     let found = scrape.lines().find_map(|line| line.strip_prefix(&start));
     Ok(found.with_context(|| format!("no {start}"))?.parse()?)
-}
-
-/// Scrapes `address` for one value.
-pub async fn value(address: &str, series: &str) -> Result<f64> {
-    value_in(&get(address, "/metrics").await?, series)
 }
 
 /// Waits until a series has reached `least`.
