@@ -36,6 +36,11 @@ pub enum Handled {
 }
 
 impl Charger {
+    /// The table whose rows this worker checks. `None`: it has no source.
+    pub fn source_name(&self) -> Option<&str> {
+        self.check.as_ref().map(|check| check.source_name())
+    }
+
     /// `invoice` has the amount that is due. `order` must have been read under this lease.
     pub async fn charge(
         &self,
@@ -53,27 +58,26 @@ impl Charger {
                 return Handled::Unreadable;
             }
         };
-        let outcome = match attempt {
-            Some(attempt) if guard.open_attempt().is_some_and(is_customer_attempt) => {
-                self.gate
-                    .end_customer_attempt(&self.client, guard, &bill, &attempt)
+        let (client, gate) = (&self.client, &self.gate);
+        let outcome = match (attempt.as_ref(), order) {
+            (Some(attempt), _) if guard.open_attempt().is_some_and(is_customer_attempt) => {
+                gate.end_customer_attempt(client, guard, &bill, attempt)
                     .await
             }
-            attempt => match order {
-                Some(order) => {
-                    self.charge_order(guard, &bill, attempt.as_ref(), order)
-                        .await
+            (attempt, Some(order)) => {
+                let charge = gate.charge_order(client, guard, &bill, attempt, order);
+                match order.requested {
+                    true => urgently(charge).await,
+                    false => charge.await,
                 }
-                None => match self.payer(&bill, guard).await {
-                    Some(payer) => {
-                        let attempt = attempt.as_ref();
-                        self.gate
-                            .charge_payer(&self.client, guard, &bill, attempt, payer)
-                            .await
-                    }
-                    None => return Handled::Left("the source does not allow the charge"),
-                },
-            },
+            }
+            (attempt, None) => {
+                let Some(payer) = self.payer(&bill, guard).await else {
+                    return Handled::Left("the source does not allow the charge");
+                };
+                gate.charge_payer(client, guard, &bill, attempt, payer)
+                    .await
+            }
         };
         if outcome.amount_changed() {
             return Handled::Left("its amount has changed since the claim");
@@ -82,22 +86,6 @@ impl Charger {
         log_outcome(&bill.invoice, &outcome, clock.monotonic().since(since));
         self.note_payer(bill, &outcome);
         Handled::ByGate(outcome)
-    }
-
-    async fn charge_order(
-        &self,
-        guard: &LeaseGuard,
-        bill: &Bill,
-        attempt: Option<&Attempt>,
-        order: &v1::Order,
-    ) -> Outcome {
-        let charge = self
-            .gate
-            .charge_order(&self.client, guard, bill, attempt, order);
-        match order.requested {
-            true => urgently(charge).await,
-            false => charge.await,
-        }
     }
 
     /// `None`: the source does not allow a charge.

@@ -40,6 +40,7 @@ mod without_payer;
 #[cfg(feature = "full")]
 mod worker;
 
+pub use charger::Charger;
 pub use check::ChargeCheck;
 pub use run::{Ending, Run, RunOptions};
 pub use stop::{StopSignal, Stopper};

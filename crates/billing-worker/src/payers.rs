@@ -4,18 +4,16 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use billing_client::Client;
 use billing_core::CustomerId;
-use billing_gate::{Gate, Payer, Payers};
+use billing_gate::{Payer, Payers};
 use billing_sheets::{
     Broken, CUSTOMER_ID, Column, Entry, Options, Row, Table, Unreadable, customer_id,
 };
 
 use crate::admission::barred;
-use crate::without_payer::InvoicesWithoutPayer;
+use crate::charger::Charger;
 
 /// How often the file is checked for changes.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -87,12 +85,8 @@ impl PayersFile {
 
     /// Reads the file again whenever it changes, and lets the ledger offer the invoices whose
     /// customers can pay now. A file with an error is ignored. Never returns.
-    pub async fn follow(
-        self,
-        client: Client,
-        gate: Arc<Gate>,
-        without_payer: Arc<InvoicesWithoutPayer>,
-    ) {
+    pub async fn follow(self, charger: Charger) {
+        let (client, gate) = (&charger.client, &charger.gate);
         let mut in_use = self.first_version;
         let mut previous = in_use;
         loop {
@@ -112,9 +106,11 @@ impl PayersFile {
                     continue;
                 }
             }
-            let payable = without_payer.take_payable(|customer| gate.knows_payer(customer));
+            let payable = charger
+                .without_payer
+                .take_payable(|it| gate.knows_payer(it));
             tracing::info!(file = %self.path.display(), payable = payable.len(), "payers read again");
-            if !matches!(barred(&client, gate.is_live()).await, Ok(None)) {
+            if !matches!(barred(client, gate.is_live()).await, Ok(None)) {
                 continue;
             }
             for invoice in payable {

@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use billing_client::{
-    ClaimedInvoice, Client, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1,
-};
+use billing_client::{ClaimedInvoice, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1};
 use billing_core::{LedgerId, Rejection};
-use billing_env::{MonoTime, SPANS};
-use billing_gate::{Gate, Outcome, ProviderProblem};
+use billing_env::{Clock, MonoTime, SPANS};
+use billing_gate::{Outcome, ProviderProblem};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
@@ -21,11 +19,9 @@ use tracing::Instrument;
 
 use crate::admission::{self, Barred};
 use crate::charger::{Charger, Handled, end_lease};
-use crate::check::ChargeCheck;
 use crate::closer::Closer;
 use crate::stop::StopSignal;
 use crate::tally::{RunPhase, Tally};
-use crate::without_payer::InvoicesWithoutPayer;
 
 /// The longest pause between two claims while no invoice is due.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -85,12 +81,9 @@ impl Ending {
 
 /// One charge run.
 pub struct Run {
-    client: Client,
-    gate: Arc<Gate>,
+    charger: Charger,
     tally: Arc<Tally>,
-    without_payer: Arc<InvoicesWithoutPayer>,
     options: RunOptions,
-    check: Option<Arc<dyn ChargeCheck>>,
     ledger_id: Option<LedgerId>,
     calls_only: bool,
     closer: Closer,
@@ -142,12 +135,14 @@ enum NextStep {
 }
 
 impl Run {
+    /// The run ends if the cluster has another ledger than `ledger_id`. With `calls_only` it claims
+    /// no invoice.
     pub fn new(
-        client: Client,
-        gate: Arc<Gate>,
+        charger: Charger,
         tally: Arc<Tally>,
-        without_payer: Arc<InvoicesWithoutPayer>,
         options: RunOptions,
+        ledger_id: Option<LedgerId>,
+        calls_only: bool,
     ) -> Run {
         assert!(
             options.concurrency > 0,
@@ -155,40 +150,18 @@ impl Run {
         );
         let (holder, ttl) = (options.holder.clone(), options.session_ttl);
         Run {
-            closer: Closer::new(client.clone(), gate.clone(), holder, ttl),
+            closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
             attempted: AtomicU64::new(0),
-            client,
-            gate,
+            charger,
             tally,
-            without_payer,
             options,
-            check: None,
-            ledger_id: None,
-            calls_only: false,
+            ledger_id,
+            calls_only,
         }
     }
 
-    /// The run asks `check` before each charge.
-    #[must_use]
-    pub fn with_check(mut self, check: Arc<dyn ChargeCheck>) -> Run {
-        self.check = Some(check);
-        self
-    }
-
-    /// The run ends if the cluster has another ledger than `ledger_id`. With `calls_only` it claims
-    /// no invoice.
-    pub(crate) fn restricted(mut self, ledger_id: Option<LedgerId>, calls_only: bool) -> Run {
-        (self.ledger_id, self.calls_only) = (ledger_id, calls_only);
-        self
-    }
-
-    pub(crate) fn charger(&self) -> Charger {
-        Charger {
-            client: self.client.clone(),
-            gate: self.gate.clone(),
-            without_payer: self.without_payer.clone(),
-            check: self.check.clone(),
-        }
+    fn clock(&self) -> &dyn Clock {
+        &*self.charger.client.env().clock
     }
 
     /// Runs until the work, the limit or a stop signal ends it. Fails if the cluster could not be
@@ -203,7 +176,7 @@ impl Run {
             return Ok(ending);
         }
         self.tally.account.clear();
-        let clock = &*self.client.env().clock;
+        let clock = self.clock();
         let mut work = Work {
             attempted: self.attempted.load(Ordering::Relaxed),
             attempted_at: clock.monotonic(),
@@ -214,22 +187,19 @@ impl Run {
             set_aside: VecDeque::new(),
         };
         loop {
-            let session = tokio::select! {
-                session = self.enter_cluster() => match session {
-                    Ok(Ok(session)) => session,
-                    Ok(Err(why)) => {
-                        self.finish_charges(&mut work).await;
-                        return Ok(Ending::Refused(why));
-                    }
-                    Err(failure) if is_denied(&failure) => {
-                        self.finish_charges(&mut work).await;
-                        return Ok(Ending::denied(&failure));
-                    }
+            let entered = tokio::select! {
+                entered = self.enter_cluster() => match entered {
+                    Ok(entered) => entered.map_err(Ending::Refused),
+                    Err(failure) if is_denied(&failure) => Err(Ending::denied(&failure)),
                     Err(failure) => return Err(failure),
                 },
-                () = stop.received() => {
+                () = stop.received() => Err(Ending::Stopped),
+            };
+            let session = match entered {
+                Ok(session) => session,
+                Err(ending) => {
                     self.finish_charges(&mut work).await;
-                    return Ok(Ending::Stopped);
+                    return Ok(ending);
                 }
             };
             tracing::info!(session = %session.id(), holder = session.holder(), "session opened");
@@ -238,7 +208,7 @@ impl Run {
                 biased;
                 end = self.work_under(&session, &mut work, &mut stop) => end,
                 never = self.closer.run() => match never {},
-                never = self.tally.account.watch(&self.gate, clock) => match never {},
+                never = self.tally.account.watch(&self.charger.gate, clock) => match never {},
             };
             // Dropping a guard releases its lease. Charges that have begun continue.
             work.claimed.clear();
@@ -262,10 +232,10 @@ impl Run {
     /// Waits until the provider answers and accepts the key. Returns why the run cannot begin, if
     /// it cannot.
     async fn check_provider(&self) -> Option<Ending> {
-        let clock = &self.client.env().clock;
+        let clock = self.clock();
         let since = clock.monotonic();
         loop {
-            let why = match self.gate.check_provider().await {
+            let why = match self.charger.gate.check_provider().await {
                 Ok(()) => return None,
                 Err(ProviderProblem::NotReached(why)) => why,
                 Err(ProviderProblem::KeyRefused(why)) if !self.options.until_empty => {
@@ -287,7 +257,7 @@ impl Run {
     pub(crate) async fn wait_for_cluster(&self) -> Result<Option<Barred>, Failure> {
         self.tally.enter(RunPhase::WaitingForCluster);
         let patience = self.options.until_empty.then_some(self.options.patience);
-        admission::wait(&self.client, self.gate.is_live(), patience).await
+        admission::wait(&self.charger.client, self.charger.gate.is_live(), patience).await
     }
 
     /// The inner error says why the worker may not work in this cluster.
@@ -304,22 +274,22 @@ impl Run {
             };
             // Only now: a session works in one ledger, and the nodes may have started another one
             // while this worker waited for them.
-            match admission::other_ledger(&self.client, expected).await {
+            match admission::other_ledger(&self.charger.client, expected).await {
                 Ok(other) => return Ok(other.map_or(Ok(session), Err)),
                 Err(failure) => tracing::warn!(%failure, "cannot read the ledger's id"),
             }
-            self.client.env().clock.sleep(FAILED_PAUSE).await;
+            self.clock().sleep(FAILED_PAUSE).await;
         }
     }
 
     /// Retries for as long as it takes, or with `until_empty` for as long as `patience` says.
     async fn open_session(&self) -> Result<Session, Failure> {
-        let clock = &self.client.env().clock;
+        let clock = self.clock();
         let since = clock.monotonic();
         loop {
             let options =
                 SessionOptions::new(self.options.holder.clone(), self.options.session_ttl);
-            let failure = match self.client.open_session(options).await {
+            let failure = match self.charger.client.open_session(options).await {
                 Ok(session) => return Ok(session),
                 // SessionEnded: the cluster opened the session, its answer was lost, and the
                 // client's retry came after the TTL.
@@ -349,7 +319,7 @@ impl Run {
         work: &mut Work,
         stop: &mut StopSignal,
     ) -> SessionEnd {
-        let clock = self.client.env().clock.clone();
+        let clock = self.clock();
         let mut claim: Option<BoxFuture<'_, Result<Claimed, Failure>>> = None;
         let mut pause: Option<BoxFuture<'static, ()>> = None;
         let mut lost = Box::pin(session.lost());
@@ -414,11 +384,11 @@ impl Run {
 
     /// The answer to a claim has no orders, so one read fetches them. No order changes under a lease.
     async fn claim(&self, session: &Session, max: u32) -> Result<Claimed, Failure> {
-        let account = self.gate.provider_account();
-        let source = self.check.as_ref().map(|check| check.source_name());
+        let account = self.charger.gate.provider_account();
+        let source = self.charger.source_name();
         let claimed = session.claim_work(max, &account, source).await?;
         let ids = Vec::from_iter(claimed.invoices.iter().map(|it| it.guard.invoice_id()));
-        let states = self.client.get_balances(&ids, false).await?;
+        let states = self.charger.client.get_balances(&ids, false).await?;
         let orders = states.into_iter().map(|state| state?.order);
         Ok(Claimed {
             invoices: claimed.invoices.into_iter().zip(orders).collect(),
@@ -430,7 +400,10 @@ impl Run {
     fn concurrency(&self) -> usize {
         match self.tally.account.is_refused() {
             true => 1,
-            false => self.options.concurrency.min(self.gate.concurrency_wanted()),
+            false => self
+                .options
+                .concurrency
+                .min(self.charger.gate.concurrency_wanted()),
         }
     }
 
@@ -465,7 +438,7 @@ impl Run {
                     fencing_token = %claimed.guard.token(),
                     outcome = tracing::field::Empty,
                 );
-                let charge = charge(self.charger(), claimed, order);
+                let charge = charge(self.charger.clone(), claimed, order);
                 work.charges.spawn(charge.instrument(span));
             }
         }
@@ -502,7 +475,7 @@ impl Run {
         let seemed_unfinished = std::mem::take(&mut work.seemed_unfinished);
         if idle {
             // Invoices that are only postponed again and again are left for another run.
-            let since = self.client.env().clock.monotonic().since(work.attempted_at);
+            let since = self.clock().monotonic().since(work.attempted_at);
             let next_due_in = claimed
                 .next_due_in
                 .filter(|_| since < self.options.patience);
@@ -563,7 +536,7 @@ impl Run {
             }
         };
         if let Some(guard) = finished.set_aside {
-            let now = self.client.env().clock.monotonic();
+            let now = self.clock().monotonic();
             work.set_aside.push_back((now, guard));
             if work.set_aside.len() > SET_ASIDE_MAX {
                 work.set_aside.pop_front();
@@ -591,7 +564,7 @@ impl Run {
         if attempted {
             work.attempted += 1;
             self.attempted.store(work.attempted, Ordering::Relaxed);
-            work.attempted_at = self.client.env().clock.monotonic();
+            work.attempted_at = self.clock().monotonic();
         }
         match outcome {
             // The provider would refuse every other charge, too.
@@ -632,7 +605,8 @@ impl Run {
         set_aside: usize,
     ) -> Result<Option<Ending>, Failure> {
         let due_soon = next_due_in.is_some_and(|due_in| due_in <= self.options.patience);
-        let is_barred = !self.gate.is_live() && self.client.ledger(false).await?.live;
+        let is_barred =
+            !self.charger.gate.is_live() && self.charger.client.ledger(false).await?.live;
         if !(is_barred || self.options.until_empty) || !self.closer.is_done().await? {
             return Ok(None);
         }
@@ -667,7 +641,7 @@ impl Run {
     async fn any_invoice(&self, status: v1::InvoiceStatus) -> Result<bool, Failure> {
         let mut request = v1::ListBalancesRequest::default();
         request.list.get_or_insert_default().set_status(status);
-        let mut states = std::pin::pin!(self.client.balances(request));
+        let mut states = std::pin::pin!(self.charger.client.balances(request));
         while let Some(state) = states.next().await.transpose()? {
             let read = state.invoice.as_ref();
             let is_work = match state.owner() {
@@ -689,7 +663,7 @@ impl Run {
     async fn finish_charges(&self, work: &mut Work) {
         self.tally.enter(RunPhase::Ending);
         work.claimed.clear();
-        let grace = self.client.env().clock.sleep(self.options.grace);
+        let grace = self.clock().sleep(self.options.grace);
         tokio::pin!(grace);
         while !work.charges.is_empty() {
             tokio::select! {

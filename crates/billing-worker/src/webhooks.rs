@@ -49,16 +49,8 @@ struct WebhookServer {
 }
 
 /// Receives events until `stop`. Then answers the requests that have arrived, and returns.
+/// `rows`: those of the worker's table.
 pub async fn serve_webhooks(
-    listener: Box<dyn Listener>,
-    recorder: EventRecorder,
-    stop: StopSignal,
-) {
-    serve_with_rows(listener, recorder, None, stop).await;
-}
-
-/// As [`serve_webhooks`]. `rows`: those of the worker's table.
-pub async fn serve_with_rows(
     listener: Box<dyn Listener>,
     recorder: EventRecorder,
     rows: Option<Arc<dyn RowPayers>>,

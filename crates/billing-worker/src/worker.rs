@@ -15,13 +15,13 @@ use tokio::task::JoinSet;
 
 use crate::admission::wait_for_ledger;
 use crate::api::{Api, CallQueue};
+use crate::charger::Charger;
 use crate::payers::PayersFile;
 use crate::run::{Ending, Run, RunOptions};
 use crate::source::{Health, Source, SourceOptions};
 use crate::stop::{StopSignal, Stopper};
 use crate::tally::Tally;
-use crate::webhooks::serve_with_rows;
-use crate::without_payer::InvoicesWithoutPayer;
+use crate::webhooks::serve_webhooks;
 
 /// All that a worker needs to know.
 #[non_exhaustive]
@@ -168,14 +168,14 @@ impl Worker {
     /// Waits for the ledger that the configuration names, opens the database, has a new mapping
     /// confirmed, and binds the port for webhooks. Submits and charges nothing, so it is safe to
     /// cancel. With a new mapping it reads all due rows.
-    pub async fn open(self) -> Result<OpenWorker> {
+    pub async fn open(mut self) -> Result<OpenWorker> {
         let Handle { client, gate, .. } = &self.handle;
         if let Some(expected) = &self.ledger_id {
             let patience = self.options.until_empty.then_some(self.options.patience);
             wait_for_ledger(client, expected, patience).await?;
         }
         let mut source = None;
-        if let Some((options, health)) = self.source.zip(self.handle.source.clone()) {
+        if let Some((options, health)) = self.source.take().zip(self.handle.source.clone()) {
             let (run, id) = (self.options.clone(), self.ledger_id.clone());
             let opened = Source::open(options, client, gate, run, id, self.has_payers, health);
             source = Some(opened.await?);
@@ -190,32 +190,22 @@ impl Worker {
             crate::identity::require_for("--api-listen", client).await?;
         }
         let mut webhooks = None;
-        if let Some(options) = self.webhooks {
+        if let Some(options) = self.webhooks.take() {
             webhooks = Some(Webhooks::bind(options, &self.handle, &self.options).await?);
         }
         Ok(OpenWorker {
-            handle: self.handle,
-            options: self.options,
-            payers_file: self.payers_file,
+            worker: self,
             source,
             webhooks,
-            calls: self.calls,
-            ledger_id: self.ledger_id,
-            calls_only: self.calls_only,
         })
     }
 }
 
 /// A worker that is ready to charge.
 pub struct OpenWorker {
-    handle: Handle,
-    options: RunOptions,
-    payers_file: Option<PayersFile>,
+    worker: Worker,
     source: Option<Arc<Source>>,
     webhooks: Option<Webhooks>,
-    calls: Option<CallQueue>,
-    ledger_id: Option<LedgerId>,
-    calls_only: bool,
 }
 
 impl OpenWorker {
@@ -227,17 +217,21 @@ impl OpenWorker {
     /// Charges until the work, the limit or `shutdown` ends the run. Then answers the webhooks and
     /// calls that have arrived.
     pub async fn run(self, shutdown: StopSignal) -> Result<Ending> {
-        let Handle {
-            client,
-            gate,
-            tally,
-            ..
-        } = self.handle;
-        let without_payer = Arc::new(InvoicesWithoutPayer::default());
+        let worker = self.worker;
+        let charger = Charger {
+            client: worker.handle.client,
+            gate: worker.handle.gate,
+            without_payer: Arc::default(),
+            check: self
+                .source
+                .as_ref()
+                .map(|source| source.row_check(shutdown.clone())),
+        };
+        let (tally, options) = (worker.handle.tally, worker.options);
         // A panic in a task of its own interrupts no charge. A dropped set aborts its task.
         let (mut follower, mut server) = (JoinSet::new(), JoinSet::new());
-        if let Some(file) = self.payers_file {
-            follower.spawn(file.follow(client.clone(), gate.clone(), without_payer.clone()));
+        if let Some(file) = worker.payers_file {
+            follower.spawn(file.follow(charger.clone()));
         }
         let (server_stopper, server_stop) = Stopper::new();
         if let Some(Webhooks {
@@ -245,25 +239,10 @@ impl OpenWorker {
         }) = self.webhooks
         {
             let rows = self.source.clone().map(|it| it as Arc<dyn RowPayers>);
-            server.spawn(serve_with_rows(
-                listener,
-                recorder,
-                rows,
-                server_stop.clone(),
-            ));
+            let stop = server_stop.clone();
+            server.spawn(serve_webhooks(listener, recorder, rows, stop));
         }
-        let mut run = Run::new(
-            client,
-            gate,
-            tally.clone(),
-            without_payer,
-            self.options.clone(),
-        )
-        .restricted(self.ledger_id, self.calls_only);
-        if let Some(source) = &self.source {
-            run = run.with_check(source.row_check(shutdown.clone()));
-        }
-        if let Some(calls) = self.calls {
+        if let Some(calls) = worker.calls {
             let (mut shutdown, mut run_ended) = (shutdown.clone(), server_stop);
             let until = async move {
                 tokio::select! {
@@ -272,8 +251,9 @@ impl OpenWorker {
                   () = run_ended.received() => {}
                 }
             };
-            server.spawn(calls.serve(run.charger(), tally, self.options, until));
+            server.spawn(calls.serve(charger.clone(), tally.clone(), options.clone(), until));
         }
+        let run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only);
         let ending = match self.source {
             Some(source) => source.run(run, shutdown).await,
             None => run.run(shutdown).await.map_err(Into::into),

@@ -32,14 +32,13 @@ impl Call {
         self.check_time()?;
         check_open(state)?;
         let charger = &self.worker.charger;
-        let table = charger.check.as_ref().map(|check| check.source_name());
         match (status(state), due_invoice(state)) {
             (InvoiceStatus::Paid, _) => Err(already_paid()),
             (_, None) => Err(ApiError::new(Reason::NotFound, "this id has no debt yet")),
             _ if is_held(state) => Err(processing()),
             (InvoiceStatus::Waiting, _) if !state.customer_attempt => Err(processing()),
             _ if state.row_closed => Err(from_table()),
-            _ if !state.source.is_empty() => match table == Some(&state.source) {
+            _ if !state.source.is_empty() => match charger.source_name() == Some(&state.source) {
                 true => Ok(()),
                 false => Err(from_table().advise(NextStep::CallOtherWorker)),
             },
