@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use anyhow::{Result, anyhow};
 use billing_core::CustomerId;
 use billing_gate::{Payer, Payers};
 use billing_sheets::{
@@ -17,20 +18,6 @@ use crate::charger::Charger;
 
 /// How often the file is checked for changes.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-/// Why a payers file was not used.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum PayersError {
-    #[error("payers file {path}: {what}")]
-    Malformed { path: String, what: Unreadable },
-    #[error("payers file {path}, line {line}: {what}")]
-    Line {
-        path: String,
-        line: u64,
-        what: String,
-    },
-}
 
 const COLUMNS: [Column; 4] = [
     CUSTOMER_ID,
@@ -73,13 +60,10 @@ impl PayersFile {
         }
     }
 
-    pub fn read(&self) -> Result<Payers, PayersError> {
+    pub fn read(&self) -> Result<Payers> {
         let shown = self.path.display().to_string();
-        let file =
-            billing_sheets::open_file(&self.path).map_err(|error| PayersError::Malformed {
-                path: shown.clone(),
-                what: error.into(),
-            })?;
+        let file = billing_sheets::open_file(&self.path);
+        let file = file.map_err(|error| anyhow!("payers file {shown}: {error}"))?;
         parse(file, &shown, &self.options)
     }
 
@@ -126,16 +110,9 @@ impl PayersFile {
 }
 
 /// `shown` names the file in errors.
-fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers, PayersError> {
-    let malformed = |what| PayersError::Malformed {
-        path: shown.to_owned(),
-        what,
-    };
-    let in_line = |line: u64, what: String| PayersError::Line {
-        path: shown.to_owned(),
-        line,
-        what,
-    };
+fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers> {
+    let malformed = |what: Unreadable| anyhow!("payers file {shown}: {what}");
+    let in_line = |line: u64, what: String| anyhow!("payers file {shown}, line {line}: {what}");
     let mut listed = BTreeMap::new();
     for entry in Table::open(from, COLUMNS, options).map_err(malformed)? {
         let row = match entry.map_err(|error| malformed(error.into()))? {
