@@ -4,9 +4,10 @@
 use std::pin::pin;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditRecord, EntryKind, FencingToken, Finality, WallTime, What};
+use billing_core::{AuditRecord, EntryKind, FencingToken, Finality, What};
 use billing_gate::{RefusalKind, refusal_kind};
 use futures::TryStreamExt;
+use jiff::Timestamp;
 
 use super::call::Call;
 use super::error::{ApiError, Reason};
@@ -37,32 +38,39 @@ pub enum EventKind {
 }
 
 /// A change of an invoice.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Debug, serde::Serialize)]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
 pub struct Event {
     /// Continues behind this event.
     pub cursor: String,
     pub kind: EventKind,
-    pub invoice: String,
-    pub at: WallTime,
+    pub invoice_id: String,
+    #[cfg_attr(feature = "program", schema(format = DateTime))]
+    pub at: String,
     /// The id of the entry, or the code of the decline.
     pub reference: Option<String>,
 }
 
 /// Events in the order in which they happened.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct EventPage {
+#[derive(Debug, Default, serde::Serialize)]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
+pub struct Events {
     pub events: Vec<Event>,
-    /// Continues behind this page.
+    /// The `after` of your next call, also if `events` is empty.
     pub cursor: String,
-    /// False: the page reaches the newest record.
+    /// False: no more events exist now.
     pub has_more: bool,
+}
+
+/// RFC 3339, in whole seconds.
+pub fn time(unix_ms: u64) -> String {
+    let time = Timestamp::from_second((unix_ms / 1_000).cast_signed());
+    time.unwrap_or(Timestamp::MAX).to_string()
 }
 
 impl Call {
     /// `after`: a cursor, or empty for the oldest event. `limit` is 1 or more.
-    pub async fn events(self, after: String, limit: usize) -> Result<EventPage, ApiError> {
+    pub async fn events(self, after: String, limit: usize) -> Result<Events, ApiError> {
         let from = match after.split_once('-') {
             None if after.is_empty() => Some(0),
             Some((index, _)) => index.parse().ok().filter(|index| *index > 0),
@@ -82,9 +90,9 @@ impl Call {
                 Err(failure) => return Err(failure.into()),
             }
         }
-        let mut page = EventPage {
+        let mut page = Events {
             cursor: after,
-            ..EventPage::default()
+            ..Events::default()
         };
         let mut read = 0;
         while !page.has_more
@@ -154,8 +162,8 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
     Ok(Some(Event {
         cursor: cursor(sent),
         kind,
-        invoice: sent.invoice_id.clone(),
-        at: record.wall,
+        invoice_id: sent.invoice_id.clone(),
+        at: time(record.wall.0),
         reference: reference.map(str::to_owned),
     }))
 }

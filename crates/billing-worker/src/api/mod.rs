@@ -13,7 +13,7 @@ mod queue;
 mod turns;
 
 pub use error::{ApiError, NextStep, Reason};
-pub use events::{Event, EventKind, EventPage};
+pub use events::{Event, EventKind, Events, time};
 pub use next_step::{ChargeCall, Charged, Debt, Mandate};
 pub(crate) use queue::CallQueue;
 pub use queue::{Api, CALLS_MAX};

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::call::{ApiWorker, Call, Deadline};
 use super::error::{ApiError, Reason};
-use super::events::EventPage;
+use super::events::Events;
 use super::next_step::{ChargeCall, Charged, Debt};
 use crate::charger::Charger;
 use crate::run::RunOptions;
@@ -133,7 +133,7 @@ impl Api {
     }
 
     /// At most `limit` events behind the cursor `after`. Empty: from the oldest one on.
-    pub async fn events(&self, after: String, limit: usize) -> Result<EventPage, ApiError> {
+    pub async fn events(&self, after: String, limit: usize) -> Result<Events, ApiError> {
         self.run(CallKind::Ledger, move |call| call.events(after, limit))
             .await
     }

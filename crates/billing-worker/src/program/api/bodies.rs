@@ -7,11 +7,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use billing_client::v1::{self, InvoiceStatus};
 use billing_gate::{RefusalKind, refusal_kind};
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::{self, EventKind};
+use crate::api::time;
 
 /// No cache may keep an answer: it can have a client secret.
 pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
@@ -23,12 +22,6 @@ pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
         Ok(text) => (status, headers, text + "\n").into_response(),
         Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
     }
-}
-
-/// RFC 3339, in whole seconds.
-pub fn time(unix_ms: u64) -> String {
-    let time = Timestamp::from_second((unix_ms / 1_000).cast_signed());
-    time.unwrap_or(Timestamp::MAX).to_string()
 }
 
 /// What the customer owes.
@@ -278,44 +271,4 @@ pub struct PayNowResponse {
     pub invoice: Invoice,
     /// Of `payment_intent`. Give it only to the customer, and neither store nor log it.
     pub client_secret: String,
-}
-
-/// Events in the order in which they happened.
-#[derive(Serialize, ToSchema)]
-pub struct Events {
-    events: Vec<Event>,
-    /// The `after` of your next call, also if `events` is empty.
-    cursor: String,
-    /// False: no more events exist now.
-    has_more: bool,
-}
-
-/// A change of an invoice.
-#[derive(Serialize, ToSchema)]
-pub struct Event {
-    /// Continues behind this event.
-    cursor: String,
-    kind: EventKind,
-    invoice_id: String,
-    #[schema(format = DateTime)]
-    at: String,
-    /// The id of the entry, or the code of the decline.
-    reference: Option<String>,
-}
-
-impl From<api::EventPage> for Events {
-    fn from(page: api::EventPage) -> Events {
-        let event = |event: api::Event| Event {
-            cursor: event.cursor,
-            kind: event.kind,
-            invoice_id: event.invoice,
-            at: time(event.at.0),
-            reference: event.reference,
-        };
-        Events {
-            events: page.events.into_iter().map(event).collect(),
-            cursor: page.cursor,
-            has_more: page.has_more,
-        }
-    }
 }

@@ -8,8 +8,8 @@ use billing_gate::BadDetail;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::bodies::{Invoice, json, time};
-use crate::api::{ApiError, NextStep, Reason};
+use super::bodies::{Invoice, json};
+use crate::api::{ApiError, NextStep, Reason, time};
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]

@@ -21,7 +21,7 @@ use utoipa_axum::routes;
 use super::bodies::*;
 use super::guard::body_of;
 use super::problem::Problem;
-use crate::api::{Api, ApiError, ChargeCall, Debt, Mandate};
+use crate::api::{Api, ApiError, ChargeCall, Debt, Events, Mandate};
 
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
@@ -326,5 +326,5 @@ async fn events(State(api): State<Api>, RawQuery(query): RawQuery) -> Result<Res
         }
     }
     let page = api.events(after, limit).await.map_err(problem(&api))?;
-    Ok(json(StatusCode::OK, &Events::from(page)))
+    Ok(json(StatusCode::OK, &page))
 }
