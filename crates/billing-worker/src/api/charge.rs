@@ -20,9 +20,9 @@ const REQUESTS_MAX: u32 = 3;
 
 impl Call {
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
-        let id = &call.invoice;
+        let id = &call.debt.invoice;
         let mut state = self.state(id).await?;
-        if call.exact_amount && Box::pin(self.look_for_deposit(&state, &call.debt())).await? {
+        if call.exact_amount && Box::pin(self.look_for_deposit(&state, &call.debt)).await? {
             state = self.state(id).await?;
         }
         let method = call.method.clone().map(|it| call.with_mandate(it));
@@ -45,7 +45,7 @@ impl Call {
                     Some(attempt) => !self.is_only_request(id, &state, attempt).await,
                     None => true,
                 },
-                payment: exact::payment_of(&state, call.amount).map(|it| it.entry_id.clone()),
+                payment: exact::payment_of(&state, call.debt.amount).map(|it| it.entry_id.clone()),
                 invoice: state,
             }),
             Err(mut error) => {
@@ -67,12 +67,17 @@ impl Call {
         call: &ChargeCall,
         state: &v1::InvoiceBalance,
     ) -> Result<(), ApiError> {
-        if exact::payment_of(state, call.amount).is_some() {
+        if exact::payment_of(state, call.debt.amount).is_some() {
             return Ok(());
         }
-        let history = self.worker.charger.client.history(&call.invoice).await?;
+        let history = self
+            .worker
+            .charger
+            .client
+            .history(&call.debt.invoice)
+            .await?;
         let is_whole = exact::is_whole_debt(state, &history);
-        Err(exact::paid_otherwise(state, call.amount, is_whole))
+        Err(exact::paid_otherwise(state, call.debt.amount, is_whole))
     }
 
     /// Whether the ledger has granted only this call's request since attempt `after`. If our card was
@@ -108,13 +113,16 @@ impl Call {
         state: &mut v1::InvoiceBalance,
         progress: &mut Progress,
     ) -> Result<(), ApiError> {
-        let (id, account) = (&call.invoice, self.worker.charger.gate.provider_account());
+        let (id, account) = (
+            &call.debt.invoice,
+            self.worker.charger.gate.provider_account(),
+        );
         let (mut lock, mut turn, mut requests) = (None, None, 0);
         let (mut has_payer, mut has_acted) = (false, false);
         loop {
             let debt = match call.exact_amount {
-                true => exact::debt_for(state, call.debt())?,
-                false => call.debt(),
+                true => exact::debt_for(state, call.debt.clone())?,
+                false => call.debt.clone(),
             };
             let step = next_step(state, &debt, &account, progress)?;
             progress.got_no_attempt = false;
@@ -200,7 +208,7 @@ impl Call {
 
     /// The call's payment method, or else the default. Fails if the provider does not know the customer.
     async fn method_at_provider(&self, call: &ChargeCall) -> Result<MethodId, ApiError> {
-        let customer = &call.customer;
+        let customer = &call.debt.customer;
         let default = self.default_method(customer).await?;
         let method = call.method.clone().or(default).ok_or_else(|| {
             let why = format!("customer {customer} has no default payment method at the provider");
@@ -223,7 +231,7 @@ impl Call {
         request.payment_method = method.map(MethodId::to_string).unwrap_or_default();
         request.is_default = call.follows_default();
         if call.exact_amount {
-            request.only_amount_minor = call.amount.get().cast_signed();
+            request.only_amount_minor = call.debt.amount.get().cast_signed();
         }
         request.caller_retries = call.caller_retries;
         request.details = call.details.encode();

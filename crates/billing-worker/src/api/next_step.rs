@@ -79,16 +79,12 @@ impl Mandate {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ChargeCall {
-    pub invoice: InvoiceId,
-    /// The provider's id of the customer.
-    pub customer: CustomerId,
-    pub amount: AmountMinor,
-    pub currency: Currency,
+    pub debt: Debt,
     /// `None`: the customer's default.
     pub method: Option<MethodId>,
     pub details: ChargeDetails,
     pub mandate: Option<Mandate>,
-    /// `amount` is not the whole invoice, but the only amount that may be charged. Needs
+    /// The debt's amount is not the whole invoice, but the only amount that may be charged. Needs
     /// `caller_retries`.
     pub exact_amount: bool,
     /// No worker retries by itself.
@@ -106,10 +102,7 @@ impl ChargeCall {
         currency: Currency,
     ) -> ChargeCall {
         ChargeCall {
-            invoice,
-            customer,
-            amount,
-            currency,
+            debt: Debt::new(invoice, customer, amount, currency),
             method: None,
             details: ChargeDetails::default(),
             mandate: None,
@@ -117,11 +110,6 @@ impl ChargeCall {
             caller_retries: false,
             after_attempt: None,
         }
-    }
-
-    pub(super) fn debt(&self) -> Debt {
-        let (invoice, customer) = (self.invoice.clone(), self.customer.clone());
-        Debt::new(invoice, customer, self.amount, self.currency)
     }
 
     /// An order stores the mandate within its method, so that no other method is charged under it.
@@ -140,8 +128,8 @@ impl ChargeCall {
     /// Adds metadata for the provider. The ids that the gate adds itself may be repeated.
     pub fn set_metadata(&mut self, key: &str, value: &str) -> Result<(), BadDetail> {
         let own = [
-            ("invoice_id", self.invoice.as_str()),
-            ("customer_id", self.customer.as_str()),
+            ("invoice_id", self.debt.invoice.as_str()),
+            ("customer_id", self.debt.customer.as_str()),
         ];
         match own.contains(&(key, value)) {
             true => Ok(()),

@@ -104,18 +104,14 @@ impl Api {
     }
 
     /// Returns the invoice. It is CANCELLED, unless its payment could not be stopped yet.
-    pub async fn cancel(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(CallKind::Cancel, |call| call.cancel(id, false))
-            .await
-    }
-
-    /// As [`Api::cancel`]. An unknown id becomes CANCELLED too, so that a late call charges nothing.
-    pub async fn cancel_even_if_unknown(
+    /// With `even_if_unknown`, an unknown id becomes CANCELLED too, so that a late call charges nothing.
+    pub async fn cancel(
         &self,
         id: InvoiceId,
+        even_if_unknown: bool,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(CallKind::Cancel, |call| call.cancel(id, true))
-            .await
+        let cancel = move |call: Call| call.cancel(id, even_if_unknown);
+        self.run(CallKind::Cancel, cancel).await
     }
 
     /// Records a transfer or a credit note, also before its debt is stated, and returns the invoice.

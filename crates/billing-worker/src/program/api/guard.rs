@@ -1,7 +1,5 @@
 //! Decides whether a request may go on: by its token's role, or without tokens by where it comes from.
 
-use std::sync::Arc;
-
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -17,41 +15,33 @@ use super::problem::Problem;
 /// A longer body gets status 413.
 const BODY_BYTES_MAX: usize = 16 * 1024;
 
-/// The callers that the API accepts.
-#[derive(Clone, Default)]
-pub struct Guard {
-    /// `None`: every program on this machine.
-    pub access: Option<Arc<Access>>,
-}
-
-impl Guard {
-    pub fn admit(&self, request: &Request) -> Result<(), Problem> {
-        let headers = request.headers();
-        let Some(access) = &self.access else {
-            return admit_local(headers);
-        };
-        let token = headers.get(AUTHORIZATION).map(|header| header.as_bytes());
-        let caller = token.and_then(|token| access.identify(None, Some(token)).ok());
-        let caller = caller.ok_or_else(|| {
-            let why = "send a token of this worker as `Authorization: Bearer TOKEN`";
-            Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", why)
-        })?;
-        // `/v1/invoices/{id}`. A slash within an id is still encoded here.
-        let is_debt = request.uri().path().matches('/').count() == 3;
-        let needed: &[Role] = match *request.method() {
-            // Stripe's objects have more personal data than the ledger.
-            _ if is_for_stripe(request) => &[Role::Application],
-            Method::GET | Method::HEAD => &[Role::Application, Role::Accounting, Role::Reader],
-            Method::PUT if !is_debt => &[Role::Accounting],
-            _ => &[Role::Application],
-        };
-        match needed.iter().any(|role| caller.roles().contains(role)) {
-            true => Ok(()),
-            false => Err(forbidden(&format!(
-                "this call needs the role {}",
-                needed[0]
-            ))),
-        }
+/// Without `access`, the API accepts every program on this machine.
+pub fn admit(access: Option<&Access>, request: &Request) -> Result<(), Problem> {
+    let headers = request.headers();
+    let Some(access) = access else {
+        return admit_local(headers);
+    };
+    let token = headers.get(AUTHORIZATION).map(|header| header.as_bytes());
+    let caller = token.and_then(|token| access.identify(None, Some(token)).ok());
+    let caller = caller.ok_or_else(|| {
+        let why = "send a token of this worker as `Authorization: Bearer TOKEN`";
+        Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", why)
+    })?;
+    // `/v1/invoices/{id}`. A slash within an id is still encoded here.
+    let is_debt = request.uri().path().matches('/').count() == 3;
+    let needed: &[Role] = match *request.method() {
+        // Stripe's objects have more personal data than the ledger.
+        _ if is_for_stripe(request) => &[Role::Application],
+        Method::GET | Method::HEAD => &[Role::Application, Role::Accounting, Role::Reader],
+        Method::PUT if !is_debt => &[Role::Accounting],
+        _ => &[Role::Application],
+    };
+    match needed.iter().any(|role| caller.roles().contains(role)) {
+        true => Ok(()),
+        false => Err(forbidden(&format!(
+            "this call needs the role {}",
+            needed[0]
+        ))),
     }
 }
 

@@ -25,7 +25,6 @@ use billing_observe::{HttpServer, probes};
 use billing_rpc::Acceptor;
 use billing_tls::{Port, Tls};
 
-use self::guard::Guard;
 pub use self::metrics::ApiMetrics;
 use super::http::readiness;
 use crate::api::CALLS_MAX;
@@ -81,14 +80,14 @@ impl ApiArgs {
         };
         self.check(address, worker.gate.is_live(), insecure)?;
         let clock = worker.client.env().clock.clone();
-        let mut guard = Guard::default();
+        let mut callers = None;
         if let Some(path) = &self.api_token_hashes {
             let tokens = TokenFile::read(path);
             let tokens =
                 tokens.with_context(|| format!("--api-token-hashes {}", path.display()))?;
             let access = Arc::new(Access::new(tokens, None));
             tokio::spawn(access.clone().follow(path.clone(), clock.clone()));
-            guard.access = Some(access);
+            callers = Some(access);
         }
         let files = self.api_cert.as_ref().zip(self.api_key.as_ref());
         // Only a token proves a caller, so the certificate may stand in for the CA of callers.
@@ -100,7 +99,7 @@ impl ApiArgs {
         let gate = worker.gate.clone();
         let admit = move |request: Request, next: Next| {
             let counted = metrics.begin(&request, api.clock.clone());
-            let admitted = guard.admit(&request);
+            let admitted = guard::admit(callers.as_deref(), &request);
             let (api, key) = (api.clone(), gate.looks().invoice_key.clone());
             async move {
                 let response = match (guard::is_for_stripe(&request), admitted) {

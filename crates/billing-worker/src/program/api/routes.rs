@@ -264,8 +264,8 @@ async fn cancel(
     let pairs = form_urlencoded::parse(query.as_bytes());
     let flags = pairs.filter(|(name, _)| name == "even_if_unknown");
     let state = match Vec::from_iter(flags.map(|(_, value)| value.parse()))[..] {
-        [] | [Ok(false)] => api.cancel(id).await,
-        [Ok(true)] => api.cancel_even_if_unknown(id).await,
+        [] | [Ok(false)] => api.cancel(id, false).await,
+        [Ok(true)] => api.cancel(id, true).await,
         _ => return Err(Problem::invalid("even_if_unknown must be true or false")),
     };
     let invoice = Invoice::new(state.map_err(problem(&api))?, api.now_ms());

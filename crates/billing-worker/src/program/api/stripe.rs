@@ -103,7 +103,7 @@ async fn charge(
 ) -> Result<Response, Problem> {
     let form = body_of(request, "application/x-www-form-urlencoded").await?;
     let (call, expand) = charge_call(&form, invoice_key)?;
-    let (asked, currency) = (call.amount.get(), call.currency);
+    let (asked, currency) = (call.debt.amount.get(), call.debt.currency);
     let charged = match api.charge(call).await {
         Ok(charged) => charged,
         Err(error) => {
