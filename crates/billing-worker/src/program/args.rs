@@ -83,127 +83,8 @@ pub struct Args {
     #[arg(long, value_name = "URL", env = "BILLING_WORKER_OTLP_ENDPOINT")]
     pub otlp_endpoint: Option<String>,
 
-    /// Profile of the payment provider. Built in: stripe (PaymentIntents) and stripe-charges
-    /// (idempotency keys only).
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PROVIDER",
-        default_value = "stripe",
-        value_name = "NAME",
-        help_heading = "Provider"
-    )]
-    provider: String,
-    /// The provider's URL, such as https://api.stripe.com. The default is billing-sandbox on this
-    /// machine.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PROVIDER_URL",
-        default_value = "http://127.0.0.1:7301",
-        value_name = "URL",
-        help_heading = "Provider"
-    )]
-    provider_url: String,
-    /// Allow plain HTTP to a provider on another machine, and for webhooks and API calls from other
-    /// machines.
-    #[arg(long, help_heading = "Provider")]
-    pub insecure: bool,
-    /// Trust the certificates in this PEM file instead of the public CAs.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PROVIDER_CA",
-        value_name = "FILE",
-        help_heading = "Provider"
-    )]
-    provider_ca: Option<PathBuf>,
-    /// Charge real money. A live key needs it, a test key refuses it, and the URL must be https.
-    #[arg(long, help_heading = "Provider")]
-    live: bool,
-    /// Exit after charging N invoices. If fewer are due, the worker waits for more, unless you pass
-    /// --until-empty.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Provider")]
-    limit: Option<u64>,
-    /// The most requests per second to the provider. The limit for each operation changes in
-    /// proportion. Workers on one account share its limit by themselves [default: from the
-    /// provider's profile; no limit over plain HTTP].
-    #[arg(
-        long,
-        env = "BILLING_WORKER_RATE",
-        value_name = "N",
-        value_parser = clap::value_parser!(u32).range(1..),
-        help_heading = "Provider"
-    )]
-    rate: Option<u32>,
-    /// Do not ask the provider whether an invoice was already paid outside this ledger: by hand, or
-    /// through another ledger on the same account.
-    #[arg(long, help_heading = "Provider")]
-    skip_earlier_payments: bool,
-    /// Do not use Stripe's search before a charge. The worker then misses a payment of the invoice
-    /// by a guest or by another customer.
-    #[arg(long, help_heading = "Provider")]
-    skip_search: bool,
-    /// Do not look for payments through Stripe's older Charges API before a charge. Safe if no
-    /// program of yours has called POST /v1/charges in the last year.
-    #[arg(long, help_heading = "Provider")]
-    skip_charges_api: bool,
-    /// One more key of Stripe's metadata that names the invoice, such as order_id. invoice_id is
-    /// read first. Give all workers, reconcile and recover the same key.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_INVOICE_METADATA_KEY",
-        value_name = "KEY",
-        help_heading = "Provider"
-    )]
-    invoice_metadata_key: Option<MetadataKey>,
-    /// File with the provider's secret key [default: the variable BILLING_PROVIDER_KEY].
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PROVIDER_KEY_FILE",
-        value_name = "FILE",
-        help_heading = "Provider"
-    )]
-    provider_key_file: Option<PathBuf>,
-    /// Name of the provider account in the ledger. All workers that charge through the same account
-    /// must use the same name.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_ACCOUNT",
-        default_value = "default",
-        value_name = "NAME",
-        help_heading = "Provider"
-    )]
-    account: String,
-    /// TOML file with provider profiles, instead of the built-in ones.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PROFILES",
-        value_name = "FILE",
-        help_heading = "Provider"
-    )]
-    profiles: Option<PathBuf>,
-    /// How each customer pays: a CSV file with the columns
-    /// customer_id,provider_customer,payment_method. The worker reads it again when it changes.
-    /// If payment_method is empty, the customer's default method at the provider is charged. The
-    /// word `stripe` instead of a file means that the ledger's customer ids are Stripe's, and all
-    /// customers pay with their default method.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PAYERS",
-        value_name = "FILE|stripe",
-        conflicts_with = "payment_method",
-        help_heading = "Provider"
-    )]
-    payers: Option<PathBuf>,
     #[command(flatten)]
-    payers_sheet: PayersSheet,
-    /// Without --payers: the payment method of all customers, such as a test card.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_PAYMENT_METHOD",
-        default_value = "pm_card_visa",
-        value_name = "ID",
-        help_heading = "Provider"
-    )]
-    payment_method: String,
+    pub provider: ProviderArgs,
 
     #[command(flatten)]
     credentials: ClientFlags<Variables>,
@@ -221,6 +102,107 @@ pub struct Args {
     pub api: ApiArgs,
 }
 
+// The flags for the provider and the payers.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Provider")]
+pub struct ProviderArgs {
+    /// Profile of the payment provider. Built in: stripe (PaymentIntents) and stripe-charges
+    /// (idempotency keys only).
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PROVIDER",
+        default_value = "stripe",
+        value_name = "NAME"
+    )]
+    provider: String,
+    /// The provider's URL, such as https://api.stripe.com. The default is billing-sandbox on this
+    /// machine.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PROVIDER_URL",
+        default_value = "http://127.0.0.1:7301",
+        value_name = "URL"
+    )]
+    provider_url: String,
+    /// Allow plain HTTP to a provider on another machine, and for webhooks and API calls from other
+    /// machines.
+    #[arg(long)]
+    pub insecure: bool,
+    /// Trust the certificates in this PEM file instead of the public CAs.
+    #[arg(long, env = "BILLING_WORKER_PROVIDER_CA", value_name = "FILE")]
+    provider_ca: Option<PathBuf>,
+    /// Charge real money. A live key needs it, a test key refuses it, and the URL must be https.
+    #[arg(long)]
+    live: bool,
+    /// Exit after charging N invoices. If fewer are due, the worker waits for more, unless you pass
+    /// --until-empty.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// The most requests per second to the provider. The limit for each operation changes in
+    /// proportion. Workers on one account share its limit by themselves [default: from the
+    /// provider's profile; no limit over plain HTTP].
+    #[arg(
+        long,
+        env = "BILLING_WORKER_RATE",
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
+    rate: Option<u32>,
+    /// Do not ask the provider whether an invoice was already paid outside this ledger: by hand, or
+    /// through another ledger on the same account.
+    #[arg(long)]
+    skip_earlier_payments: bool,
+    /// Do not use Stripe's search before a charge. The worker then misses a payment of the invoice
+    /// by a guest or by another customer.
+    #[arg(long)]
+    skip_search: bool,
+    /// Do not look for payments through Stripe's older Charges API before a charge. Safe if no
+    /// program of yours has called POST /v1/charges in the last year.
+    #[arg(long)]
+    skip_charges_api: bool,
+    /// One more key of Stripe's metadata that names the invoice, such as order_id. invoice_id is
+    /// read first. Give all workers, reconcile and recover the same key.
+    #[arg(long, env = "BILLING_WORKER_INVOICE_METADATA_KEY", value_name = "KEY")]
+    invoice_metadata_key: Option<MetadataKey>,
+    /// File with the provider's secret key [default: the variable BILLING_PROVIDER_KEY].
+    #[arg(long, env = "BILLING_WORKER_PROVIDER_KEY_FILE", value_name = "FILE")]
+    provider_key_file: Option<PathBuf>,
+    /// Name of the provider account in the ledger. All workers that charge through the same account
+    /// must use the same name.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_ACCOUNT",
+        default_value = "default",
+        value_name = "NAME"
+    )]
+    account: String,
+    /// TOML file with provider profiles, instead of the built-in ones.
+    #[arg(long, env = "BILLING_WORKER_PROFILES", value_name = "FILE")]
+    profiles: Option<PathBuf>,
+    /// How each customer pays: a CSV file with the columns
+    /// customer_id,provider_customer,payment_method. The worker reads it again when it changes.
+    /// If payment_method is empty, the customer's default method at the provider is charged. The
+    /// word `stripe` instead of a file means that the ledger's customer ids are Stripe's, and all
+    /// customers pay with their default method.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYERS",
+        value_name = "FILE|stripe",
+        conflicts_with = "payment_method"
+    )]
+    payers: Option<PathBuf>,
+    #[command(flatten)]
+    payers_sheet: PayersSheet,
+    /// Without --payers: the payment method of all customers, such as a test card.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_PAYMENT_METHOD",
+        default_value = "pm_card_visa",
+        value_name = "ID"
+    )]
+    payment_method: String,
+}
+
 // The flags that say how to read the payers file.
 #[derive(Debug, clap::Args)]
 struct PayersSheet {
@@ -230,8 +212,7 @@ struct PayersSheet {
         long,
         env = "BILLING_WORKER_PAYERS_COLUMNS",
         value_name = "COLUMN=HEADING,...",
-        requires = "payers",
-        help_heading = "Provider"
+        requires = "payers"
     )]
     payers_columns: Option<Mapping>,
     /// The code page of a payers file that is neither UTF-8 nor UTF-16, such as windows-1252.
@@ -239,8 +220,7 @@ struct PayersSheet {
         long,
         env = "BILLING_WORKER_PAYERS_ENCODING",
         value_name = "NAME",
-        requires = "payers",
-        help_heading = "Provider"
+        requires = "payers"
     )]
     payers_encoding: Option<Encoding>,
     /// The sheet to read, if the payers file is a workbook with several.
@@ -248,8 +228,7 @@ struct PayersSheet {
         long,
         env = "BILLING_WORKER_PAYERS_SHEET",
         value_name = "NAME",
-        requires = "payers",
-        help_heading = "Provider"
+        requires = "payers"
     )]
     payers_sheet: Option<String>,
 }
@@ -281,21 +260,50 @@ impl Args {
     pub fn config(&self) -> anyhow::Result<Config> {
         let source = self.source.options()?;
         let of_source = source.as_ref().and_then(|source| source.config.payers());
-        let (payers, payers_file) = self.payers(of_source)?;
+        let (payers, payers_file) = self.provider.payers(of_source)?;
         Ok(Config {
-            looks: self.looks(),
-            gate: self.gate(payers)?,
+            looks: self.provider.looks(),
+            gate: self.provider.gate(payers)?,
             cluster: self.cluster()?,
             run: self.run_options(),
             payers_file,
             source,
-            webhooks: self.webhooks.options(self.insecure)?,
+            webhooks: self.webhooks.options(self.provider.insecure)?,
             api: self.api.is_on(),
             ledger_id: self.ledger_id.clone(),
             calls_only: self.calls_only,
         })
     }
 
+    pub fn cluster(&self) -> anyhow::Result<ClientBuilder> {
+        let mut builder = Client::builder().endpoints(self.endpoints.iter().cloned());
+        if self.otlp_endpoint.is_some() {
+            builder = builder.trace_parent(billing_observe::traces::trace_parent);
+        }
+        Ok(builder.credentials(self.credentials.load()?))
+    }
+
+    /// The worker's name in leases and traces.
+    pub fn holder(&self) -> String {
+        self.holder
+            .clone()
+            .unwrap_or_else(|| format!("worker-{}", std::process::id()))
+    }
+
+    fn run_options(&self) -> RunOptions {
+        RunOptions {
+            holder: self.holder(),
+            session_ttl: self.session_ttl,
+            concurrency: self.concurrency.into(),
+            until_empty: self.until_empty,
+            patience: self.patience,
+            grace: self.grace,
+            limit: self.provider.limit,
+        }
+    }
+}
+
+impl ProviderArgs {
     fn payers(&self, of_source: Option<&Path>) -> anyhow::Result<(Payers, Option<PayersFile>)> {
         Ok(match self.payers.as_deref().or(of_source) {
             Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => (Payers::AtProvider, None),
@@ -329,21 +337,6 @@ impl Args {
     /// For a command that charges no customer, and so needs no payers.
     pub fn reading_gate(&self) -> anyhow::Result<GateConfig> {
         self.gate(self.same_payer_for_all())
-    }
-
-    pub fn cluster(&self) -> anyhow::Result<ClientBuilder> {
-        let mut builder = Client::builder().endpoints(self.endpoints.iter().cloned());
-        if self.otlp_endpoint.is_some() {
-            builder = builder.trace_parent(billing_observe::traces::trace_parent);
-        }
-        Ok(builder.credentials(self.credentials.load()?))
-    }
-
-    /// The worker's name in leases and traces.
-    pub fn holder(&self) -> String {
-        self.holder
-            .clone()
-            .unwrap_or_else(|| format!("worker-{}", std::process::id()))
     }
 
     fn same_payer_for_all(&self) -> Payers {
@@ -403,18 +396,6 @@ impl Args {
         }
         Ok(endpoint)
     }
-
-    fn run_options(&self) -> RunOptions {
-        RunOptions {
-            holder: self.holder(),
-            session_ttl: self.session_ttl,
-            concurrency: self.concurrency.into(),
-            until_empty: self.until_empty,
-            patience: self.patience,
-            grace: self.grace,
-            limit: self.limit,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -435,7 +416,7 @@ mod tests {
     #[test]
     fn plain_http_to_another_machine_needs_insecure() {
         let endpoint = |words: &[&str]| {
-            let read = args(words).endpoint();
+            let read = args(words).provider.endpoint();
             read.map(|endpoint| endpoint.address())
                 .map_err(|error| error.to_string())
         };

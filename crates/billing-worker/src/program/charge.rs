@@ -24,7 +24,8 @@ pub async fn run(args: &Args) -> Result<u8> {
     let (handle, calls) = (worker.handle(), ApiMetrics::new());
     // The probes must answer while a new source is read, which may take long.
     let http = args.http.start(handle.clone(), calls.clone()).await?;
-    let api = args.api.start(handle.clone(), calls, args.insecure).await?;
+    let insecure = args.provider.insecure;
+    let api = args.api.start(handle.clone(), calls, insecure).await?;
     if args.ledger_id.is_some() {
         // The worker may wait for nodes that the operator starts only after this service.
         systemd::ready();

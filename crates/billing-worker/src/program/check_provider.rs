@@ -48,7 +48,7 @@ pub struct CheckProviderArgs {
 impl CheckProviderArgs {
     /// Returns the exit code. `worker` names the provider.
     pub fn run(self, worker: &Args) -> Result<u8> {
-        let config = worker.reading_gate()?;
+        let config = worker.provider.reading_gate()?;
         let mut options = CheckOptions::new(self.currency);
         options.good_method = self.good_method;
         options.declined_method = self.declined_method;

@@ -31,8 +31,9 @@ impl Comparison {
     /// Connects to nothing yet.
     pub fn new(worker: &Args, source: Option<&Config>) -> Result<Comparison> {
         let env = Env::real();
-        let gate = worker.comparing_gate(source.and_then(Config::payers))?;
-        let gate = Gate::with_looks(env.clone(), gate, worker.looks())?;
+        let provider = &worker.provider;
+        let gate = provider.comparing_gate(source.and_then(Config::payers))?;
+        let gate = Gate::with_looks(env.clone(), gate, provider.looks())?;
         gate.check_lists_charges()?;
         Ok(Comparison {
             client: worker.cluster()?.env(env).build()?,

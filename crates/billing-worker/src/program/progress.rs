@@ -3,15 +3,14 @@
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use billing_client::{Client, v1};
+use billing_client::v1;
 use billing_env::MonoTime;
-use billing_gate::{Gate, Slowed};
+use billing_gate::Slowed;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::tally::Tally;
 use crate::worker::Handle;
 
 /// The name by which `--log` selects the progress lines.
@@ -35,9 +34,7 @@ static BAR: LazyLock<Option<ProgressBar>> = LazyLock::new(|| {
 
 /// The counters of a run, and the last measurement.
 pub struct Progress {
-    tally: Arc<Tally>,
-    gate: Arc<Gate>,
-    client: Client,
+    worker: Handle,
     measured_at: MonoTime,
     done_when_measured: u64,
     invoices_per_second: f64,
@@ -46,17 +43,9 @@ pub struct Progress {
 
 impl Progress {
     pub fn new(worker: Handle) -> Progress {
-        let Handle {
-            client,
-            gate,
-            tally,
-            ..
-        } = worker;
         Progress {
-            measured_at: client.env().clock.monotonic(),
-            tally,
-            gate,
-            client,
+            measured_at: worker.client.env().clock.monotonic(),
+            worker,
             done_when_measured: 0,
             invoices_per_second: 0.0,
             pending: None,
@@ -71,7 +60,7 @@ impl Progress {
             LOG_EVERY
         };
         if let Some(bar) = &*BAR
-            && self.gate.is_live()
+            && self.worker.gate.is_live()
         {
             bar.set_prefix("\u{1b}[1;31mLIVE\u{1b}[0m ");
         }
@@ -89,7 +78,7 @@ impl Progress {
                 }
                 None => {
                     let line = self.line();
-                    tracing::info!(target: LOG_TARGET, live = self.gate.is_live(), "{line}");
+                    tracing::info!(target: LOG_TARGET, live = self.worker.gate.is_live(), "{line}");
                     super::systemd::status(&line);
                 }
             }
@@ -97,7 +86,7 @@ impl Progress {
     }
 
     fn now(&self) -> MonoTime {
-        self.client.env().clock.monotonic()
+        self.worker.client.env().clock.monotonic()
     }
 
     async fn measure(&mut self) {
@@ -106,7 +95,8 @@ impl Progress {
             (done - self.done_when_measured) as f64 / now.since(self.measured_at).as_secs_f64();
         (self.measured_at, self.done_when_measured) = (now, done);
         // Without an answer, the progress line leaves out the remaining time.
-        self.pending = self.client.status().await.ok().map(|status| {
+        let status = self.worker.client.status().await;
+        self.pending = status.ok().map(|status| {
             let pending = status.invoices.iter();
             let pending = pending.filter(|count| count.status() == v1::InvoiceStatus::Pending);
             pending.map(|count| count.count).sum()
@@ -114,14 +104,14 @@ impl Progress {
     }
 
     fn done(&self) -> u64 {
-        let totals = self.tally.totals();
+        let totals = self.worker.tally.totals();
         totals.charged + totals.declined + totals.rejected + totals.pending
     }
 
     fn line(&self) -> String {
-        let mut line = self.tally.totals().to_string();
+        let mut line = self.worker.tally.totals().to_string();
         // Writing into a string does not fail.
-        let _ = match self.gate.slowed() {
+        let _ = match self.worker.gate.slowed() {
             Some(Slowed::Paused { left, why }) => {
                 write!(line, "; waiting {}s more: {why}", left.as_secs() + 1)
             }

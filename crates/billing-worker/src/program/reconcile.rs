@@ -85,13 +85,8 @@ impl ReconcileArgs {
             statement: self.statement()?,
             compare: self.compare,
         };
-        let Comparison {
-            client,
-            gate,
-            steps,
-            ..
-        } = &comparison;
-        let work = reconcile(client, gate, options, steps);
+        let (client, gate) = (&comparison.client, &comparison.gate);
+        let work = reconcile(client, gate, options, &comparison.steps);
         comparison.run(work, self.output, |report| report.summary.ok)
     }
 

@@ -54,13 +54,8 @@ impl RecoverArgs {
             allow_charges: self.allow_charges,
             allow_idle_account: self.allow_idle_account,
         };
-        let Comparison {
-            client,
-            gate,
-            steps,
-            ..
-        } = &comparison;
-        let work = recover(client, gate, options, steps);
+        let (client, gate) = (&comparison.client, &comparison.gate);
+        let work = recover(client, gate, options, &comparison.steps);
         comparison.run(work, self.output, |recovery| recovery.ready)
     }
 }

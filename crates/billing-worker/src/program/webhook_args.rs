@@ -11,14 +11,10 @@ use crate::worker::WebhookOptions;
 const SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
 
 #[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Webhooks")]
 pub struct WebhookArgs {
     /// Receive Stripe's signed events at this address, over plain HTTP behind your HTTPS proxy.
-    #[arg(
-        long,
-        env = "BILLING_WORKER_WEBHOOK_LISTEN",
-        value_name = "HOST:PORT",
-        help_heading = "Webhooks"
-    )]
+    #[arg(long, env = "BILLING_WORKER_WEBHOOK_LISTEN", value_name = "HOST:PORT")]
     webhook_listen: Option<String>,
     /// File with the endpoint's signing secrets, one per line [default: the variable
     /// BILLING_WEBHOOK_SECRET].
@@ -26,8 +22,7 @@ pub struct WebhookArgs {
         long,
         env = "BILLING_WORKER_WEBHOOK_SECRET_FILE",
         value_name = "FILE",
-        requires = "webhook_listen",
-        help_heading = "Webhooks"
+        requires = "webhook_listen"
     )]
     webhook_secret_file: Option<PathBuf>,
 }

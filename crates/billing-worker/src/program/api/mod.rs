@@ -35,9 +35,10 @@ use crate::worker::Handle;
 const CONNECTIONS_MAX: usize = 2 * CALLS_MAX + 128;
 
 #[derive(Debug, clap::Args)]
+#[command(next_help_heading = "HTTP API")]
 pub struct ApiArgs {
     /// Serve the HTTP API for applications at this address, such as 127.0.0.1:7300.
-    #[arg(long, env = "BILLING_WORKER_API_LISTEN", value_name = "HOST:PORT", conflicts_with_all = ["until_empty", "limit"], help_heading = "HTTP API")]
+    #[arg(long, env = "BILLING_WORKER_API_LISTEN", value_name = "HOST:PORT", conflicts_with_all = ["until_empty", "limit"])]
     api_listen: Option<String>,
     /// Accept only the tokens in this file of `billingctl token create`. Needed with --live, and for
     /// callers on other machines.
@@ -45,20 +46,18 @@ pub struct ApiArgs {
         long,
         env = "BILLING_WORKER_API_TOKEN_HASHES",
         value_name = "FILE",
-        requires = "api_listen",
-        help_heading = "HTTP API"
+        requires = "api_listen"
     )]
     api_token_hashes: Option<PathBuf>,
     /// Serve the API over TLS, with the certificate in this PEM file.
-    #[arg(long, env = "BILLING_WORKER_API_CERT", value_name = "FILE", requires_all = ["api_listen", "api_key"], help_heading = "HTTP API")]
+    #[arg(long, env = "BILLING_WORKER_API_CERT", value_name = "FILE", requires_all = ["api_listen", "api_key"])]
     api_cert: Option<PathBuf>,
     /// The private key of --api-cert.
     #[arg(
         long,
         env = "BILLING_WORKER_API_KEY",
         value_name = "FILE",
-        requires = "api_cert",
-        help_heading = "HTTP API"
+        requires = "api_cert"
     )]
     api_key: Option<PathBuf>,
 }
