@@ -30,24 +30,12 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
     assert_eq!(test.provider.charged().await?, 0);
 
     for (flags, words) in [
-        (&["--api-listen", "0.0.0.0:0"][..], "without a token"),
-        (
-            &["--api-listen", "0.0.0.0:0", "--api-token-hashes", "tokens"],
-            "plain text",
-        ),
-        (
-            &[
-                "--api-listen",
-                "127.0.0.1:0",
-                "--provider",
-                "stripe-charges",
-            ],
-            "PaymentIntents",
-        ),
+        ("0.0.0.0:0", "without a token"),
+        ("0.0.0.0:0 --api-token-hashes tokens", "plain text"),
+        ("127.0.0.1:0 --provider stripe-charges", "PaymentIntents"),
     ] {
-        let mut refused = test
-            .provider
-            .worker("refused", &test.cluster.endpoints(), flags)?;
+        let flags = Vec::from_iter(["--api-listen"].into_iter().chain(flags.split(' ')));
+        let mut refused = test.start_worker("refused", &flags)?;
         refused.expect_exit(2, &[words]).await?;
     }
     let provider = format!("https://{}", test.provider.address());
@@ -76,8 +64,7 @@ async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result
         &key,
     ])
     .await?;
-    let credit = json!({"kind": "transfer", "amount_minor": 1, "currency": "EUR"});
-    let credit = Request::new("PUT /v1/invoices/inv-1/credits/t1").json(&credit);
+    let credit = credit_request("inv-1", "t1", "transfer", 1);
     let charge = charge_request("inv-1", json!({"payment_method": POOR}));
     let debt = json!({"amount_minor": 4900, "currency": "EUR", "customer": "cus_42"});
     let debt = Request::new("PUT /v1/invoices/a%2Fcredits%2Fb").json(&debt);
@@ -104,8 +91,7 @@ async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Res
     let mut test = TestBed::without_workers(1, &[]).await?;
     let metrics = format!("127.0.0.1:{}", free_ports(1)?[0]);
     test.add_worker(&["--http-listen", &metrics]).await?;
-    let declined = test.charge("inv-1", json!({"payment_method": POOR}));
-    declined.await?.is(402, json!({}));
+    test.decline("inv-1", POOR).await?;
     test.provider.process().signal(Signal::STOP)?;
     let (address, mut waiting) = (&test.addresses[0], JoinSet::new());
     for nth in 0..=256 {

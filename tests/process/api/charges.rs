@@ -125,6 +125,7 @@ async fn a_declined_call_does_not_report_another_call_s_payment_as_new() -> Resu
 async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let proxy = test.add_worker_behind_proxy().await?;
+    let client = test.cluster.client.clone();
     for id in ["inv-1", "inv-2"] {
         proxy.hold_at(Direction::Requests, b"POST /v1/payment_intents ");
         let request = charge_request(id, json!({"payment_method": "pm_card_amex"}));
@@ -138,25 +139,14 @@ async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<
             proxy.release();
         } else {
             test.workers[0].kill()?;
-            test.cluster
-                .client
-                .force_release(id, "its worker is dead")
-                .await?;
+            client.force_release(id, "its worker is dead").await?;
             // It has no API, and would charge another card.
-            let flags = ["--payment-method", POOR];
-            let heir = test
-                .provider
-                .worker("heir", &test.cluster.endpoints(), &flags)?;
+            let heir = test.start_worker("heir", &["--payment-method", POOR])?;
             test.workers.push(heir);
         }
         let is_paid = async || {
-            Ok(!test
-                .cluster
-                .client
-                .get_invoice(id, false)
-                .await?
-                .charge_reference
-                .is_empty())
+            let read = client.get_invoice(id, false).await?;
+            Ok(!read.charge_reference.is_empty())
         };
         wait_until("it is paid", TIMEOUT, is_paid).await?;
         assert_eq!(test.books(id).await?, (vec![4900], 0));
@@ -179,17 +169,8 @@ async fn a_call_goes_before_the_invoices_that_were_due_earlier() -> Result<()> {
 #[tokio::test]
 async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    test.charge("inv-1", json!({"payment_method": POOR}))
-        .await?
-        .is(402, json!({}));
-    let credit = async |id: &str, kind: &str, amount: u64| {
-        let body = json!({"kind": kind, "amount_minor": amount, "currency": "EUR"});
-        test.call(
-            &format!("PUT /v1/invoices/inv-1/credits/{id}"),
-            &body.to_string(),
-        )
-        .await
-    };
+    test.decline("inv-1", POOR).await?;
+    let credit = |entry, kind, amount| test.credit("inv-1", entry, kind, amount);
     let due = |minor: u64| json!({"balance": {"due_minor": minor}});
     for _ in 0..2 {
         credit("t1", "transfer", 900).await?.is(200, due(4000));
@@ -203,22 +184,17 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
     credit("c1", "credit_note", 1000).await?.is(200, due(3000));
     test.charge("inv-1", json!({})).await?.is(200, due(0));
     assert_eq!(test.books("inv-1").await?, (vec![3000], 1));
-    let cancel = test.call("POST /v1/invoices/inv-1/cancel", "").await?;
+    let cancel = test.call("POST /v1/invoices/inv-1/cancel").await?;
     cancel.is(409, json!({"code": "invoice_already_paid"}));
 
     let (mut kinds, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = test
-            .call(&format!("GET /v1/events?limit=2&after={cursor}"), "")
+            .call(&format!("GET /v1/events?limit=2&after={cursor}"))
             .await?;
         let page = page.is(200, json!({}));
-        kinds.extend(
-            page["events"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|it| it["kind"].clone()),
-        );
+        let events = page["events"].as_array().context("no events")?;
+        kinds.extend(events.iter().map(|it| it["kind"].clone()));
         cursor = page["cursor"].as_str().context("no cursor")?.to_owned();
         if page["has_more"] == false {
             break;
@@ -235,16 +211,12 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
             "paid"
         ]
     );
-    let lost = test
-        .call("GET /v1/events?after=3-0000000000000000", "")
-        .await?;
+    let lost = test.call("GET /v1/events?after=3-0000000000000000").await?;
     lost.is(410, json!({"code": "cursor_gone"}));
 
-    let declined = test
-        .charge("inv-2", json!({"payment_method": SECURE}))
-        .await?;
-    let object = &declined.is(402, json!({}))["invoice"]["payment_intent"];
-    let cancel = test.call("POST /v1/invoices/inv-2/cancel", "").await?;
+    let declined = test.decline("inv-2", SECURE).await?;
+    let object = &declined["invoice"]["payment_intent"];
+    let cancel = test.call("POST /v1/invoices/inv-2/cancel").await?;
     cancel.is(200, json!({"status": "cancelled"}));
     assert_eq!(test.intent(object).await?["status"], "canceled");
     test.charge("inv-2", json!({}))
@@ -265,10 +237,8 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
 async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let proxy = test.add_worker_behind_proxy().await?;
-    test.cluster
-        .client
-        .pause_provider("stripe", true, "an outage")
-        .await?;
+    let client = &test.cluster.client;
+    client.pause_provider("stripe", true, "an outage").await?;
     let request = charge_request("inv-1", json!({"payment_method": "pm_card_visa"}));
     let paused = request.send(&test.addresses[0]).await?;
     assert_eq!(
@@ -277,13 +247,10 @@ async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<
     );
     assert!(paused.header("retry-after").is_some());
     paused.is(503, json!({"code": "unavailable"}));
-    test.call("GET /v1/invoices/inv-1", "")
+    test.call("GET /v1/invoices/inv-1")
         .await?
         .is(404, json!({}));
-    test.cluster
-        .client
-        .pause_provider("stripe", false, "it is over")
-        .await?;
+    client.pause_provider("stripe", false, "it is over").await?;
     proxy.hold_at(Direction::Requests, b"/confirm");
     let unknown = request.send(&test.addresses[0]).await?;
     unknown.is(503, json!({"code": "unresolved"}));

@@ -2,24 +2,14 @@
 
 use super::*;
 
-const DEBT: &str = "PUT /v1/invoices/inv-1";
-
-fn debt(amount: u64, customer: &str, replaces: u32) -> String {
-    json!({"amount_minor": amount, "currency": "EUR", "customer": customer, "replaces_revision": replaces}).to_string()
-}
-
 #[tokio::test]
 async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let put = async |amount, replaces| test.call(DEBT, &debt(amount, "cus_42", replaces)).await;
+    let put = |amount, replaces| test.state_debt("inv-1", amount, replaces);
     put(4900, 0).await?.is(200, json!({"revision": 1}));
-    let endpoints = test.cluster.endpoints();
-    let mut run = test
-        .provider
-        .worker("run", &endpoints, &["--until-empty"])?;
+    let mut run = test.start_worker("run", &["--until-empty"])?;
     run.expect_exit(0, &[]).await?;
-    let poor = json!({"payment_method": POOR});
-    let declined = test.charge("inv-1", poor).await?.is(402, json!({}));
+    let declined = test.decline("inv-1", POOR).await?;
 
     let with_fee = async || test.charge("inv-1", json!({"amount_minor": 5400})).await;
     let advice = |revision| json!({"next_step": "correct_debt", "invoice": {"revision": revision}});
@@ -41,28 +31,17 @@ async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> R
 #[tokio::test]
 async fn the_payer_changes_only_if_the_former_one_has_paid_nothing() -> Result<()> {
     let test = TestBed::start(&[]).await?;
+    let step = |step| json!({"next_step": step});
     for (id, method, status, wanted) in [
-        (
-            "a",
-            "pm_card_visa",
-            409,
-            json!({"next_step": "ask_operator"}),
-        ),
-        (
-            "b",
-            "pm_usBankAccount_processing",
-            409,
-            json!({"next_step": "call_later"}),
-        ),
+        ("a", "pm_card_visa", 409, step("ask_operator")),
+        ("b", "pm_usBankAccount_processing", 409, step("call_later")),
         ("c", "", 200, json!({"customer": "cus_43"})),
     ] {
-        let poor = json!({"payment_method": POOR});
-        test.charge(id, poor).await?.is(402, json!({}));
+        test.decline(id, POOR).await?;
         if !method.is_empty() {
             test.pay_in_shop(id, method).await?;
         }
-        let line = format!("PUT /v1/invoices/{id}");
-        let changed = test.call(&line, &debt(4900, "cus_43", 1)).await?;
+        let changed = test.send(debt_request(id, 4900, "cus_43", 1)).await?;
         changed.is(status, wanted);
     }
     let paid = test.charge("c", json!({"customer": "cus_43"})).await?;
@@ -75,9 +54,7 @@ async fn the_payer_changes_only_if_the_former_one_has_paid_nothing() -> Result<(
 async fn money_and_a_cancellation_can_come_before_the_first_call() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let (id, encoded) = ("Nº 2026/17", "N%C2%BA%202026%2F17");
-    let transfer = json!({"kind": "transfer", "amount_minor": 900, "currency": "EUR"});
-    let line = format!("PUT /v1/invoices/{encoded}/credits/t1");
-    let recorded = test.call(&line, &transfer.to_string()).await?;
+    let recorded = test.credit(encoded, "t1", "transfer", 900).await?;
     recorded.is(200, json!({"invoice_id": id, "status": "awaiting_debt"}));
     test.pay_in_shop(encoded, "pm_card_visa").await?;
     let paid = test.charge(encoded, json!({})).await?;
@@ -86,9 +63,9 @@ async fn money_and_a_cancellation_can_come_before_the_first_call() -> Result<()>
 
     let cancel = "POST /v1/invoices/inv-1/cancel";
     let unknown = json!({"next_step": "confirm_unknown_id"});
-    test.call(cancel, "").await?.is(404, unknown);
+    test.call(cancel).await?.is(404, unknown);
     let meant = format!("{cancel}?even_if_unknown=true");
-    test.call(&meant, "").await?.is(200, json!({}));
+    test.call(&meant).await?.is(200, json!({}));
     let late = test.charge("inv-1", json!({})).await?;
     late.is(409, json!({"code": "invoice_cancelled"}));
     Ok(())
@@ -100,9 +77,9 @@ async fn a_customer_whom_stripe_does_not_know_leaves_nothing_behind() -> Result<
     let refused = json!({"code": "no_payment_method", "next_step": "fix_request"});
     let card = json!({"payment_method": "pm_card_visa"});
     test.charge("inv-1", card).await?.is(400, refused.clone());
-    let stated = test.call(DEBT, &debt(4900, "cus_42", 0)).await?;
+    let stated = test.state_debt("inv-1", 4900, 0).await?;
     stated.is(400, refused);
-    let read = test.call("GET /v1/invoices/inv-1", "").await?;
+    let read = test.call("GET /v1/invoices/inv-1").await?;
     read.is(404, json!({}));
     let customer = test.provider.call("POST /v1/customers", "").await?;
     let right = json!({"customer": customer["id"], "payment_method": "pm_card_visa"});
@@ -114,8 +91,7 @@ async fn a_customer_whom_stripe_does_not_know_leaves_nothing_behind() -> Result<
 #[tokio::test]
 async fn an_operator_retries_with_the_default_method() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let poor = json!({"payment_method": POOR});
-    test.charge("inv-1", poor).await?.is(402, json!({}));
+    test.decline("inv-1", POOR).await?;
     let endpoints = test.cluster.endpoint(1);
     let retry = format!("billingctl --endpoints {endpoints} invoice retry inv-1 --default-method");
     run_in(&test.folder, &retry)?.expect(0, &["the customer's present default"])?;

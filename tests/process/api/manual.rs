@@ -17,9 +17,7 @@ fn python() -> String {
 #[tokio::test]
 async fn the_examples_charge() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    test.charge("inv-3ds", json!({"payment_method": SECURE}))
-        .await?
-        .is(402, json!({}));
+    test.decline("inv-3ds", SECURE).await?;
     let port = test.addresses[0].trim_start_matches("127.0.0.1");
     let ours = |line: &&str| line.starts_with("curl") || line.contains("json");
     for line in README
@@ -89,29 +87,14 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     std::fs::write(test.folder.path().join("schemathesis.toml"), settings)?;
     let mut command = Command::new(python());
     command.current_dir(test.folder.path());
-    command.args([
-        "-c",
-        "from schemathesis.cli import schemathesis; schemathesis()",
-        "run",
-    ]);
-    command
-        .arg(&copy)
-        .args(["--url", &format!("http://{}", test.addresses[0])]);
-    command.args([
-        "--seed",
-        "1",
-        "--max-examples",
-        "20",
-        "--phases",
-        "examples,coverage,fuzzing",
-    ]);
+    let main = "from schemathesis.cli import schemathesis; schemathesis()";
+    command.args(["-c", main, "run"]).arg(&copy);
+    command.args(["--url", &format!("http://{}", test.addresses[0])]);
+    command.args(["--seed", "1", "--max-examples", "20"]);
+    command.args(["--phases", "examples,coverage,fuzzing"]);
     command.args(["--suppress-health-check", "all", "--request-timeout", "60"]);
+    command.args(["--checks", "all"]);
     // No schema knows the currencies, the cursors or a declined card.
-    command.args([
-        "--checks",
-        "all",
-        "--exclude-checks",
-        "positive_data_acceptance",
-    ]);
+    command.args(["--exclude-checks", "positive_data_acceptance"]);
     run(&mut command)?.expect(0, &["Tested: 7"]).map(drop)
 }

@@ -70,6 +70,17 @@ fn charge_request(id: &str, more: Value) -> Request {
     Request::new(&format!("POST /v1/invoices/{id}/charge")).json(&body)
 }
 
+fn debt_request(id: &str, amount: u64, customer: &str, replaces: u32) -> Request {
+    let debt = json!({"amount_minor": amount, "currency": "EUR", "customer": customer, "replaces_revision": replaces});
+    Request::new(&format!("PUT /v1/invoices/{id}")).json(&debt)
+}
+
+/// A transfer or a credit note in euro cents.
+fn credit_request(id: &str, entry: &str, kind: &str, amount: u64) -> Request {
+    let credit = json!({"kind": kind, "amount_minor": amount, "currency": "EUR"});
+    Request::new(&format!("PUT /v1/invoices/{id}/credits/{entry}")).json(&credit)
+}
+
 impl TestBed {
     /// One node and one worker.
     async fn start(sandbox_flags: &[&str]) -> Result<TestBed> {
@@ -119,6 +130,11 @@ impl TestBed {
         Ok(())
     }
 
+    /// Starts a worker without the API.
+    fn start_worker(&self, name: &str, flags: &[&str]) -> Result<Process> {
+        self.provider.worker(name, &self.cluster.endpoints(), flags)
+    }
+
     /// Runs `billingctl` in the test's folder.
     fn at_desk(&self, words: &str) -> Result<String> {
         run_in(&self.folder, &format!("billingctl {words}"))?.expect(0, &[])
@@ -137,18 +153,34 @@ impl TestBed {
         repeated(self.addresses.last().context("no worker")?, &request).await
     }
 
-    async fn call(&self, line: &str, body: &str) -> Result<Response> {
-        self.send(Request::new(line).body("application/json", body))
-            .await
+    /// A call without a body.
+    async fn call(&self, line: &str) -> Result<Response> {
+        self.send(Request::new(line)).await
     }
 
     async fn charge(&self, id: &str, more: Value) -> Result<Response> {
         self.send(charge_request(id, more)).await
     }
 
+    /// A charge with this payment method, which the bank must decline. Returns the problem.
+    async fn decline(&self, id: &str, method: &str) -> Result<Value> {
+        let declined = self.charge(id, json!({"payment_method": method})).await?;
+        Ok(declined.is(402, json!({})))
+    }
+
+    /// A debt in euro cents. `replaces` is 0 for the first statement.
+    async fn state_debt(&self, id: &str, amount: u64, replaces: u32) -> Result<Response> {
+        self.send(debt_request(id, amount, "cus_42", replaces))
+            .await
+    }
+
+    async fn credit(&self, id: &str, entry: &str, kind: &str, amount: u64) -> Result<Response> {
+        self.send(credit_request(id, entry, kind, amount)).await
+    }
+
     async fn wait_for_status(&self, id: &str, status: &str) -> Result<()> {
         let line = format!("GET /v1/invoices/{id}");
-        let has_it = async || Ok(self.call(&line, "").await?.json()?["status"] == status);
+        let has_it = async || Ok(self.call(&line).await?.json()?["status"] == status);
         wait_until(status, TIMEOUT, has_it).await
     }
 
@@ -169,13 +201,8 @@ impl TestBed {
 
     /// The amounts that the provider has taken for the invoice, and how often it has declined.
     async fn books(&self, id: &str) -> Result<(Vec<u64>, usize)> {
-        let all = self
-            .provider
-            .books()
-            .await?
-            .invoices
-            .remove(id)
-            .unwrap_or_default();
+        let mut books = self.provider.books().await?;
+        let all = books.invoices.remove(id).unwrap_or_default();
         let taken = Vec::from_iter(all.iter().filter(|it| it.succeeded()).map(|it| it.1));
         let declines = all.len() - taken.len();
         Ok((taken, declines))

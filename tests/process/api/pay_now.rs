@@ -10,14 +10,9 @@ const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 /// Confirms as Stripe.js does.
 async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Response> {
     let text = |name| form[name].as_str().context(name);
-    let line = format!(
-        "POST /v1/payment_intents/{}/confirm",
-        text("payment_intent")?
-    );
-    let body = format!(
-        "client_secret={}&payment_method={method}",
-        text("client_secret")?
-    );
+    let (object, secret) = (text("payment_intent")?, text("client_secret")?);
+    let line = format!("POST /v1/payment_intents/{object}/confirm");
+    let body = format!("client_secret={secret}&payment_method={method}");
     let request = Request::new(&line).bearer("pk_test_shop").form(&body);
     request.send(test.provider.address()).await
 }
@@ -25,16 +20,14 @@ async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Response>
 #[tokio::test]
 async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let declined = test
-        .charge("inv-1", json!({"payment_method": SECURE}))
-        .await?;
-    let object =
-        &declined.is(402, json!({"invoice": {"status": "failed"}}))["invoice"]["payment_intent"];
+    let declined = test.decline("inv-1", SECURE).await?;
+    assert_eq!(declined["invoice"]["status"], "failed");
+    let object = &declined["invoice"]["payment_intent"];
     let id = object.as_str().context("no object")?;
     billingctl(&test.cluster, "invoice get inv-1", 0, &[id]).await?;
 
     let offered = json!({"status": "awaiting_customer", "payment_intent": object});
-    let form = test.call(PAY_NOW, "").await?.is(200, offered.clone());
+    let form = test.call(PAY_NOW).await?.is(200, offered.clone());
     let charge = charge_request("inv-1", json!({}));
     let charge = charge.send(&test.addresses[0]).await?;
     charge.is(503, json!({"code": "unresolved"}));
@@ -42,7 +35,7 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
     confirm(&test, &form, SECURE)
         .await?
         .is(200, json!({"status": "requires_action"}));
-    test.call(PAY_NOW, "").await?.is(200, offered);
+    test.call(PAY_NOW).await?.is(200, offered);
     test.provider
         .call(
             &format!("POST /_config/authenticate/{id}"),
@@ -50,7 +43,7 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
         )
         .await?;
 
-    test.call(PAY_NOW, "")
+    test.call(PAY_NOW)
         .await?
         .is(409, json!({"code": "invoice_already_paid"}));
     test.charge("inv-1", json!({}))
@@ -75,22 +68,19 @@ async fn a_transfer_ends_the_secret_and_the_next_one_is_for_the_rest() -> Result
         .submit([invoice("inv-1", "ana", 4_900)])
         .await?;
     test.wait_for_status("inv-1", "failed").await?;
-    let first = test.call(PAY_NOW, "").await?.is(200, json!({}));
-    let transfer = json!({"kind": "transfer", "amount_minor": 900, "currency": "EUR"});
-    let recorded = test
-        .call("PUT /v1/invoices/inv-1/credits/t1", &transfer.to_string())
-        .await?;
+    let first = test.call(PAY_NOW).await?.is(200, json!({}));
+    let recorded = test.credit("inv-1", "t1", "transfer", 900).await?;
     recorded.is(200, json!({}));
     test.wait_for_status("inv-1", "failed").await?;
     confirm(&test, &first, "pm_card_visa")
         .await?
         .is(400, json!({}));
 
-    let second = test.call(PAY_NOW, "").await?.is(200, json!({}));
+    let second = test.call(PAY_NOW).await?.is(200, json!({}));
     confirm(&test, &second, "pm_card_visa")
         .await?
         .is(200, json!({}));
-    test.call(PAY_NOW, "")
+    test.call(PAY_NOW)
         .await?
         .is(409, json!({"invoice": {"status": "paid"}}));
     assert_eq!(test.books("inv-1").await?.0, [4000]);
@@ -100,14 +90,12 @@ async fn a_transfer_ends_the_secret_and_the_next_one_is_for_the_rest() -> Result
 #[tokio::test]
 async fn a_debit_from_the_form_is_processing() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    test.charge("inv-1", json!({"payment_method": SECURE}))
-        .await?
-        .is(402, json!({}));
-    let form = test.call(PAY_NOW, "").await?.is(200, json!({}));
+    test.decline("inv-1", SECURE).await?;
+    let form = test.call(PAY_NOW).await?.is(200, json!({}));
     confirm(&test, &form, "pm_usBankAccount_processing")
         .await?
         .is(200, json!({}));
-    test.call(PAY_NOW, "")
+    test.call(PAY_NOW)
         .await?
         .is(409, json!({"code": "payment_processing"}));
     test.charge("inv-1", json!({}))

@@ -13,25 +13,12 @@ fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
     assert!(words.iter().all(|it| message.contains(it)), "{message}");
 }
 
-/// The steps of a job and its shop, in euro cents.
 impl TestBed {
+    /// A job's call, in euro cents.
     async fn ask(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
         let form = CHARGE.replace("4900", &amount.to_string());
         let form = form.replace("inv-1", id) + more;
         self.send(Request::new(CREATE).form(&form)).await
-    }
-
-    async fn state_debt(&self, id: &str, amount: u64, revision: u32) -> Result<Response> {
-        let debt = json!({"amount_minor": amount, "currency": "EUR", "customer": "cus_42", "replaces_revision": revision});
-        let put = Request::new(&format!("PUT /v1/invoices/{id}"));
-        self.send(put.json(&debt)).await
-    }
-
-    /// Records 10 euros under the id `entry-1`.
-    async fn credit(&self, id: &str, kind: &str) -> Result<Response> {
-        let entry = json!({"kind": kind, "amount_minor": 1000, "currency": "EUR"});
-        let put = Request::new(&format!("PUT /v1/invoices/{id}/credits/entry-1"));
-        self.send(put.json(&entry)).await
     }
 }
 
@@ -105,7 +92,9 @@ async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
         assert_eq!(test.books(id).await?.0, [1000], "{id}");
     }
     // It was a deposit. The customer transfers the rest, and the shop states the whole invoice.
-    test.credit("other-card", "transfer").await?.ok()?;
+    test.credit("other-card", "entry-1", "transfer", 1000)
+        .await?
+        .ok()?;
     let whole = test.state_debt("other-card", 2000, 1).await?;
     whole.is(200, json!({"status": "paid"}));
     assert_eq!(test.books("other-card").await?.0, [1000]);
@@ -120,7 +109,7 @@ async fn a_job_states_no_debt_over_money_that_has_come_first() -> Result<()> {
         ("discount", "credit_note", 2000, vec![1000]),
         ("paid", "transfer", 1000, vec![]),
     ] {
-        test.credit(id, kind).await?.ok()?;
+        test.credit(id, "entry-1", kind, 1000).await?.ok()?;
         assert_advises(&test.ask(id, 1000, "").await?, "state_debt", &["entry-1"]);
         test.state_debt(id, whole, 0).await?.ok()?;
         let answer = test.ask(id, 1000, "").await?;
@@ -227,7 +216,7 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
         .replace("inv-1", "inv-2")
         .replace("4900", "490000");
     create(krona).await?.is(200, json!({"amount": 490_000}));
-    test.call("GET /v1/invoices/inv-2", "")
+    test.call("GET /v1/invoices/inv-2")
         .await?
         .is(200, json!({"amount_minor": 4900}));
     Ok(())
@@ -258,7 +247,7 @@ async fn what_billingd_cannot_promise_is_refused_by_name() -> Result<()> {
         assert_names(&test.send(request.form(CHARGE)).await?, 400, &[named]);
     }
     assert_eq!(test.provider.charged().await?, 0);
-    test.call("GET /v1/customers/cus_42", "")
+    test.call("GET /v1/customers/cus_42")
         .await?
         .is(200, json!({"object": "customer"}));
     Ok(())
