@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
+use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection};
 use billing_core::{CustomerId, InvoiceId, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
-use billing_gate::{NoDefaultMethod, Outcome, ProviderError};
+use billing_gate::{Gate, NoDefaultMethod, Outcome, ProviderError};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
@@ -72,8 +72,16 @@ pub struct Call {
 }
 
 impl Call {
+    pub fn client(&self) -> &Client {
+        &self.worker.charger.client
+    }
+
+    pub fn gate(&self) -> &Gate {
+        &self.worker.charger.gate
+    }
+
     pub fn clock(&self) -> &dyn Clock {
-        &*self.worker.charger.client.env().clock
+        &*self.client().env().clock
     }
 
     pub fn time_left(&self) -> Duration {
@@ -140,19 +148,13 @@ impl Call {
 
     /// The provider's error in this attempt, if this worker has received it.
     pub fn provider_error(&self, id: &InvoiceId, attempt: u32) -> Option<Box<ProviderError>> {
-        let last = self.worker.charger.gate.last_error(id);
+        let last = self.gate().last_error(id);
         last.filter(|it| it.attempt == attempt).map(Box::new)
     }
 
     /// Empty for an id that the ledger does not know.
     pub async fn state(&self, id: &InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        match self
-            .worker
-            .charger
-            .client
-            .get_balance(id.as_str(), false)
-            .await
-        {
+        match self.client().get_balance(id.as_str(), false).await {
             Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(v1::InvoiceBalance::default()),
             read => Ok(read?),
         }
@@ -166,21 +168,16 @@ impl Call {
             let invoice = id.clone();
             return Err(Rejection::NotFound { invoice }.into());
         }
-        check_mode(&state, &self.worker.charger.gate.provider_account())?;
+        check_mode(&state, &self.gate().provider_account())?;
         Ok(state)
     }
 
     /// `None`: another worker has the invoice, or has closed it.
     pub async fn lease(&self, id: &InvoiceId) -> Result<Option<LeaseGuard>, ApiError> {
-        let ApiWorker {
-            charger, options, ..
-        } = &*self.worker;
+        let options = &self.worker.options;
         let terms = AcquireOptions::default().ttl(options.session_ttl);
-        match charger
-            .client
-            .acquire(id.as_str(), &options.holder, terms)
-            .await
-        {
+        let acquired = self.client().acquire(id.as_str(), &options.holder, terms);
+        match acquired.await {
             Ok(lease) => Ok(Some(lease)),
             Err(Failure::Rejected(
                 Rejection::HeldByOther { .. }
@@ -224,8 +221,7 @@ impl Call {
         &self,
         customer: &CustomerId,
     ) -> Result<Option<MethodId>, ApiError> {
-        let gate = &self.worker.charger.gate;
-        let (reason, why) = match gate.default_method_of(customer.as_str()).await {
+        let (reason, why) = match self.gate().default_method_of(customer.as_str()).await {
             Ok(method) => return Ok(Some(MethodId::new(&method)?)),
             Err(NoDefaultMethod::Missing(_)) => return Ok(None),
             Err(NoDefaultMethod::UnknownCustomer(why)) => (Reason::NoPaymentMethod, why),

@@ -70,12 +70,7 @@ impl Call {
         if exact::payment_of(state, call.debt.amount).is_some() {
             return Ok(());
         }
-        let history = self
-            .worker
-            .charger
-            .client
-            .history(&call.debt.invoice)
-            .await?;
+        let history = self.client().history(&call.debt.invoice).await?;
         let is_whole = exact::is_whole_debt(state, &history);
         Err(exact::paid_otherwise(state, call.debt.amount, is_whole))
     }
@@ -91,7 +86,7 @@ impl Call {
         if state.invoice.iter().any(|it| it.attempts == after + 1) {
             return true;
         }
-        let history = self.worker.charger.client.history(id);
+        let history = self.client().history(id);
         let Some(Ok(history)) = within(self.clock(), self.time_left() / 2, history).await else {
             return false;
         };
@@ -113,10 +108,7 @@ impl Call {
         state: &mut v1::InvoiceBalance,
         progress: &mut Progress,
     ) -> Result<(), ApiError> {
-        let (id, account) = (
-            &call.debt.invoice,
-            self.worker.charger.gate.provider_account(),
-        );
+        let (id, account) = (&call.debt.invoice, self.gate().provider_account());
         let (mut lock, mut turn, mut requests) = (None, None, 0);
         let (mut has_payer, mut has_acted) = (false, false);
         loop {
@@ -199,9 +191,7 @@ impl Call {
         let is_new = submitted(state).is_none() && requests == 0;
         Ok(match call.method {
             None => true,
-            Some(_) if is_new => {
-                self.worker.charger.client.ledger(false).await?.release < release::DEBTS
-            }
+            Some(_) if is_new => self.client().ledger(false).await?.release < release::DEBTS,
             Some(_) => state.owner() != v1::Owner::Api,
         })
     }
@@ -224,10 +214,9 @@ impl Call {
         debt: &Debt,
         method: Option<&MethodId>,
     ) -> Result<bool, Failure> {
-        let charger = &self.worker.charger;
         let mut request = v1::RequestChargeRequest::default();
         request.invoice = Some(debt.to_invoice());
-        request.account = Some(charger.gate.provider_account());
+        request.account = Some(self.gate().provider_account());
         request.payment_method = method.map(MethodId::to_string).unwrap_or_default();
         request.is_default = call.follows_default();
         if call.exact_amount {
@@ -236,7 +225,7 @@ impl Call {
         request.caller_retries = call.caller_retries;
         request.details = call.details.encode();
         request.after_attempt = call.after_attempt.map_or(0, |number| number.get());
-        charger.client.request_charge(request).await
+        self.client().request_charge(request).await
     }
 
     /// Makes or continues the attempt, unless another worker does.

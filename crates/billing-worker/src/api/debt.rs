@@ -46,7 +46,7 @@ impl Call {
             return Err(needs_upgrade());
         }
         let mut state = self.state(&debt.invoice).await?;
-        check_mode(&state, &self.worker.charger.gate.provider_account())?;
+        check_mode(&state, &self.gate().provider_account())?;
         // A table's customer need not be one of the provider.
         if state.owner() == Owner::Source {
             return Err(from_table().about(&state));
@@ -72,7 +72,7 @@ impl Call {
                 statement.former_customer_id.clone_from(&former.customer_id);
             }
             self.check_time()?;
-            let stated = self.worker.charger.client.state_debt(statement).await;
+            let stated = self.client().state_debt(statement).await;
             state = self.state(&debt.invoice).await?;
             let waited = match stated {
                 Ok(()) => return Ok(state),
@@ -147,12 +147,12 @@ impl Call {
         cancel.invoice_id = id.to_string();
         cancel.reason = CANCELLED_BY_API.to_owned();
         cancel.even_if_unknown = even_if_unknown;
-        let cancelled = self.worker.charger.client.cancel_debt(cancel).await;
+        let cancelled = self.client().cancel_debt(cancel).await;
         let refusal = cancelled.err().map(ApiError::from);
         let until = self.clock().monotonic() + CANCEL_WAIT;
         loop {
             let state = self.state(&id).await?;
-            check_mode(&state, &self.worker.charger.gate.provider_account())?;
+            check_mode(&state, &self.gate().provider_account())?;
             let waited = match (status(&state), refusal.clone()) {
                 (InvoiceStatus::Cancelled, _) | (InvoiceStatus::Waiting, None) => return Ok(state),
                 (InvoiceStatus::Paid, _) => Err(already_paid()),
@@ -178,7 +178,7 @@ impl Call {
         if self.check_may_correct().await?.release >= release::DEBTS {
             entry.awaited.get_or_insert_default().set_owner(Owner::Api);
         }
-        let refusal = match self.worker.charger.client.record_entry(entry).await {
+        let refusal = match self.client().record_entry(entry).await {
             Ok(_) => return self.invoice(&id).await,
             Err(Failure::Rejected(
                 refusal @ (Rejection::InvalidArgument { .. } | Rejection::Overloaded { .. }),

@@ -78,8 +78,7 @@ impl Call {
         };
         let not_a_cursor = || ApiError::new(Reason::InvalidRequest, "after must be a cursor");
         let from = from.ok_or_else(not_a_cursor)?;
-        let client = &self.worker.charger.client;
-        let mut records = pin!(client.read_audit_log(from, RECORDS_MAX + 1));
+        let mut records = pin!(self.client().read_audit_log(from, RECORDS_MAX + 1));
         if from > 0 {
             match records.try_next().await {
                 Ok(Some(record)) if cursor(&record) == after => {}

@@ -55,13 +55,9 @@ impl Call {
 
     /// `None`: the invoice has changed, or will soon.
     async fn offer(&self, id: &InvoiceId) -> Result<Option<PaymentForm>, ApiError> {
-        let charger = &self.worker.charger;
-        let terms = (&charger.gate.customer_terms()).into();
-        match charger
-            .client
-            .open_customer_attempt(id.as_str(), terms)
-            .await
-        {
+        let terms = (&self.gate().customer_terms()).into();
+        let opened = self.client().open_customer_attempt(id.as_str(), terms);
+        match opened.await {
             Ok(()) => {}
             Err(Failure::Rejected(Rejection::AttemptsUsedUp { .. })) => {
                 let why = "the customer has had five payment forms for this invoice in 24 hours";
@@ -114,7 +110,7 @@ impl Call {
         id: &InvoiceId,
         lease: &LeaseGuard,
     ) -> Result<Option<Result<PaymentForm, Outcome>>, ApiError> {
-        let (client, gate) = (&self.worker.charger.client, &self.worker.charger.gate);
+        let (client, gate) = (self.client(), self.gate());
         let state = self.state(id).await?;
         let attempt = lease.open_attempt();
         let attempt = attempt.filter(|it| is_customer_attempt(it) && !it.withdrawn);

@@ -137,7 +137,7 @@ impl Api {
     /// Reads at the provider, within the worker's rate limit.
     pub async fn read_at_provider(&self, query: ReadQuery) -> Result<ProviderRead, ApiError> {
         let read = |call: Call| async move {
-            let read = call.worker.charger.gate.read(&query).await;
+            let read = call.gate().read(&query).await;
             read.map_err(|why| ApiError::new(Reason::Unavailable, why))
         };
         self.run(CallKind::Provider, read).await
