@@ -121,20 +121,11 @@ pub fn tenths_of_ms(us: u64) -> String {
 /// `3.3 MiB`. Rounded down, to a tenth.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut unit = 0;
-    let mut below = 1_u64;
-    while unit + 1 < UNITS.len() && count / below >= 1_024 {
-        below *= 1_024;
-        unit += 1;
-    }
-    match unit {
+    let power = (count.max(1).ilog(1_024) as usize).min(UNITS.len() - 1);
+    let (unit, name) = (1_u64 << (10 * power), UNITS[power]);
+    match power {
         0 => format!("{count} B"),
-        _ => format!(
-            "{}.{} {}",
-            count / below,
-            count % below * 10 / below,
-            UNITS[unit]
-        ),
+        _ => format!("{}.{} {name}", count / unit, count % unit * 10 / unit),
     }
 }
 
