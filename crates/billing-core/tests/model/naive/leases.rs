@@ -3,9 +3,7 @@
 use billing_core::*;
 
 use super::refusals::*;
-use super::{
-    Answer, Asked, End, Ended, Expected, Fate, Invoice, Lease, Model, Rest, Session, Told, Waiter,
-};
+use super::{Answer, Asked, End, Ended, Expected, Fate, Lease, Model, Rest, Session, Told, Waiter};
 
 impl Model {
     pub fn overloaded(&self, bound: Bound) -> Rejection {
