@@ -86,8 +86,9 @@ impl InvoiceModel {
             KeyRetention::UntilDrained => state.stages[usize::from(first)] == stage::DRAINED,
             KeyRetention::Unreliable => true,
         };
+        only_if(may)?;
         state.memory[at] = KeyMemory::Nothing;
-        only_if(may)
+        Some(())
     }
 
     pub fn create_forgotten(&self, state: &mut State, key: u8) -> Option<()> {
