@@ -3,10 +3,11 @@
 //! fuzzers call them.
 
 use billing_core::{
-    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelInvoice, ClaimInvoices,
-    ClaimWork, CloseSession, ForceRelease, ForgetObject, KeepAlive, MarkInvoicePaid, OutOfBounds,
-    Outcome, PauseProvider, PostponeInvoice, RecordEntry, Rejection, ReleaseLease, RenewLease,
-    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, StrikePayment, SubmitInvoice, Terms,
+    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
+    ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice, KeepAlive,
+    MarkInvoicePaid, OutOfBounds, Outcome, PauseProvider, PostponeInvoice, RecordEntry,
+    RegisterSource, Rejection, ReleaseLease, RenewLease, RequeueInvoice, ResolveCharge,
+    RetryInvoice, SettleCharge, SplitPayment, StrikePayment, SubmitInvoice, Terms,
 };
 use prost::Message;
 use tonic::{Code, Status};
@@ -98,6 +99,21 @@ pub fn requests(bytes: &[u8]) {
     command(bytes, debt::entry_command);
     command(bytes, |asked: &v1::StateDebtsRequest| {
         Ok(Vec::from_iter(debt::statements(asked.clone())?))
+    });
+    command(bytes, |asked: &v1::CancelDebtRequest| {
+        CancelDebt::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::HoldInvoiceRequest| {
+        HoldInvoice::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::SplitPaymentRequest| {
+        SplitPayment::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::RegisterSourceRequest| {
+        RegisterSource::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::RetryWithDefaultMethodRequest| {
+        RetryInvoice::try_from(asked.clone())
     });
     command(bytes, |asked: &v1::ListInvoicesRequest| {
         convert::status_filter(asked.status)
