@@ -440,7 +440,8 @@ fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
 
 #[test]
 fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
-    check("
+    check(
+        "
         from release 4
          0s  db reports inv of 74                             => submitted
          1s  ana records payment pi_1 of 74 on inv attempt 1  => PAID
@@ -452,7 +453,8 @@ fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
          5s  db reports inv of 62 closed                      => corrected
          5s  step of inv                                      => ListPayment 74, pi_1
          5s  balance of inv                                   => REVIEW, paid 74, disputed 54
-    ");
+    ",
+    );
 }
 
 #[test]
