@@ -19,6 +19,7 @@ use crate::spool::Spool;
 pub struct Source {
     config: Config,
     source_name: String,
+    instance: String,
     layout: Box<dyn Layout>,
 }
 
@@ -37,9 +38,14 @@ impl Source {
             Config::Queries(config) => Box::new(Queries::open(config).await?),
         };
         let source_name = source_name(config.name(), &layout.name());
+        let instance = match config.location() {
+            Location::Simulated(..) => String::new(),
+            _ => layout.database().instance().await?,
+        };
         Ok(Source {
             config,
             source_name,
+            instance,
             layout,
         })
     }
@@ -77,12 +83,13 @@ impl Source {
         }
     }
 
-    /// A text that differs between two files which take other rows from one database.
+    /// A text that differs between two files which get other rows from one place.
     pub fn selection(&self) -> String {
-        match &self.config {
+        let asked = match &self.config {
             Config::Columns(it) => json(&(&it.schema, &it.table, &it.status.open)),
             Config::Queries(it) => Vec::from_iter(it.owed.split_whitespace()).join(" "),
-        }
+        };
+        asked + &self.instance
     }
 
     /// A text that changes with the database, and with all that decides what is charged or written.

@@ -261,7 +261,8 @@ async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone()
     run("elm", "", "id > 2", 1, "Set `name`").await?;
     run("elm", "name = 'elm'", "id > 2", 0, "charged=1 ").await?;
     run("copy", "name = 'elm'", "id > 4", 1, "Set `name`").await?;
-    // An edited query keeps its name, and a renamed source its invoices.
+    // An edited query keeps its name unless it omits an open invoice. A renamed source keeps those.
+    run("oak", "", "id > 4", 1, "Set `name`").await?;
     run("oak", "", "id <= 2", 0, "charged=0 ").await?;
     run("elm", "name = 'ash'", "id > 2", 1, "`former_name`").await?;
     run(
@@ -284,6 +285,10 @@ async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone()
     let url = format!("sqlite = '{}'", other.url);
     shop.write_config(&COLUMNS.replace("url_env = \"DATABASE_URL\"", &url))?;
     billing.charge_all(1, &["Set `name`"]).await?;
+    let compare = "reconcile --since 1d --wait 0s --source billing.toml";
+    billing
+        .run(compare, 1, &["change nothing, because"])
+        .await?;
     shop.edit_mapping("version = 1", "version = 1\nname = 'other'")?;
     billing.charge_all(1, &["comes from the source"]).await?;
     assert_eq!(other.count("status = 'open'").await?, 1);

@@ -106,7 +106,7 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
     let reports = [
         "row \"3\": it is due at",
         "row \"34\": cancelled, because it may repeat a paid invoice that the database has lost: 4",
-        "row \"5\": the database has lost its payment",
+        "row \"5\": the database lacks its payment",
     ];
     billing.charge_all(1, &reports).await?;
     assert_eq!(

@@ -22,6 +22,13 @@ pub(crate) use self::driver::{Cells, Origin, ResultColumn, Sql};
 use self::driver::{Connection, Driver, Sink};
 use crate::error::{Error, setup_error};
 
+/// The server with its replicas, the schemas of the role, and the role if policies choose its rows.
+const POSTGRES_INSTANCE: [&str; 3] = [
+    "SELECT system_identifier::text FROM pg_control_system()",
+    "SELECT current_schemas(false)::text",
+    "SELECT current_user::text FROM pg_class WHERE relrowsecurity AND row_security_active(oid) LIMIT 1",
+];
+const MACHINE_ID: &str = "/etc/machine-id";
 /// One each for a scan, a write and a charge. Further statements wait.
 const CONNECTIONS_MAX: usize = 3;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -143,6 +150,31 @@ impl Database {
     /// Tells databases apart, without user and password.
     pub(crate) fn identity(&self) -> String {
         self.driver.identity()
+    }
+
+    /// Tells apart what one address can mean: `localhost` on two machines, or two roles that each
+    /// see their own tables or rows. A fail-over does not change it, except behind a local proxy
+    /// of MySQL.
+    pub(crate) async fn instance(&self) -> Result<String, Error> {
+        let address = self.identity();
+        let host = address.split(' ').next().unwrap_or_default();
+        let is_local = !host.contains('.') || host.starts_with("127.") || host.starts_with('/');
+        let queries: &[&str] = match self.dialect() {
+            Dialect::Postgres => &POSTGRES_INSTANCE,
+            Dialect::MySql if is_local => &["SELECT @@hostname"],
+            Dialect::MySql => &[],
+            // Unlike the host name, it is the same in all containers of one image.
+            Dialect::Sqlite => return Ok(std::fs::read_to_string(MACHINE_ID).unwrap_or_default()),
+        };
+        let mut facts = Vec::new();
+        for sql in queries {
+            match self.values(sql, &[]).await {
+                // Some hosted servers lack a function, or forbid it.
+                Err(Error::Refused(_) | Error::Denied(_)) => {}
+                values => facts.extend(values?),
+            }
+        }
+        Ok(facts.join(" "))
     }
 
     pub(crate) fn dialect(&self) -> Dialect {

@@ -33,6 +33,7 @@ use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};
 use self::rows::{compare_rows, fix_rows};
 pub use self::steps::Steps;
+use crate::source::registration::check_name;
 use crate::statement::{self, SigningKey, StatementWriter};
 
 /// What to compare, and whether to sign the result.
@@ -97,8 +98,14 @@ pub async fn reconcile(
         Some(config) => Some(Source::open(config).await?),
         None => None,
     };
-    if let Some(source) = &source {
-        crate::source::registration::check(client, source, options.compare.fix).await?;
+    // A comparison that fixes nothing may read a replica, which has another fingerprint.
+    let mut is_source_unsure = false;
+    if let Some(source) = &source
+        && let Err(taken) = check_name(source, &client.ledger(false).await?.sources)
+    {
+        ensure!(!options.compare.fix, taken);
+        tracing::warn!("{taken}");
+        is_source_unsure = true;
     }
     let account = gate.account();
     let scope = Scope {
@@ -148,8 +155,12 @@ pub async fn reconcile(
     )
     .await?;
     if let Some(source) = &source {
-        let findings =
+        let mut findings =
             compare_rows((client, gate, source), paid, options.compare.wait, steps).await?;
+        if is_source_unsure {
+            let unsure = |it: Finding| it.advise(NextStep::IdentifySource);
+            findings = findings.into_iter().map(unsure).collect();
+        }
         if options.compare.fix {
             fix_rows((client, gate, source), &findings).await?;
         }

@@ -37,6 +37,8 @@ pub enum NextStep {
     CorrectRow,
     /// Find out whether a closed row is the debt that a file has submitted under its id.
     IdentifyRow,
+    /// Find out whether this is the database of the workers, which have another fingerprint.
+    IdentifySource,
     /// Let a worker write the result to the row.
     RunWorker,
     /// Book the payment in the application.
@@ -73,6 +75,7 @@ impl NextStep {
             NextStep::RestoreRow => "restore the row with its id".to_owned(),
             NextStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
             NextStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
+            NextStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
             NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
             NextStep::BookPayment => "book the payment in the application".to_owned(),
             NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),

@@ -2,13 +2,18 @@
 //! book the other's payment of 80 on its own row with that id.
 
 use std::path::Path;
+use std::pin::pin;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use billing_client::{Client, v1};
 use billing_core::release::DEBTS;
-use billing_source::Source;
+use billing_source::{RowState, Source};
+use futures::TryStreamExt;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+
+use super::rows::{Planned, Rows};
+use super::scan::UNFINISHED;
 
 /// The ledger knows the name of this source as that of other rows.
 #[derive(Debug, thiserror::Error)]
@@ -28,13 +33,13 @@ pub struct Registered {
     place: String,
 }
 
-fn fingerprint(source: &Source) -> String {
+pub(super) fn fingerprint(source: &Source) -> String {
     let text = format!("{}\n{}", source.place(), source.selection());
     hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }
 
 /// A file confirms only its own fingerprint, so a copy that selects other rows is refused again.
-fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
+pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
     let (name, fingerprint) = (source.source_name().to_owned(), fingerprint(source));
     let is_other = |it: &v1::RegisteredSource| it.name == name && it.identity != fingerprint;
     if known.iter().any(is_other) && !source.config().fingerprints().contains(&fingerprint) {
@@ -61,7 +66,9 @@ pub async fn register(
         place: format!("{} {} {state_file:?}", source.place(), source.name()),
     };
     let is_edited = |it: &Registered| it.identity == wanted.identity && it.place == now.place;
-    if !before.iter().any(is_edited) {
+    if !before.iter().any(is_edited)
+        || (now.identity != wanted.identity && hides_invoices(client, source).await?)
+    {
         check_name(source, &ledger.sources)?;
     }
     let mut request = v1::RegisterSourceRequest::default();
@@ -80,11 +87,21 @@ pub async fn register(
     Ok(Some(now))
 }
 
-/// The same test for a comparison. One that fixes nothing may read a replica, so it only warns.
-pub async fn check(client: &Client, source: &Source, fixes: bool) -> Result<()> {
-    if let Err(taken) = check_name(source, &client.ledger(false).await?.sources) {
-        ensure!(!fixes, taken);
-        tracing::warn!("{taken}");
+/// Whether the query omits the row of an unfinished invoice that nobody has closed. After an edit
+/// from `seller = 1` to `seller = 2`, the worker would cancel the first seller's open 40.
+async fn hides_invoices(client: &Client, source: &Source) -> Result<bool> {
+    let is_hidden = |Planned { ledger, row, .. }: &Planned| {
+        let is_own = (ledger.stated()).is_some_and(|it| it.source == source.source_name());
+        let is_omitted = row.is_hidden() || row.state == RowState::Missing;
+        is_own && is_omitted && row.state != RowState::Failed
+    };
+    for status in UNFINISHED {
+        let mut pages = pin!(Rows::new(client, source, false).plan_listed(status));
+        while let Some(plans) = pages.try_next().await? {
+            if plans.iter().any(is_hidden) {
+                return Ok(true);
+            }
+        }
     }
-    Ok(())
+    Ok(false)
 }

@@ -13,6 +13,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 
 use super::ledger::{InLedger, Recorded};
 use super::plan::{Question, Setup, Step, plan, statement};
+use super::registration::fingerprint;
 use super::released;
 use crate::admission::barred;
 
@@ -184,6 +185,16 @@ impl<'a> Rows<'a> {
         if matches!(ledger, InLedger::Awaiting(..)) && !row.owed && !row.has_no_trace() {
             let sources = self.client.ledger(false).await?.sources;
             self.setup.is_only_source = sources.iter().all(|it| it.name == self.setup.name);
+        }
+        if let Some(former) = self.setup.former_name
+            && ledger.stated().is_some_and(|it| it.source == former)
+        {
+            let (sources, own) = (
+                self.client.ledger(false).await?.sources,
+                fingerprint(self.database),
+            );
+            self.setup.has_former_rows =
+                (sources.iter()).any(|it| it.name == former && it.identity == own);
         }
         // A row's payments cost further queries, and most rows do not need them. A new row does:
         // its 50 may count a deposit of 30, which would later look like 30 too much.

@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 const REST_MAX: Duration = Duration::from_secs(1);
 
 /// The holder of a lease reads the row itself, so these lack the statuses with a lease.
-const UNFINISHED: [InvoiceStatus; 5] = [
+pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::Review,
     InvoiceStatus::Pending,
     InvoiceStatus::Failed,

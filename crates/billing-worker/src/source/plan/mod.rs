@@ -22,6 +22,8 @@ use super::ledger::{InLedger, Recorded};
 pub struct Setup<'a> {
     pub name: &'a str,
     pub former_name: Option<&'a str>,
+    /// The ledger ties the former name to this file's rows. Read only for an invoice of that name.
+    pub has_former_rows: bool,
     /// The ledger knows no other source. Read only for a closed row whose debt is awaited.
     pub is_only_source: bool,
     /// `billing.toml` has the query `payments`.
@@ -97,11 +99,11 @@ fn plan_new(row: &Row) -> Step {
     }
 }
 
-/// We charged 80, and a restored database may have given the id to the customer's next 80. The ledger
-/// tests that by the row's due date, and asks anyway if it awaits another owner.
+/// We charged 80, and the row has no trace of that. It may be another database's row with that id, or
+/// the customer's next 80 in a restored one. The ledger asks by itself if it awaits another owner.
 fn plan_awaited(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
-    let is_tested = row.due_s.is_some() || awaited.owner() == Owner::Api || setup.trust_row_ids;
-    let unproved = entries.iter().find(|it| it.own && !was_charged(row, it));
+    let is_tested = awaited.owner() == Owner::Api || setup.trust_row_ids;
+    let unproved = (entries.iter()).find(|it| it.own && !was_charged(setup, row, it));
     match (unproved.filter(|_| !is_tested), usable_debt(row)) {
         (Some(payment), _) => Step::Ask(Question::PaymentLost(payment.entry_id.clone())),
         (None, Ok(debt)) => Step::Report(statement(row, debt, entries)),
@@ -117,14 +119,13 @@ fn as_charged(
     entries: &[v1::Entry],
     row: &Row,
 ) -> Option<v1::Row> {
-    let ours = entries.iter().filter(|it| it.own && was_charged(row, it));
+    let ours = entries
+        .iter()
+        .filter(|it| it.own && was_charged(setup, row, it));
     let first = ours.min_by_key(|it| second_of(it))?;
     let is_own = |id: &String| entries.iter().any(|it| it.own && it.entry_id == *id);
-    // Two sellers may share the table of results, and neither's `owed` returns a closed row.
-    let is_ours = match &row.written_by {
-        Some(source) => source == setup.name,
-        None => row.debt.is_ok() || setup.is_only_source,
-    };
+    // No seller's `owed` returns a closed row, so an unsigned result may be another seller's.
+    let is_ours = row.written_by.is_some() || row.debt.is_ok() || setup.is_only_source;
     let debt = match &row.debt {
         _ if !is_ours || !row.counted.iter().all(is_own) => return None,
         Ok(total) if !row.is_remainder => total.clone(),
@@ -140,8 +141,11 @@ fn as_charged(
 }
 
 /// Whether our payment was for this row. A worker gives a row its fence just before the charge.
-fn was_charged(row: &Row, payment: &v1::Entry) -> bool {
-    row.fence.is_some() || row.counted.contains(&payment.entry_id)
+/// Two sellers may share the table of results.
+fn was_charged(setup: &Setup, row: &Row, payment: &v1::Entry) -> bool {
+    let is_own = |source: &String| source == setup.name;
+    (row.fence.is_some() || row.counted.contains(&payment.entry_id))
+        && row.written_by.iter().all(is_own)
 }
 
 /// The report that the row is open with this debt. It counts what the row lists, and the returns
@@ -242,7 +246,8 @@ impl Pair<'_> {
         let is_paid = invoice.balance.due_minor == 0 && !invoice.payments().is_empty();
         match invoice.owner {
             Owner::Source if invoice.source == setup.name => true,
-            // Another source may still have that name, so only the row can claim the invoice.
+            Owner::Source if setup.has_former_rows && !invoice.is_old => true,
+            // Another source may have had that name too, so only the row can claim the invoice.
             Owner::Source if setup.former_name == Some(&invoice.source) => {
                 let is_unattempted = !invoice.is_fixed() && row.debt.as_ref() == Ok(&invoice.debt);
                 has_its_payment || (row.owed && (row.fence.is_some() || is_unattempted))

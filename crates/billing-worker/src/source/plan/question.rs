@@ -41,7 +41,7 @@ pub enum Question {
     ClosedAfterFailure,
     #[error("it is open again, but the ledger has its payment")]
     ReopenedAfterPayment,
-    #[error("the database has lost its payment {0}, and no due date proves that it paid this row")]
+    #[error("the database lacks its payment {0}, and nothing proves that it paid this row")]
     PaymentLost(String),
     #[error("billingd has booked a payment for it that the ledger lacks")]
     LedgerLacksPayment,

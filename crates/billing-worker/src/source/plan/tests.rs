@@ -96,7 +96,8 @@ const TABLE: &str = "
     unknown                                 | paid names=ours                | LedgerLacksPayment
     awaiting, ours 80                       | open 80                        | open 80
     awaiting, ours 80                       | open 80 unfenced               | PaymentLost
-    awaiting, ours 80                       | open 80 unfenced date=1        | open 80
+    awaiting, ours 80                       | open 80 unfenced date=1        | PaymentLost
+    awaiting, ours 80                       | open 80 by=fees                | PaymentLost
     awaiting, ours 80                       | paid lists=ours names=ours     | open 80
     awaiting, page 80, ours 80              | paid lists=page names=ours     | Nothing
     awaiting, ours 50                       | paid lists=cheque names=ours   | Nothing
@@ -128,6 +129,8 @@ const TABLE: &str = "
     paid 80 of=file, ours 80                | paid names=ours by=fees        | NotOurs
     pending 80 of=former                    | open 80                        | open 80
     pending 80 of=former                    | void                           | NotOurs
+    pending 80 of=former                    | void renamed                   | void
+    pending 80 of=former old                | void renamed                   | NotOurs
     paid 80 of=former, ours 80              | open 80 unfenced               | OtherSource
 ";
 
@@ -141,6 +144,7 @@ fn each_line_has_its_step() {
             former_name: Some("former"),
             lists_payments: Words(cells[1]).value("lists").is_some(),
             is_only_source: !Words(cells[1]).has("shared"),
+            has_former_rows: Words(cells[1]).has("renamed"),
             marks_failures: true,
             may_change_ledger: true,
             was_written: Words(cells[1]).has("written"),
