@@ -162,12 +162,12 @@ where
     let called_at = backend.node.now();
     let mut replies = Vec::from_iter(join_all(proposed).await.into_iter().flatten());
     time_left::check_grants(&backend.node, called_at, &mut replies).await;
-    let replies = merge(unreadable, replies.into_iter()).into_iter();
-    let results = replies.map(|reply| {
+    let mut results = Vec::with_capacity(items.len());
+    for reply in merge(unreadable, replies.into_iter()) {
         let response = reply.and_then(|reply| R::response(reply).map_err(Failure::Unknown));
-        response.map_err(|failure| status::item_error(&failure))
-    });
-    Ok(Vec::from_iter(results).into_iter())
+        results.push(response.map_err(|failure| status::item_error(&failure)));
+    }
+    Ok(results.into_iter())
 }
 
 fn bytes_for_items(actor: &Actor) -> usize {
