@@ -145,11 +145,13 @@ impl Ledger {
             // The holder is about to charge the recorded amount.
             return Err(self.held_by_other(invoice));
         }
-        // Ana has paid 30 of 80. Ben's debt must not fall to 50 by her money.
+        // Ana has paid 30 of 80. Ben's debt must not fall to 50 by her money. After a restore the 30
+        // may be Ben's own, from the time after the lost correction.
         let has_money = !invoice.entries().is_empty()
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
-        match has_money && !is_same_payer {
+        let is_repeat = !self.scalars.charges_allowed && known.currency == submit.currency;
+        match has_money && !is_same_payer && !is_repeat {
             true => Err(differs),
             false => Ok(()),
         }

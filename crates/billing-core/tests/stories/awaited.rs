@@ -167,6 +167,7 @@ fn until_charges_are_allowed_a_correction_of_the_lost_log_reaches_a_paid_invoice
          3s  app states inv of 50 replacing 1                     => corrected
              alarm: inv pi_1: charged with another sum than invoiced
          3s  step of inv                                          => Refund 30, pi_1
+         3s  app states inv of 50 to ben replacing 2 formerly cus-1 => corrected
          4s  op allows charges                                    => done
          5s  app states other of 50 replacing 1                   => refused: invoice other is paid already, reference pi_2
     ");

@@ -67,8 +67,11 @@ impl Call {
                 && state.revision == replaces_revision
                 && !waits_for_worker
             {
-                let looked = self.look_at_payments(former, state.owner()).await;
-                looked.map_err(|error| error.about(&state))?;
+                // After a restore the call repeats a lost correction, and `recover` has looked.
+                if ledger.charges_allowed {
+                    let looked = self.look_at_payments(former, state.owner()).await;
+                    looked.map_err(|error| error.about(&state))?;
+                }
                 statement.former_customer_id.clone_from(&former.customer_id);
             }
             self.check_time()?;
@@ -127,7 +130,7 @@ impl Call {
         match gate.record_payments_of(client, &bill, &customer).await {
             Ok(PayerPayments::Nothing | PayerPayments::Recorded) => Ok(()),
             Ok(_) => {
-                let why = format!("a payment of {customer} for the invoice is running");
+                let why = "a payment for the invoice is running";
                 Err(ApiError::new(Reason::PaymentProcessing, why))
             }
             Err(error) => Err(ApiError::new(Reason::Unavailable, error.to_string())),
