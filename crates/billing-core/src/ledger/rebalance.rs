@@ -94,7 +94,11 @@ impl Invoice {
         let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
         self.extension.stop_reason = None;
         self.give_up_rest(by_row);
+        // The row may be closed because the customer has paid its 80 in the shop. Until a report
+        // says so or not, that payment is no sum to refund.
+        let may_be_paid = !self.is_of_release_3();
         if let Some(row) = self.extension.row.as_mut().filter(|_| by_row) {
+            row.remainder |= may_be_paid;
             row.closed_by.get_or_insert_with(|| row.counted.clone());
             row.closing = Some(Closing {
                 at,
