@@ -7,12 +7,14 @@ use billing_explain::json::Json;
 use billing_explain::text::quoted;
 use serde::{Serialize, Serializer};
 
+use crate::source::plan::VOID_ROW_ADVICE;
+
 /// What to do next. In JSON, `action` names the variant.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum NextStep {
-    /// The invoice's own step. Only this one can ask for a refund.
+    /// The invoice's own step. Only this one names a sum to refund.
     Ledger {
         #[serde(serialize_with = "ledger_step")]
         step: v1::NextStep,
@@ -43,6 +45,8 @@ pub enum NextStep {
     RunWorker,
     /// Book the payment in the application.
     BookPayment,
+    /// Find out whether the row was void before its payment. Book the payment or refund it.
+    CheckVoidRow,
     /// Open the row again, unless other money has paid it.
     ReopenRow,
     /// Cancel the invoice, if its row was deleted on purpose.
@@ -78,6 +82,7 @@ impl NextStep {
             NextStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
             NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
             NextStep::BookPayment => "book the payment in the application".to_owned(),
+            NextStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
             NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
             NextStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
             NextStep::RecoverAgain { in_s } => {

@@ -157,6 +157,7 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
         Question::PaidRowGone(_) => (RowLost, NextStep::RestoreRow),
         Question::RowGone => (RowLost, NextStep::CancelInvoice),
         Question::ClosedWithoutPayment(_) => (NotBooked, NextStep::BookPayment),
+        Question::VoidWithoutPayment(_) => (NotBooked, NextStep::CheckVoidRow),
         Question::LossNotInRow => (BookedOnly, NextStep::ReopenRow),
         Question::Rehearsal if has_booked_payment(row) => (BookedOnly, NextStep::ReopenRow),
         Question::LedgerLacksPayment if is_ours => (BookedOnly, NextStep::Fix),

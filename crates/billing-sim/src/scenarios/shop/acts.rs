@@ -373,6 +373,8 @@ impl People {
                 shop.publish(debt)
             }
             Act::Reopen if truth.cancelled => {
+                // A worker with a source says that the application must repeat its call.
+                shop.debts[debt].needs_call |= way == Way::Api && shop.table.is_some();
                 ask = Some(Request::Requeue);
                 Ok(())
             }

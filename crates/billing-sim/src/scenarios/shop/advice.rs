@@ -126,11 +126,14 @@ impl Desk<'_, '_> {
     fn repair(&mut self, step: &NextStep) -> Result<()> {
         let debt = self.debt;
         let is_given_up = self.shop.debts[debt].closed_with.is_some();
+        let truth = self.shop.standing(debt);
+        let excess = truth.excess_over(truth.price);
         match step {
             NextStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
             NextStep::RepeatCorrection => self.shop.restate(debt, self.said.revision)?,
             NextStep::RestoreRow => self.shop.publish(debt)?,
-            NextStep::BookPayment => {
+            NextStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
+            NextStep::BookPayment | NextStep::CheckVoidRow => {
                 for entry in self.entries().iter().filter(|it| it.own && !it.struck) {
                     self.shop.book(debt, &entry.entry_id)?;
                 }

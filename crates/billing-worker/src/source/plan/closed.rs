@@ -57,6 +57,10 @@ impl Pair<'_> {
             _ if !has_payment || invoice.row_closed || self.shows_payments() => {
                 return Step::Nothing;
             }
+            _ if row.is_void() && invoice.balance.paid_minor <= invoice.balance.refunded_minor => {
+                return Step::Nothing;
+            }
+            _ if row.is_void() => Question::VoidWithoutPayment(invoice.debt.clone()),
             _ => Question::ClosedWithoutPayment(invoice.debt.clone()),
         })
     }
@@ -107,7 +111,12 @@ impl Pair<'_> {
                 let is_voided = is_all_outside && row.is_void() && !self.is_gone();
                 (has_fence || is_voided) && is_clear && invoice.has_newer_payment_than(row)
             }
-            InvoiceStatus::Review => has_fence || is_all_outside,
+            InvoiceStatus::Review => {
+                // The row was open with 80, and now lists a transfer of 80.
+                let closes =
+                    |it: &v1::Entry| !it.own && !it.counted_by_source && is_listed(row, it);
+                has_fence || is_all_outside || invoice.sum(closes) >= invoice.row_open
+            }
             InvoiceStatus::Failed if !self.is_void() && !invoice.has_object => {
                 // A payment that version 0.2 has struck has no entry.
                 let mut struck = invoice.invoice.struck_references.iter();

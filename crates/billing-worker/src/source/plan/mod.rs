@@ -14,7 +14,7 @@ use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
-pub use self::question::Question;
+pub use self::question::{Question, VOID_ROW_ADVICE};
 use super::ledger::{InLedger, Recorded};
 
 /// The facts about the source and the caller.
@@ -214,8 +214,13 @@ struct Pair<'a> {
 impl Pair<'_> {
     fn plan(self) -> Step {
         let (invoice, row) = (self.invoice, self.row);
+        // The bank took 30 of our 80 back. A row that still says paid owes those 30, unless other
+        // money has replaced them.
+        let is_replaced = invoice.status() == InvoiceStatus::Review
+            && invoice.is_partly_disputed()
+            && invoice.balance.due_minor == 0;
         let is_open = (row.owed && !row.has_nothing_left())
-            || (row.debt.is_ok() && invoice.is_returned_in(row));
+            || (row.debt.is_ok() && invoice.is_returned_in(row) && !is_replaced);
         let is_submitted = invoice.owner == Owner::Operator && invoice.balance.due_minor > 0;
         if !self.is_ours(is_open) {
             return Step::Ask(match invoice.owner {

@@ -4,6 +4,8 @@ use billing_core::Money;
 use billing_source::Debt;
 use jiff::Timestamp;
 
+pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it";
+
 /// Its text states the fact. [`Question::with_advice`] adds what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub enum Question {
@@ -47,6 +49,8 @@ pub enum Question {
     LedgerLacksPayment,
     #[error("paid as an invoice of {0}, but the row was closed without this payment")]
     ClosedWithoutPayment(Debt),
+    #[error("paid as an invoice of {0}, but the row is void and lacks this payment")]
+    VoidWithoutPayment(Debt),
     #[error("the row owes nothing, but a payment went back")]
     LossNotInRow,
     #[error("the table has no such row")]
@@ -120,10 +124,13 @@ impl Question {
             }
             Self::LedgerLacksPayment => "run `billing-worker reconcile --fix`",
             Self::ClosedWithoutPayment(_) => "book it in the application",
+            Self::VoidWithoutPayment(_) => VOID_ROW_ADVICE,
             Self::LossNotInRow => {
                 "open the row again, record what has replaced the payment, or cancel the invoice"
             }
-            Self::RowGone => "if it was deleted, run `billingctl invoice cancel`",
+            Self::RowGone => {
+                "if it was deleted, run `billingctl invoice cancel`. If an application has called for this invoice, repeat that call"
+            }
             Self::PaidRowGone(_) => "restore the row with its id",
         };
         format!("{self}; {advice}")

@@ -79,6 +79,7 @@ const TABLE: &str = "
     failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherPaidDebt
     pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
     pending 80 row=30, ours 80 counted, lost 30 | open 30                    | Charge(30)
+    review 80, ours 80, lost 30, wire 80    | paid 80 total names=ours unowed | paid ours wire
     failed 80, page 80 struck               | paid                           | paid page
     failed 80, page 80 struck               | gone                           | paid page
     failed 80, ours 80 struck               | paid undone=ours               | paid
@@ -89,6 +90,9 @@ const TABLE: &str = "
     paid 80 date=1, ours 80                 | open 80 unfenced date=2        | OtherDueDate
     paid 80, ours 80                        | open 80 unfenced written date=2 | PaymentLost
     paid 80, ours 80                        | paid unfenced                  | ClosedWithoutPayment
+    paid 80, ours 80                        | void unfenced                  | VoidWithoutPayment
+    paid 80 refunded=80, ours 80            | void unfenced                  | Nothing
+    review 80, wire 80 asked, ours 80       | paid unfenced lists=wire       | paid wire
     paid 80, ours 80                        | gone unfenced                  | PaidRowGone
     failed 80, ours 80, lost 30             | gone unfenced                  | PaidRowGone
 
@@ -219,7 +223,7 @@ fn row(words: Words) -> Row {
     };
     row.status = Some(words.first().replace("hidden", "open"));
     row.debt = words.debt().ok_or_else(String::new);
-    row.owed = row.debt.is_ok() && !words.has("void");
+    row.owed = row.debt.is_ok() && !words.has("void") && !words.has("unowed");
     (row.written_by, row.reopened) = (words.value("by"), words.has("reopened"));
     (row.due_s, row.due_later) = (words.number("date"), words.has("later"));
     row.is_recognised = !words.has("unfenced");
