@@ -1,7 +1,7 @@
 //! A few seeds of some scenarios, each in a process of its own, and seeds twice to compare the
 //! traces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -39,11 +39,11 @@ fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
 
 #[test]
 fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
-    let mut lines = run("smoke", &SEEDS)?;
-    lines.sort();
-    lines.dedup();
+    let lines = run("smoke", &SEEDS)?;
+    let hashes = lines.iter().filter_map(|line| line.split_once(" trace="));
+    let hashes = BTreeSet::from_iter(hashes.map(|(_, hash)| hash));
     ensure!(
-        lines.len() == SEEDS.len(),
+        hashes.len() == SEEDS.len(),
         "every seed gives another trace: {lines:#?}"
     );
     Ok(())
