@@ -188,12 +188,13 @@ impl Sweep {
     /// Returns true when every seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
-        let done = match &self.resume {
+        let mut done = match &self.resume {
             Some(path) => read_done(path, &self.scenario)?,
             None => BTreeMap::new(),
         };
-        let seeds: Vec<u64> =
-            (self.first_seed..self.first_seed.saturating_add(self.seeds)).collect();
+        let range = self.first_seed..self.first_seed.saturating_add(self.seeds);
+        done.retain(|seed, _| range.contains(seed));
+        let seeds: Vec<u64> = range.collect();
         let left = seeds
             .iter()
             .copied()
