@@ -104,7 +104,8 @@ impl Api {
     }
 
     /// Returns the invoice. It is CANCELLED, unless its payment could not be stopped yet.
-    /// With `even_if_unknown`, an unknown id becomes CANCELLED too, so that a late call charges nothing.
+    /// With `even_if_unknown`, an unknown id becomes CANCELLED too, so that a late call charges
+    /// nothing.
     pub async fn cancel(
         &self,
         id: InvoiceId,
