@@ -213,12 +213,12 @@ impl InvoiceState {
     }
 
     /// Whether the application may have stated only the rest of a debt. After a deposit of 50, a
-    /// job's first call asks for the other 30. The 20 are then not too much.
+    /// job's first call asks for the other 30, or repeats that after a restore. Nothing is too much.
     pub fn may_be_rest(&self) -> bool {
         self.owner == i32::from(v1::Owner::Api)
             && self.revision == 1
             && self.sum(|it| it.owed_minor) == self.amount_minor()
-            && self.receipts().all(|it| !it.own)
+            && self.receipts().any(|it| !it.own)
     }
 
     /// The newest transfer or credit note that counts. Only such an entry can have a mistyped

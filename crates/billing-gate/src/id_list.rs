@@ -10,7 +10,8 @@ const PUNCTUATION: [char; 4] = [',', ';', '|', '\n'];
 /// The ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. Empty if it has fewer than
 /// two.
 pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
-    let text = text.replace(" and ", ",").replace(" + ", ",");
+    let words = [" and ", " + ", " & "].into_iter();
+    let text = words.fold(text.to_owned(), |text, word| text.replace(word, ","));
     let separators: &[char] = match is_punctuated(&text) {
         true => &PUNCTUATION,
         false => &[' ', '+', '&'],

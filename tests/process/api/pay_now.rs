@@ -103,3 +103,22 @@ async fn a_debit_from_the_form_is_processing() -> Result<()> {
         .is(202, json!({"status": "processing"}));
     Ok(())
 }
+
+#[tokio::test]
+async fn after_a_credit_note_only_the_customer_gives_up_a_chosen_transfer() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.decline("inv-1", SECURE).await?;
+    let first = test.call(PAY_NOW).await?.is(200, json!({}));
+    confirm(&test, &first, "pm_sandbox_bankTransfer")
+        .await?
+        .ok()?;
+    test.credit("inv-1", "c1", "credit_note", 900).await?.ok()?;
+    test.charge("inv-1", json!({})).await?.is(202, json!({}));
+
+    let second = test.call(PAY_NOW).await?.is(200, json!({}));
+    let given_up = test.intent(&first["payment_intent"]).await?;
+    assert_eq!(given_up["status"], "canceled");
+    confirm(&test, &second, "pm_card_visa").await?.ok()?;
+    assert_eq!(test.books("inv-1").await?.0, [4000]);
+    Ok(())
+}

@@ -51,6 +51,10 @@ async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
             assert_eq!(test.books(&id).await?, (vec![4900], 0), "{id}");
         }
     }
+    test.add_worker(&["--invoice-metadata-key", "order_id"])
+        .await?;
+    let two_ids = test.charge("inv-1", json!({"metadata": {"order_id": "18"}}));
+    two_ids.await?.is(400, json!({"code": "invalid_request"}));
     assert_eq!(test.provider.charged().await?, 8);
     Ok(())
 }
@@ -165,6 +169,18 @@ async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() 
     let form =
         CHARGE.replace("eur", "cad") + "&payment_method=pm_sandbox_acssDebit&mandate=mandate_1";
     test.send(Request::new(CREATE).form(&form)).await?.ok()?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_declined_job_can_name_another_kind_of_method() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let by = |method, kind| format!("&payment_method={method}&payment_method_types[]={kind}");
+    let declined = test.ask("inv-1", 4900, &by(POOR, "card")).await?;
+    declined.is(402, json!({}));
+    let debit = by("pm_sandbox_sepaDebit", "sepa_debit");
+    let running = test.ask("inv-1", 4900, &debit).await?;
+    running.is(200, json!({"status": "processing"}));
     Ok(())
 }
 

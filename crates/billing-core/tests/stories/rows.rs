@@ -446,7 +446,7 @@ fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
          0s  db reports inv of 74                             => submitted
          1s  ana records payment pi_1 of 74 on inv attempt 1  => PAID
          2s  hook records payment pi_a of 54 on inv           => REVIEW
-             alarm: inv pi_a: charged with another sum than invoiced
+             alarm: inv pi_a: charged a second time
          3s  hook records dispute du_1 from pi_a on inv       => PAID
          4s  db reports inv of 62                             => corrected
              alarm: inv pi_1: charged with another sum than invoiced

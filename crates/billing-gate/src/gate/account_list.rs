@@ -84,7 +84,7 @@ impl Gate {
         })
     }
 
-    /// Stands in for a search that the provider refuses. The result may have other invoices' payments.
+    /// Stands in for a search that is refused or too long. The result may have other invoices' payments.
     pub(super) async fn find_in_account(
         &self,
         kind: PaymentKind,

@@ -6,7 +6,8 @@ use billing_core::{
     Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId, Outcome as Settlement,
     Rejection, rule,
 };
-use billing_proto::{Failure, convert, v1};
+use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::{Failure, convert};
 
 use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;
@@ -198,10 +199,10 @@ impl Gate {
         }
     }
 
-    /// Cancels the object, unless it holds a part of a bank transfer and something is still due.
+    /// Cancels the object, unless something is still due and a bank transfer may be on its way.
     ///
-    /// The customer has sent 30 of 80 and gets a credit note of 10. A cancellation would put the 30
-    /// into their balance at the provider, and a worker would charge 70.
+    /// The customer has sent 80, or 30 of them, and gets a credit note of 10. A cancellation would
+    /// put that money into their balance at the provider, and a worker would charge 70.
     async fn cancel_withdrawn(
         &self,
         ledger: &impl LedgerPort,
@@ -212,12 +213,17 @@ impl Gate {
             Ok(recorded) => recorded,
             Err(failure) => return Finding::Unclear(format!("cannot read the attempt: {failure}")),
         };
+        let status = recorded.invoice.as_ref().map(|read| read.status());
+        let is_open = recorded.attempt_outdated
+            || matches!(status, Some(InvoiceStatus::Pending | InvoiceStatus::Failed));
         let is_due = recorded.balance.iter().any(|it| it.due_minor > 0);
-        if recorded.customer_attempt && recorded.attempt_outdated && is_due {
+        if is_open && is_due && !recorded.row_closed {
             match self.retrieve(object, CallContext::NO_CHARGE).await {
                 Ok(ProviderAnswer::AwaitsTransfer {
-                    part_paid: true, ..
-                }) => return Finding::Processing,
+                    created, part_paid, ..
+                }) if part_paid || self.is_transfer_awaited(object, created).await => {
+                    return Finding::Processing;
+                }
                 Ok(_) => {}
                 Err(finding) => return finding,
             }

@@ -124,7 +124,7 @@ impl EventRecorder {
         }
         let named = payment.invoice.as_str();
         let known = KnownInvoices::read(&self.client, &[named]).await?;
-        let is_known = known.target(named, payment.id.as_str(), None).is_some();
+        let is_known = known.target(named, payment.id.as_str()).is_some();
         let may_be_known = is_known || payment.second_invoice.is_some();
         if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
             return Ok(Ignored::NotOurs.receipt());

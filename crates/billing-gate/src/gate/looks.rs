@@ -10,7 +10,7 @@ use futures::future::{try_join, try_join_all};
 
 use super::Gate;
 use super::lists::{LOOK_BACK_S, Listed, NotListed, PAGE_SIZES, PaymentKind, first_page};
-use super::several::is_for_second;
+use super::several::named_by_both;
 use crate::port::{LedgerPort, read_or_empty};
 use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
@@ -133,8 +133,8 @@ impl Gate {
             let refusal = match reply.map(|reply| reply.answer) {
                 // A payment on a later page may have paid the invoice.
                 Ok(ProviderAnswer::Payments(page)) if page.more_after.is_some() => {
-                    why = format!("more than {size} payments name the invoice");
-                    break;
+                    let listed = self.find_in_account(kind, invoice).await?;
+                    return Ok([listed, page.payments].concat());
                 }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
                 Ok(ProviderAnswer::Refused(refusal)) => refusal.message.map(|it| it.to_string()),
@@ -197,9 +197,9 @@ pub(super) async fn merged(ledger: &impl LedgerPort, listed: Listed, beside: Lis
     payments.retain(|payment| seen.insert(payment.id.clone()));
     for payment in &mut payments {
         if let Some(second) = &payment.second_invoice
-            && is_for_second(ledger, &payment.invoice, second).await?
+            && let Some(named) = named_by_both(ledger, &payment.invoice, second).await?
         {
-            payment.invoice = second.to_string();
+            payment.invoice = named.to_string();
         }
     }
     Ok(payments)

@@ -272,6 +272,7 @@ impl Gate {
                 ProviderAnswer::Refused(refusal) if refusal.by_bank && !reply.replayed => {
                     return Finding::Refused(refusal, Finality::Object);
                 }
+                // An earlier attempt has created the object, perhaps for cards only.
                 ProviderAnswer::Refused(refusal)
                     if refusal.retry == RetryAdvice::ReplaceObject
                         && job.attempt.object.is_some()

@@ -55,12 +55,11 @@ impl KnownInvoices {
         Ok(Self(read.filter(|(_, it)| is_known(it)).collect()))
     }
 
-    /// None: `named` is no known id and no list of them. `payer`: the customer in whose list of
-    /// payments the provider shows it.
+    /// None: `named` is no known id and no list of them.
     ///
     /// A payment of 80 for the unknown `RE 17` must not pay the invoice `17`. So a list needs two
-    /// known invoices of one customer, or punctuation and the payer.
-    pub fn target(&self, named: &str, payment: &str, payer: Option<&str>) -> Option<Target> {
+    /// known invoices of one customer, or punctuation.
+    pub fn target(&self, named: &str, payment: &str) -> Option<Target> {
         let whole = InvoiceId::new(named).ok();
         let whole = whole.and_then(|id| self.0.get_key_value(&id));
         let listed = listed_ids(named);
@@ -73,8 +72,7 @@ impl KnownInvoices {
             let of_customer = known
                 .iter()
                 .filter(|(_, it)| customer(it) == customer(first));
-            let is_payers = payer.is_some() && customer(first) == payer;
-            of_customer.count() > 1 || (is_payers && is_punctuated(named))
+            of_customer.count() > 1 || is_punctuated(named)
         });
         let has_it = with_entry(v1::EntryKind::Payment).or(with_entry(v1::EntryKind::Transfer));
         let (invoice, recorded) = whole.or(has_it.or(first).copied())?;
@@ -82,25 +80,34 @@ impl KnownInvoices {
     }
 }
 
-/// Whether a payment with two ids is for the second: the ledger knows it, and has no debt under the
-/// first. 80 with `invoice_id=in_9` and `order_id=17` pay invoice 17, unless `in_9` is a debt too.
-pub(super) async fn is_for_second(
+/// What a payment with two ids names. None: its first id.
+///
+/// 80 with `invoice_id=in_9` and `order_id=17` pay the known invoice 17. If the customer owes `in_9`
+/// too, they may be one debt or two, so the payment lists both and an operator decides.
+pub(super) async fn named_by_both(
     ledger: &impl LedgerPort,
     first: &str,
     second: &InvoiceId,
-) -> Result<bool, Failure> {
+) -> Result<Option<InvoiceId>, Failure> {
     let known = KnownInvoices::read(ledger, &[first, second.as_str()]).await?;
-    let first = known.target(first, "", None);
-    Ok(known.0.contains_key(second) && first.is_none_or(|it| debt(&it.recorded).is_none()))
+    if !known.0.contains_key(second) {
+        return Ok(None);
+    }
+    let of_first = known.target(first, "");
+    if of_first.is_none_or(|it| debt(&it.recorded).is_none()) {
+        return Ok(Some(second.clone()));
+    }
+    let both = InvoiceId::new(&format!("{first},{second}")).ok();
+    Ok(both.filter(|both| known.target(both.as_str(), "").is_some()))
 }
 
 impl NamedCharge {
-    /// If the charge names two ids, makes `invoice` the one that it pays.
+    /// If the charge names two ids, makes `invoice` the one that it pays, or a list of both.
     pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
-        if let Some(second) = &self.second_invoice
-            && is_for_second(ledger, self.named(), second).await?
+        if let Some(second) = self.second_invoice.take()
+            && let Some(named) = named_by_both(ledger, self.named(), &second).await?
         {
-            self.charge.invoice = self.second_invoice.take();
+            self.charge.invoice = Some(named);
         }
         Ok(())
     }
@@ -126,7 +133,7 @@ pub(super) async fn target_of(
 ) -> Result<Option<Target>, Failure> {
     let named = charge.named();
     let known = KnownInvoices::read(ledger, &[named]).await?;
-    let target = known.target(named, charge.reference(), None);
+    let target = known.target(named, charge.reference());
     // A ledger charges one invoice at a time, so its payments list nothing.
     let target = target.filter(|it| it.others.is_empty() || !charge.is_by_billingd());
     let unknown = |id| Target::new(id, v1::InvoiceBalance::default(), named);
@@ -146,10 +153,8 @@ pub(super) async fn meant_for(
     let known = KnownInvoices::read(ledger, &Vec::from_iter(by_text.keys().copied())).await?;
     let mut meant = Vec::new();
     for (named, together) in by_text {
-        let lists_bill = listed_ids(named).contains(&bill.invoice);
-        let payer = lists_bill.then_some(bill.customer.as_str());
         for payment in &together {
-            if let Some(target) = known.target(named, payment.id.as_str(), payer)
+            if let Some(target) = known.target(named, payment.id.as_str())
                 && (target.invoice == bill.invoice
                     || target.others.contains(&bill.invoice)
                     || excess(&target.recorded, &together, bill) >= bill.amount.get())
@@ -162,7 +167,7 @@ pub(super) async fn meant_for(
 }
 
 /// By how much the unrecorded ones of these payments overpay another invoice of the bill's customer.
-/// 130 for an open invoice of 80 leave 50. 80 for an invoice of 80 leave nothing, even if the shop
+/// 130 for an open invoice of 80 leave 50. 80 as its only money leave nothing, even if the shop
 /// has cancelled it because of that payment.
 fn excess(recorded: &v1::InvoiceBalance, payments: &[&Payment], bill: &Bill) -> u64 {
     let (Some(debt), Some(balance)) = (debt(recorded), &recorded.balance) else {
@@ -176,7 +181,7 @@ fn excess(recorded: &v1::InvoiceBalance, payments: &[&Payment], bill: &Bill) -> 
         });
     if debt.customer_id != bill.customer.as_str()
         || debt.currency != bill.currency.as_str()
-        || debt.amount_minor.unsigned_abs() == unrecorded
+        || (debt.amount_minor.unsigned_abs() == unrecorded && entries(recorded).next().is_none())
     {
         return 0;
     }

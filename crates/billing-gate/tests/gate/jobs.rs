@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::{Command, InvoiceStatus::Paid, Owner, StateDebt, SubmitInvoice};
+use billing_core::InvoiceStatus::{Paid, Review};
+use billing_core::{Command, Owner, StateDebt, SubmitInvoice};
 use billing_gate::{Gate, LookSettings, Payer, Payers};
 use futures::future::join_all;
 use serde_json::json;
@@ -62,7 +63,6 @@ async fn the_look_and_an_event_agree_on_which_payment_counts() {
         ),
         ("cus_ana booking_id=inv-1", false),
         ("cus_ana invoice_id=inv-1 order_id=inv-2", true),
-        ("cus_ana invoice_id=inv-2 order_id=inv-1", false),
         ("cus_ana invoice_id=unknown order_id=inv-1", true),
         ("invoice_id=unknown order_id=inv-1", true),
     ] {
@@ -95,6 +95,21 @@ async fn the_look_and_an_event_agree_on_which_payment_counts() {
 }
 
 #[tokio::test]
+async fn a_payment_that_names_two_debts_pays_one_and_stops_the_other() {
+    for (first, then) in [("inv-2", "inv-3"), ("inv-3", "inv-2")] {
+        let (world, gate) = shop(0, None).await;
+        let fields = "cus_ana invoice_id=inv-2 order_id=inv-3";
+        pay(&world, "payment_intents", fields).await;
+        for invoice in [first, then] {
+            world.submit(invoice);
+            world.run(&gate, invoice).await;
+        }
+        assert_eq!((world.status(first), world.status(then)), (Paid, Review));
+        assert_eq!(world.total("charges"), 1);
+    }
+}
+
+#[tokio::test]
 async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_many_others() {
     // The last count needs more pages than one charge reads.
     for (age_s, newer) in [(0, 0), (7_200, 0), (0, 110), (0, 410)] {
@@ -115,15 +130,14 @@ async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_m
 }
 
 #[tokio::test]
-async fn a_search_with_a_further_page_holds_the_charge_back() {
+async fn a_search_with_a_further_page_hides_no_payment() {
     let (world, gate) = shop(0, None).await;
     pay(&world, "payment_intents", "invoice_id=inv-1").await;
     let unpaid = "amount=1500&currency=eur&metadata[invoice_id]=inv-1";
     for _ in 0..100 {
         world.create("/v1/payment_intents", unpaid).await;
     }
-    world.check(&gate, "inv-1", "not handled").await;
-    assert_eq!(world.total("charges"), 1);
+    world.check(&gate, "inv-1", "charged earlier: PAID").await;
 }
 
 #[tokio::test]

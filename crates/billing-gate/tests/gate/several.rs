@@ -41,6 +41,8 @@ async fn a_payment_for_two_invoices_stops_both_charges_in_either_order() {
     for (named, amount) in [
         ("inv-1", 2000),
         ("inv-1,RE 2", 2000),
+        ("inv-1 ", 2000),
+        ("inv-1 & RE 2", 2000),
         ("unknown; inv-1; RE 2", 1500),
         (r#"["inv-1", "RE 2"]"#, 2000),
         (&too_long, 1500),
@@ -71,6 +73,26 @@ async fn a_listed_invoice_that_is_stated_later_is_not_charged() {
     world.assert_charged("inv-0", Status::Review, 0);
     let paid = ["inv-0", "inv-1"].map(|id| world.view(id).balance.paid);
     assert_eq!(paid, [0, 1500]);
+}
+
+#[tokio::test]
+async fn an_event_records_a_guests_list_of_which_one_invoice_is_known() {
+    let (world, _, gate) = invoiced(false).await;
+    let guest = world.customer("").await;
+    let payment = pay(&world, &guest, "inv-1,later", 2000, BY_CARD).await;
+    let receipt = gate.record_payment(&world.desk, &payment).await;
+    assert!(matches!(receipt, Ok(Receipt::Recorded)), "{receipt:?}");
+    assert_eq!(world.status("inv-1"), Status::Review);
+}
+
+#[tokio::test]
+async fn the_whole_amount_after_a_deposit_may_cover_another_invoice() {
+    let (world, customer, gate) = invoiced(false).await;
+    world.submit_amount("inv-2", 500, "EUR");
+    world.transfer("deposit", 500);
+    pay(&world, &customer, "inv-1", 1500, BY_CARD).await;
+    world.run(&gate, "inv-2").await;
+    world.assert_charged("inv-2", Status::Review, 0);
 }
 
 #[tokio::test]

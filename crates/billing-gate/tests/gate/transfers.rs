@@ -46,11 +46,9 @@ async fn a_transfer_has_a_week_from_its_choice_and_a_part_payment_has_no_end() {
             expected = ["pending: WAITING"; 2];
         }
         assert_eq!(pay_now(&world, &gate, &customer).await, expected[0]);
+        world.transfer("t-1", 100);
+        assert_eq!(look_after(0, &world, &gate).await, "pending: WAITING");
         assert_eq!(look_after(2, &world, &gate).await, expected[1]);
-        if part_paid {
-            world.transfer("t-1", 100);
-            assert_eq!(look_after(1, &world, &gate).await, "pending: WAITING");
-        }
     }
 }
 

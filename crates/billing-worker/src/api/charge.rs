@@ -20,6 +20,7 @@ const REQUESTS_MAX: u32 = 3;
 
 impl Call {
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
+        self.check_one_invoice(&call)?;
         let id = &call.debt.invoice;
         let mut state = self.state(id).await?;
         if call.exact_amount && Box::pin(self.look_for_deposit(&state, &call.debt)).await? {
@@ -59,6 +60,22 @@ impl Call {
                 Err(error.about(&state))
             }
         }
+    }
+
+    /// Our 80 for `inv-1` with `order_id=18` would not count for invoice 18, which a job may charge too.
+    fn check_one_invoice(&self, call: &ChargeCall) -> Result<(), ApiError> {
+        let Some(key) = &self.gate().looks().invoice_key else {
+            return Ok(());
+        };
+        let named = call.details.metadata(key);
+        if named.is_none_or(|id| id == call.debt.invoice.as_str()) {
+            return Ok(());
+        }
+        let why = format!(
+            "metadata.{} names another invoice: the workers take this key for an invoice's id, so rename it or use its value as the id",
+            key.as_str()
+        );
+        Err(ApiError::new(Reason::InvalidRequest, why))
     }
 
     /// Fails unless the paid invoice has a payment of the call's exact amount.

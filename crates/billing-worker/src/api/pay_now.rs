@@ -113,11 +113,15 @@ impl Call {
         let (client, gate) = (self.client(), self.gate());
         let state = self.state(id).await?;
         let attempt = lease.open_attempt();
-        let attempt = attempt.filter(|it| is_customer_attempt(it) && !it.withdrawn);
+        let attempt = attempt.filter(|it| is_customer_attempt(it));
         let (Some(attempt), Some(invoice)) = (attempt, due_invoice(&state)) else {
             return Ok(None);
         };
         let (attempt, bill) = (Attempt::try_from(attempt)?, bill_of(&invoice)?);
+        if attempt.withdrawn {
+            let replaced = gate.replace_customer_attempt(client, lease, &bill, &attempt);
+            return Ok(Some(Err(Box::pin(replaced).await)));
+        }
         let customer = match self.customer(&state, &bill, lease).await {
             Some(Ok(customer)) => customer,
             Some(Err(why)) => {

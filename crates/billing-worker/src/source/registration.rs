@@ -9,11 +9,10 @@ use billing_client::{Client, v1};
 use billing_core::release::DEBTS;
 use billing_source::{RowState, Source};
 use futures::TryStreamExt;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::rows::{Planned, Rows};
-use super::scan::UNFINISHED;
+use super::ledger::Recorded;
+use super::rows::{Planned, Rows, UNFINISHED, fingerprint};
 
 /// The ledger knows the name of this source as that of other rows.
 #[derive(Debug, thiserror::Error)]
@@ -31,11 +30,6 @@ pub struct Registered {
     identity: String,
     /// Database, table and state file. A copy of the folder for a second seller has another place.
     place: String,
-}
-
-pub(super) fn fingerprint(source: &Source) -> String {
-    let text = format!("{}\n{}", source.place(), source.selection());
-    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }
 
 /// A file confirms only its own fingerprint, so a copy that selects other rows is refused again.
@@ -87,13 +81,13 @@ pub async fn register(
     Ok(Some(now))
 }
 
-/// Whether the query omits the row of an unfinished invoice that nobody has closed. After an edit
-/// from `seller = 1` to `seller = 2`, the worker would cancel the first seller's open 40.
+/// Whether the query omits the row of an unfinished invoice. After an edit from `seller = 1` to
+/// `seller = 2`, the first seller's open 40 look voided, and the worker would cancel them.
 async fn hides_invoices(client: &Client, source: &Source) -> Result<bool> {
     let is_hidden = |Planned { ledger, row, .. }: &Planned| {
-        let is_own = (ledger.stated()).is_some_and(|it| it.source == source.source_name());
-        let is_omitted = row.is_hidden() || row.state == RowState::Missing;
-        is_own && is_omitted && row.state != RowState::Failed
+        let is_open = |it: &Recorded| it.source == source.source_name() && !it.row_closed;
+        let has_ended = matches!(row.state, RowState::Paid | RowState::Failed);
+        ledger.stated().is_some_and(is_open) && !row.owed && !has_ended
     };
     for status in UNFINISHED {
         let mut pages = pin!(Rows::new(client, source, false).plan_listed(status));

@@ -10,15 +10,24 @@ use billing_core::ledger::ROW_CLOSED;
 use billing_core::release::{BALANCES, DEBTS};
 use billing_source::{BATCH_ROWS, Row, Source};
 use futures::{Stream, StreamExt, TryStreamExt};
+use ring::digest::{SHA256, digest};
 
 use super::ledger::{InLedger, Recorded};
 use super::plan::{Question, Setup, Step, plan, statement};
-use super::registration::fingerprint;
 use super::released;
 use crate::admission::barred;
 
 /// One step may lead to another, as a report leads to a requeue. The next scan takes further ones.
 const STEPS_MAX: usize = 2;
+
+/// The holder of a lease reads the row itself, so these lack the statuses with a lease.
+pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
+    InvoiceStatus::Review,
+    InvoiceStatus::Pending,
+    InvoiceStatus::Failed,
+    InvoiceStatus::Waiting,
+    InvoiceStatus::InDoubt,
+];
 
 /// Compares invoices with their rows.
 #[derive(Clone, Copy)]
@@ -45,6 +54,12 @@ impl Planned {
     pub fn status(&self) -> Option<InvoiceStatus> {
         self.ledger.stated().map(Recorded::status)
     }
+}
+
+/// Tells the rows of this database and query from all others.
+pub(super) fn fingerprint(source: &Source) -> String {
+    let text = format!("{}\n{}", source.place(), source.selection());
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }
 
 /// Submits rows that are owed, also while charges are not allowed. Returns the ids that the ledger

@@ -17,7 +17,7 @@ use super::Source;
 use super::lost::LostPayments;
 use super::plan::Step;
 use super::registration::register;
-use super::rows::Planned;
+use super::rows::{Planned, UNFINISHED};
 use super::write_back::WriteBack;
 
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
@@ -26,15 +26,6 @@ const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 /// The longest rest between two batches.
 const REST_MAX: Duration = Duration::from_secs(1);
-
-/// The holder of a lease reads the row itself, so these lack the statuses with a lease.
-pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
-    InvoiceStatus::Review,
-    InvoiceStatus::Pending,
-    InvoiceStatus::Failed,
-    InvoiceStatus::Waiting,
-    InvoiceStatus::InDoubt,
-];
 
 /// What runs beside a scan.
 #[derive(Clone, Copy)]

@@ -120,7 +120,6 @@ pub struct RawError {
     pub network_advice_code: Option<String>,
     /// The id of the failed charge.
     pub charge: Value,
-    pub payment_intent: Value,
     pub payment_method: Value,
     /// Stands for `payment_method` if that was saved through the older APIs.
     pub source: Value,
@@ -208,12 +207,9 @@ impl RawError {
             }
             code => code,
         };
-        let redirects = &self.payment_intent["automatic_payment_methods"]["allow_redirects"];
         let retry = match self.param.as_deref() {
             _ if self.decline_code.is_some() || !self.charge.is_null() => RetryAdvice::Stop,
-            _ if code == "payment_intent_incompatible_payment_method" && redirects == "never" => {
-                RetryAdvice::ReplaceObject
-            }
+            _ if code == "payment_intent_incompatible_payment_method" => RetryAdvice::ReplaceObject,
             Some("customer" | "mandate" | "payment_method" | "source") => RetryAdvice::CorrectPayer,
             _ if is_of_sum => RetryAdvice::Stop,
             _ if FINAL_REJECTIONS.contains(&code) || FINAL.contains(&code) => RetryAdvice::Stop,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use billing_core::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
 
-use super::metadata::{OWN_CUSTOMER, OWN_KEYS};
+use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
 
 /// An application may take this key over. The gate's customer then moves to `OWN_CUSTOMER`.
@@ -90,6 +90,12 @@ impl ChargeDetails {
             true => Ok(()),
             false => Err(bad("makes the details longer than 4,096 bytes in all")),
         }
+    }
+
+    /// The value of this metadata key.
+    pub fn metadata(&self, key: &MetadataKey) -> Option<&str> {
+        let name = format!("metadata[{}]", key.as_str());
+        self.0.get(&name).map(String::as_str)
     }
 
     /// The form in which the ledger stores them.

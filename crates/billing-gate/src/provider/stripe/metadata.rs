@@ -65,7 +65,8 @@ impl InvoiceKeys {
         customer: Option<&str>,
     ) -> Names {
         let get = |key: &str| metadata.get(key).filter(|text| !text.is_empty());
-        let mut invoices = self.iter().filter_map(get).map(|it| InvoiceId::respell(it));
+        let invoices = self.iter().filter_map(get);
+        let mut invoices = invoices.map(|it| InvoiceId::respell(it.trim()));
         let invoice = invoices.next().unwrap_or_default();
         // Other programs use the same field, so the key must be a ledger's key of this invoice.
         let key = get(KEY_IN_METADATA).and_then(|key| IdempotencyKey::parse(key).ok());
