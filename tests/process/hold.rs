@@ -173,16 +173,45 @@ async fn without_the_lease_no_command_runs_and_the_exit_code_can_be_chosen() -> 
 }
 
 #[tokio::test]
+async fn under_nohup_a_command_outlives_a_hang_up() -> Result<()> {
+    let site = Site::start().await?;
+    let mut command = Command::new("nohup");
+    command.arg(binary("billingctl")?);
+    command.args("lease acquire job -- sh -c".split(' '));
+    command.arg("kill -HUP $$ $PPID; echo on; until [ -e go ]; do sleep 0.1; done");
+    let mut first = site.spawn("first", command)?;
+    first.wait_for_words("on\n").await?;
+    first.signal(Signal::HUP)?;
+    fs::write(site.folder.path().join("go"), "")?;
+    first.expect_exit(0, &[]).await
+}
+
+#[tokio::test]
+async fn a_wait_outlasts_its_session() -> Result<()> {
+    let site = Site::start().await?;
+    billingctl(&site.cluster, "lease acquire job --ttl 5m", 0, &[]).await?;
+    let client = &site.cluster.client;
+    let has_waiters = async |count| Ok(client.status().await?.waiters == count);
+    let mut next = site.hold("next", "--wait forever --ttl 10s", "exit 8")?;
+    wait_until("it waits", TIMEOUT, async || has_waiters(1).await).await?;
+    next.signal(Signal::STOP)?;
+    wait_until("its session ends", TIMEOUT, async || has_waiters(0).await).await?;
+    next.signal(Signal::CONT)?;
+    client.force_release("job", "test").await?;
+    next.expect_exit(8, &[]).await
+}
+
+#[tokio::test]
 async fn a_lease_is_held_for_the_least_time_unless_a_signal_comes() -> Result<()> {
     let site = Site::start().await?;
     let began = Instant::now();
-    let mut first = site.hold("first", "--hold-at-least 3s", "echo done; exit 7")?;
+    let mut first = site.hold("first", "--hold-at-least 3s", "echo done; kill -KILL $$")?;
     first.wait_for_words("done").await?;
     let flags = "--wait forever --hold-at-least 1h";
     let mut next = site.hold("next", flags, "echo $PPID > watchdog; exit 8")?;
     let watchdog = Path::new("/proc").join(site.wait_for_file("watchdog").await?);
     ensure!(began.elapsed() >= Duration::from_secs(3));
-    first.expect_exit(7, &[]).await?;
+    first.expect_exit(137, &[]).await?;
 
     wait_until(
         "the command ended",

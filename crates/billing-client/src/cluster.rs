@@ -8,7 +8,7 @@ use tonic::Code;
 use crate::{
     calls::{Repeat, TimeLimits},
     client::Client,
-    same_cluster::Target,
+    same_cluster::{Target, not_of_cluster},
     unary::{self, Unary},
     wait::received_within,
 };
@@ -53,8 +53,17 @@ impl Client {
     /// The cluster as the node at `address` (`host:port`) sees it. Asks once, for one attempt's
     /// time. Fails if the address is no endpoint, and its node knows that it is of another cluster.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, Failure> {
-        let status = self.call_node(address, self.inner.attempt, v1::GetStatusRequest {});
-        status.await.map_err(Failure::of_read)
+        let status = self.call_target(address, self.inner.attempt, v1::GetStatusRequest {});
+        let (status, target) = status.await.map_err(Failure::of_read)?;
+        // A node that follows a leader knows its own cluster's nodes.
+        if target == Target::UncheckedMember
+            && status.leader_id != 0
+            && let Some(known) = self.inner.nodes.folder.node_id()
+            && status.members.iter().all(|it| it.node_id != known)
+        {
+            return Err(Failure::NotApplied(not_of_cluster()));
+        }
+        Ok(status)
     }
 
     /// Lets the node at `address` (`host:port`) write a snapshot, and waits for `patience` at most
@@ -75,6 +84,16 @@ impl Client {
         timeout: Duration,
         request: R,
     ) -> Result<R::Response, Failure> {
+        Ok(self.call_target(address, timeout, request).await?.0)
+    }
+
+    /// Also returns as what the node has answered.
+    async fn call_target<R: Unary>(
+        &self,
+        address: &str,
+        timeout: Duration,
+        request: R,
+    ) -> Result<(R::Response, Target), Failure> {
         let mut channel = self.inner.nodes.at(address);
         let sent = async {
             match unary::call(channel.clone(), &request).await {
@@ -83,7 +102,7 @@ impl Client {
                     if status.code() == Code::Unimplemented && channel.target == Target::Member =>
                 {
                     channel.target = Target::UncheckedMember;
-                    unary::call(channel, &request).await
+                    unary::call(channel.clone(), &request).await
                 }
                 result => result,
             }
@@ -91,7 +110,7 @@ impl Client {
         let missed = format!("no response from {address}");
         let clock = &*self.inner.env.clock;
         let response = received_within(clock, timeout, &missed, sent).await?;
-        Ok(response.into_inner())
+        Ok((response.into_inner(), channel.target))
     }
 
     /// Ends the lease on an invoice. Its token is refused from then on, and an open charge attempt

@@ -42,7 +42,7 @@ pub(crate) struct Nodes {
     pub credentials: Credentials,
     connect_timeout: Duration,
     options: ConnectionOptions,
-    folder: ClusterFolder,
+    pub folder: ClusterFolder,
     state: Mutex<State>,
 }
 

@@ -35,6 +35,12 @@ impl ClusterFolder {
         self.0.lock().is_some()
     }
 
+    /// The node that has this folder.
+    pub fn node_id(&self) -> Option<u64> {
+        let id = self.0.lock();
+        id.as_ref()?.to_str().ok()?.split_once('-')?.0.parse().ok()
+    }
+
     /// Adds the folder to the path of a call, where the target needs that.
     pub fn address_call(&self, target: Target, uri: &mut Uri) -> Result<(), Status> {
         if matches!(target, Target::Leader | Target::Member)
@@ -76,7 +82,7 @@ fn is_turned_away(headers: &HeaderMap) -> bool {
 }
 
 /// Like a node that is down: nothing was applied, and the client returns to its endpoints.
-fn not_of_cluster() -> Status {
+pub(crate) fn not_of_cluster() -> Status {
     let why = "the node at this address is not known to be of the endpoints' cluster";
     Status::from_error(Box::new(tonic::ConnectError(why.into())))
 }

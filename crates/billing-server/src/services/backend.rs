@@ -158,19 +158,15 @@ impl Backend {
     }
 
     async fn propose_checked(&self, actor: Actor, command: Command) -> Result<Reply, Failure> {
-        match command {
+        let called_at = self.node.now();
+        let mut reply = match command {
             Command::AcquireLease(acquire) if acquire.wait.get() > 0 => tokio::select! {
                 biased;
-                reply = self.acquire_waiting(actor, acquire) => reply,
+                answer = self.node.acquire_waiting(actor, acquire) => reply_to(answer),
                 () = self.stop.cancelled() => Err(stopped_waiting()),
             },
             command => reply_to(self.node.propose(actor, command).await),
-        }
-    }
-
-    async fn acquire_waiting(&self, actor: Actor, acquire: AcquireLease) -> Result<Reply, Failure> {
-        let called_at = self.node.now();
-        let mut reply = reply_to(self.node.acquire_waiting(actor, acquire).await);
+        };
         time_left::check_grants(&self.node, called_at, std::slice::from_mut(&mut reply)).await;
         reply
     }

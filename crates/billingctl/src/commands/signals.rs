@@ -1,6 +1,6 @@
 //! The signals that ask billingctl to end: SIGINT, SIGTERM and SIGHUP.
 
-use std::io;
+use std::{fs, io};
 
 use futures::future::OptionFuture;
 use rustix::process::Signal;
@@ -16,8 +16,9 @@ pub struct Signals {
 }
 
 impl Signals {
+    /// Under `nohup`, SIGHUP stays ignored.
     pub fn listen() -> Result<Signals, Problem> {
-        Signals::listen_with(true)
+        Signals::listen_with(!ignores_hang_up())
     }
 
     /// Leaves SIGHUP as it is: ignored under `nohup`, and fatal otherwise.
@@ -49,4 +50,12 @@ impl Signals {
             Some(_) = hang_up => Signal::HUP,
         }
     }
+}
+
+/// Whether this process ignores SIGHUP. Its children do too, unless it listens for that signal.
+pub fn ignores_hang_up() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }

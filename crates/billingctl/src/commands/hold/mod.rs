@@ -13,7 +13,7 @@ mod watchdog;
 use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
 use billing_env::within;
 
-use self::supervise::{End, Processes, Supervised};
+use self::supervise::{BY_SIGNAL, End, Processes, Supervised};
 use super::{
     context::Context,
     lease_wait::{refused, wait_in_turns},
@@ -26,18 +26,15 @@ use crate::{
 
 pub use self::watchdog::run_as_watchdog;
 
-/// A shell's exit code for a command that a signal has ended is this plus the signal's number.
-const BY_SIGNAL: i32 = 128;
-
 pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let mut signals = Signals::listen()?;
     let holder = acquire.holder.clone().unwrap_or_else(default_holder);
     // The lease lasts as long as its session, which the client keeps alive.
     let client = context.cluster.client().await?;
-    let session = client
+    let mut session = client
         .open_session(SessionOptions::new(holder, acquire.ttl))
         .await?;
-    let guard = match wait_for_lease(&mut context, &acquire, &session, &mut signals).await {
+    let guard = match wait_for_lease(&mut context, &acquire, &mut session, &mut signals).await {
         Ok(guard) => guard,
         Err(problem) => {
             // This also withdraws the request. If it fails, the session ends by its TTL.
@@ -63,12 +60,24 @@ pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit,
 async fn wait_for_lease(
     context: &mut Context<'_, '_>,
     acquire: &Acquire,
-    session: &Session,
+    session: &mut Session,
     signals: &mut Signals,
 ) -> Result<LeaseGuard, Problem> {
+    let clock = context.env.clock.clone();
     let waiting = wait_in_turns(acquire.wait, async |turn| {
-        let options = AcquireOptions::wait(turn);
-        or_rejection(session.acquire(&acquire.invoice_id, options).await)
+        let ends = clock.monotonic() + turn;
+        let mut options = AcquireOptions::wait(turn);
+        loop {
+            let answer = session.acquire(&acquire.invoice_id, options).await;
+            let left = ends.since(clock.monotonic());
+            if answer.is_ok() || session.is_valid() || left.is_zero() {
+                return or_rejection(answer);
+            }
+            // An outage has outlasted the TTL. Nothing runs yet, so a new session waits on.
+            let renewed = SessionOptions::new(session.holder(), acquire.ttl);
+            *session = session.client().open_session(renewed).await?;
+            options = AcquireOptions::wait(ends.since(clock.monotonic()));
+        }
     });
     let answer = tokio::select! {
         answer = waiting => answer?,
@@ -89,8 +98,8 @@ async fn hold(
     };
     let clock = context.env.clock.clone();
     let release_from = clock.monotonic() + acquire.hold_at_least.unwrap_or_default();
-    let in_terminal = context.streams.stdin_is_terminal;
-    let started = Supervised::start(&context.env, acquire, guard, in_terminal).await;
+    let stdin_is_terminal = context.streams.stdin_is_terminal;
+    let started = Supervised::start(&context.env, acquire, guard, stdin_is_terminal).await;
     let mut command = started.map_err(|error| {
         let what = format!("cannot start the watchdog, so {name} was not run: {error}");
         Problem::failed(what, "check that /proc is mounted")
@@ -103,7 +112,7 @@ async fn hold(
         ));
     }
     match end {
-        End::ByItself(code) => {
+        End::ByItself(code) | End::Killed(code) => {
             tokio::select! {
                 biased;
                 () = clock.sleep(release_from.since(clock.monotonic())) => {}
@@ -116,7 +125,6 @@ async fn hold(
             Ok(exit(code))
         }
         End::Interrupted(code) => Ok(exit(code)),
-        End::Killed(signal) => Ok(exit(BY_SIGNAL + signal)),
         End::NotStarted { code, error } => {
             context.say(&format!("failed: cannot run {name}: {error}"));
             Err(Problem::Reported(Exit::Command(code)))

@@ -1,12 +1,13 @@
 //! billingctl's side of the watchdog: starts it, tells it of extensions of the lease and of
 //! signals, and decides what happens to the processes that the command leaves behind.
 
-use std::{io, time::Duration};
+use std::{fs::File, io, time::Duration};
 
 use billing_client::{LeaseGuard, Loss};
 use billing_env::{BootTime, Clock, Env, within};
 use futures::FutureExt;
 use rustix::process::{Pid, Signal, getpgrp};
+use rustix::termios::tcgetpgrp;
 use tokio::process::{Child, Command};
 
 use super::{
@@ -16,6 +17,8 @@ use super::{
 };
 use crate::{args::Acquire, commands::signals::Signals};
 
+/// A shell's exit code for a command that a signal has ended is this plus the signal's number.
+pub const BY_SIGNAL: i32 = 128;
 /// How often in each TTL the watchdog is told until when the lease is valid.
 const UPDATES_PER_TTL: u32 = 50;
 /// How long the watchdog may take to connect and to read its job. Then the command is not run.
@@ -27,7 +30,7 @@ pub enum End {
     ByItself(i32),
     /// With this exit code, after billingctl got a signal.
     Interrupted(i32),
-    /// The signal with this number ended the command.
+    /// With this exit code, after a signal that only the command got.
     Killed(i32),
     NotStarted {
         code: u8,
@@ -63,14 +66,16 @@ pub struct Supervised {
 }
 
 impl Supervised {
-    /// `in_terminal`: the command joins billingctl's process group, because only the foreground
-    /// group may read from a terminal. Otherwise it gets a group of its own.
+    /// In a terminal the command joins billingctl's process group, because only the foreground
+    /// group may read from it. Otherwise it gets a group of its own.
     pub async fn start(
         env: &Env,
         acquire: &Acquire,
         guard: &LeaseGuard,
-        in_terminal: bool,
+        stdin_is_terminal: bool,
     ) -> io::Result<Supervised> {
+        // With a pipe as stdin, a command may still ask for a password.
+        let in_terminal = stdin_is_terminal || is_in_foreground();
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
         let descendants = Descendants::adopt()?;
@@ -139,7 +144,8 @@ impl Supervised {
             };
             interrupted |= signal.is_some();
             // Ctrl-C has reached the command already.
-            let signal = signal.filter(|signal| !(self.in_terminal && *signal == Signal::INT));
+            let signal =
+                signal.filter(|it| !(*it == Signal::INT && self.in_terminal && is_in_foreground()));
             self.schedule.valid_until_ns = guard.valid_until().0;
             let (link, schedule) = (&mut self.link, &self.schedule);
             let sending = async {
@@ -165,8 +171,11 @@ impl Supervised {
             (Some(Report::NotStarted { code, error }), _) => End::NotStarted { code, error },
             (Some(Report::Overdue), loss) => End::Stopped(loss.unwrap_or(Loss::Expired)),
             (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => End::ExitedTooLate(loss),
-            (Some(Report::Killed(signal)), None) => End::Killed(signal),
+            (Some(Report::Killed(signal)), None) if interrupted => {
+                End::Interrupted(BY_SIGNAL + signal)
+            }
             (Some(Report::Exited(code)), None) if interrupted => End::Interrupted(code),
+            (Some(Report::Killed(signal)), None) => End::Killed(BY_SIGNAL + signal),
             (Some(Report::Exited(code)), None) => End::ByItself(code),
         }
     }
@@ -212,4 +221,9 @@ impl Supervised {
             false => Processes::NeverStarted,
         }
     }
+}
+
+/// Whether keys at the controlling terminal reach this process.
+fn is_in_foreground() -> bool {
+    File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
 }

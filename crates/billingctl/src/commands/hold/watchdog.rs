@@ -18,6 +18,7 @@ use super::{
     descendants::Descendants,
     link::{Job, Link, Message, Order, Report},
 };
+use crate::commands::signals::ignores_hang_up;
 
 /// The name of the process. It lacks "billingctl", so that `pkill -9 billingctl` spares it.
 pub const NAME: &str = "lease-watchdog";
@@ -79,7 +80,11 @@ pub fn run_as_watchdog() -> Option<ExitCode> {
 /// Fails only before the command starts.
 async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
     // A service manager signals all processes at once. The handlers stay when these are dropped.
-    for ignored in [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM] {
+    let hang_up = (!ignores_hang_up()).then_some(Signal::HUP);
+    for ignored in [Signal::INT, Signal::QUIT, Signal::TERM]
+        .into_iter()
+        .chain(hang_up)
+    {
         drop(signal(SignalKind::from_raw(ignored.as_raw()))?);
     }
     let mut link = Link::connect(socket, getppid().ok_or(io::ErrorKind::NotFound)?).await?;
