@@ -156,7 +156,14 @@ impl Action {
             // The ledger accepts too much money only from a single payment.
             Action::Keep => is_next && payments(state).len() == 1,
             Action::Confirm | Action::Counted => is_next && has_choice,
-            Action::Split | Action::StateDebt => is_next,
+            // Our own payments are never meant for another invoice.
+            Action::Split => {
+                is_next
+                    && !state
+                        .receipts()
+                        .any(|it| it.own && it.entry_id == step.entry_id)
+            }
+            Action::StateDebt => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt,
             // A table lowers the amount of its row instead.
@@ -191,7 +198,7 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
     match step.kind() {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
-        NextStepKind::Refund => &[Refund, Keep],
+        NextStepKind::Refund => &[Refund, Keep, Split],
         NextStepKind::ConfirmOrStrike if state.partial_excess(&step).is_some() => {
             &[Refund, Confirm, Strike]
         }

@@ -65,6 +65,8 @@ pub struct Form {
     pub amount: String,
     pub date: String,
     pub customer: String,
+    /// The id of the invoice that gets a part of a payment, if the ledger suggests none.
+    pub other_invoice: String,
     pub reason: String,
 }
 
@@ -86,6 +88,7 @@ impl Form {
             amount: typed("amount"),
             date: typed("date"),
             customer: typed("customer"),
+            other_invoice: typed("other_invoice"),
             reason: typed("reason"),
         }
     }
@@ -252,7 +255,10 @@ impl Form {
     }
 
     fn split(&self, state: &InvoiceState) -> Result<v1::SplitPaymentRequest, Mistake> {
-        let (from, to) = split_invoices(state);
+        let (from, mut to) = split_invoices(state);
+        if to.is_empty() {
+            to.clone_from(&self.other_invoice);
+        }
         let payment = state.step().unwrap_or_default().entry_id;
         let minor = share_minor(&self.amount, state.currency())?;
         Ok(v1::SplitPaymentRequest::new(&from, &payment, &to, minor))
@@ -312,7 +318,8 @@ impl Form {
     }
 }
 
-/// The ids of the invoice that has the payment, and of the invoice that may get a part of it.
+/// The ids of the invoice that has the payment, and of the invoice that may get a part of it. The
+/// second is empty if the operator must name it, as for the subsidiary of a customer.
 pub fn split_invoices(state: &InvoiceState) -> (String, String) {
     let step = state.step().unwrap_or_default();
     match step.kind() {

@@ -13,7 +13,7 @@ use billing_proto::v1::{self, preview_change_request::Change};
 use tonic::Status;
 
 use crate::actions::{Action, invoice_version};
-use crate::form::{ActionError, Form, split_invoices};
+use crate::form::{ActionError, Form};
 use crate::visit::{Fields, Visit, version_of};
 
 /// After this time, the operator decides whether to record a reference that was not checked.
@@ -86,8 +86,8 @@ pub async fn preview(
     state: &InvoiceState,
     change: Change,
 ) -> Result<Preview, ActionError> {
-    let ids = match action {
-        Action::Split => <[String; 2]>::from(split_invoices(state)).into(),
+    let ids = match &change {
+        Change::SplitPayment(split) => vec![split.invoice_id.clone(), split.to_invoice_id.clone()],
         _ => vec![id(state)],
     };
     let response = match visit.api.preview(ids, change).await.map_err(read_failed) {

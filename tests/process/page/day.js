@@ -51,8 +51,10 @@ test("the overview begins with the work, and each count is that of its list", as
 
 test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
   const page = await open(t, "/invoice?id=keep");
-  assert.deepEqual(await offered(page), ["Record a refund", "Keep the excess"]);
+  assert.deepEqual(await offered(page), ["Record a refund", "Keep the excess", "Split the payment"]);
   await checkAccessible(page, "invoice");
+  await begin(page, "keep", "Split the payment", { other_invoice: "secure", amount: "20.00" });
+  assert((await preview(page)).includes("Paid 0.00 20.00"), "another customer can get the excess");
   await begin(page, "keep", "Keep the excess", { reason: "a tip" });
   const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
   assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);

@@ -242,6 +242,13 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
                 input name="customer" value=(form.customer) required autocomplete="off";
             }
         }
+        @if action == Action::Split && split_invoices(state).1.is_empty() {
+            label {
+                "Other invoice" small { "Its id. It may be that of another customer." }
+                input name="other_invoice" value=(form.other_invoice) required autocomplete="off"
+                    data-previewed;
+            }
+        }
         @if action.has_amount() {
             label {
                 (amount_label(action, state))
@@ -275,6 +282,7 @@ fn amount_label(action: Action, state: &InvoiceState) -> Markup {
     let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
     let (label, hint) = match action {
         Action::Charged => ("Amount", "Only if it is not that of the attempt."),
+        Action::Split if to.is_empty() => ("Amount for that invoice", "With its decimal places."),
         Action::Split => (share_label.as_str(), share_hint.as_str()),
         Action::StateDebt => ("Whole debt", "Including what is paid already."),
         _ => ("Amount", "With its decimal places."),

@@ -89,7 +89,7 @@ pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
         Check::fail(
             "total",
             format!("{said}, and {} in your books", listed(&books)),
-            "look for a missing invoice or a wrong unit: billingctl invoice list -o csv",
+            "subtract credit notes and refunds, then look for a missing invoice or a wrong unit: billingctl invoice list -o csv",
         )
     }
 }
