@@ -252,10 +252,9 @@ impl InvoiceState {
 
     /// Whether this payment was made at Stripe. Other programs' payments are known by their prefix.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
-        let is_transfer =
-            |entry: &v1::Entry| entry.entry_id == payment_id && entry.kind() == EntryKind::Transfer;
+        let is_share = |it: &v1::Entry| it.entry_id == payment_id && !it.split_from.is_empty();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
-            && !self.entries().iter().any(is_transfer)
+            && !self.entries().iter().any(is_share)
             && terms(self)
                 .is_none_or(|terms| matches!(&*terms.provider, "stripe" | "stripe-charges"))
     }

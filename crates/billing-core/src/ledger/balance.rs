@@ -108,9 +108,11 @@ impl Invoice {
         let row = self.extension.row.as_ref();
         // A dispute of any payment opens the row again. The shop may then book our 80 by hand.
         let is_dispute = |it: &Entry| matches!(it.kind, EntryKind::Dispute { .. }) && !it.struck;
+        let is_part = Some(self.amount_of(payment)) < self.row_open().map(AmountMinor::get);
         let may_be_unlisted = |row: &Row| match payment.own {
             true => !self.is_of_release_3() && self.entries().iter().any(is_dispute),
-            false => row.remainder,
+            // The shop books 2 on a row of 95, and voids the rest before a worker has read the 93.
+            false => row.remainder || (is_part && !self.is_of_release_3()),
         };
         row.is_some_and(|row| may_be_unlisted(row) && row.closed_by.is_some())
             && self

@@ -57,8 +57,10 @@ impl Ledger {
         }
         let is_void = invoice.has_closed_row() && invoice.closing().is_some_and(|it| it.is_void);
         let to_refund = sums.balance.to_refund;
-        let mut standing = entries.iter().filter(|entry| !entry.struck);
-        if let Some((entry, question)) = standing.find_map(|entry| Some((entry, entry.question?))) {
+        let standing = entries.iter().filter(|entry| !entry.struck);
+        let asked = standing.filter_map(|entry| Some((entry, entry.question?)));
+        // The answer about a dispute is a requeue, so it comes after all others.
+        if let Some((entry, question)) = asked.min_by_key(|it| it.0.kind.payment().is_some()) {
             let amount = invoice.amount_of(entry);
             let (kind, amount) = match question {
                 Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),

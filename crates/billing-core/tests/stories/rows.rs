@@ -458,6 +458,20 @@ fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
 }
 
 #[test]
+fn a_row_that_is_voided_after_a_part_payment_may_have_kept_it() {
+    check(
+        "
+        from release 4
+         0s  db reports inv of 95                   => submitted
+         1s  hook records payment pi_a of 2 on inv  => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         3s  db reports inv of 95 void              => corrected
+         3s  step of inv                            => ListPayment 2, pi_a
+    ",
+    );
+}
+
+#[test]
 fn a_row_that_returns_need_not_list_our_payment_that_was_refunded_as_too_much() {
     check(
         "

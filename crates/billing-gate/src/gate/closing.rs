@@ -89,6 +89,22 @@ impl Gate {
         }
     }
 
+    /// As [`Gate::close_object`], for a customer who is back to pay the new amount. It does not wait
+    /// for a bank transfer of which nothing has arrived.
+    pub async fn replace_object(
+        &self,
+        ledger: &impl LedgerPort,
+        object: &v1::ObjectToClose,
+    ) -> Result<Closed, Failure> {
+        let context = CallContext::NO_CHARGE;
+        if let Ok(id) = ObjectId::new(&object.provider_object)
+            && let Finding::AwaitsTransfer(..) = self.look_up_object(&id, context).await
+        {
+            self.cancel(&id, context).await; // The next look shows the result.
+        }
+        self.close_object(ledger, object).await
+    }
+
     /// Fails if the attempt has ended or was withdrawn since it began, and then ends its payment.
     /// Only for a job that has sent no charge. `other`: a payment that this job has just recorded.
     pub(super) async fn check_still_due(

@@ -11,7 +11,7 @@ use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
 use crate::payers::{Payer, PayerChoice};
 use crate::port::{Account, Attempt, HeldLease, LedgerPort};
-use crate::provider::{CallContext, ChargeDetails, ChargeParams, ReadQuery};
+use crate::provider::{ChargeDetails, ChargeParams, ReadQuery};
 
 /// What a payment form needs. The secret must be neither stored nor logged, so `Debug` hides it.
 #[derive(Clone)]
@@ -135,23 +135,6 @@ impl Gate {
             client_secret: secret.as_str().ok_or_else(missing)?.to_owned(),
             object,
         })
-    }
-
-    /// As [`Gate::end_customer_attempt`], for a withdrawn attempt whose customer is back to pay the
-    /// new amount. It does not wait for a bank transfer of which nothing has arrived.
-    pub async fn replace_customer_attempt<L: LedgerPort, H: HeldLease>(
-        &self,
-        ledger: &L,
-        lease: &H,
-        bill: &Bill,
-        attempt: &Attempt,
-    ) -> Outcome {
-        let found = self.look_up_recorded(attempt, CallContext::NO_CHARGE).await;
-        if let Finding::AwaitsTransfer(object, _) = found {
-            self.cancel(&object, CallContext::NO_CHARGE).await; // The next look shows the result.
-        }
-        self.end_customer_attempt(ledger, lease, bill, attempt)
-            .await
     }
 
     /// Ends a customer attempt whose time is over: records its payment, or else cancels its object. A

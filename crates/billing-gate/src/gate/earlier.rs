@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use billing_core::{Bill, Charged, FencingToken, Finality, ObjectId, rule};
+use billing_core::{Bill, Charged, FencingToken, Finality, Money, ObjectId, rule};
 use billing_proto::v1;
 use futures::FutureExt;
 use futures::future::{join, try_join};
@@ -18,7 +18,7 @@ use super::looks::{merged, or_unknown_customer};
 use super::several::{Target, meant_for};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
-use crate::books::{ChargeState, ReturnKind};
+use crate::books::{ChargeState, ProviderCharge, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
@@ -283,6 +283,13 @@ impl Gate {
                 false => Err(Finding::ChargedEarlier(charged.clone())),
             };
         }
+        if is_understated(&recorded, charge) {
+            let paid = Money::new(charge.amount_minor, charge.currency);
+            let why = format!(
+                "{id} has paid {paid}, but an operator has recorded less: record the difference under another reference"
+            );
+            return Err(self.try_later(job, why));
+        }
         let token = job.lease.token();
         let target = Target::new(invoice, recorded, invoice.as_str());
         let ignored = self.record_as(job.ledger, token, &target, charge, returns);
@@ -370,6 +377,15 @@ impl Gate {
             false => self.finality_unsent(job),
         }
     }
+}
+
+/// The shop has taken 80, and a clerk has recorded that payment's id with 30. No 50 are due.
+fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> bool {
+    let typed =
+        || entries(recorded).filter(|it| it.kind() == v1::EntryKind::Transfer && !it.struck);
+    let sum: u64 = typed().map(|it| it.amount_minor.unsigned_abs()).sum();
+    typed().any(|it| charge.has_reference(&it.entry_id) && it.split_from.is_empty())
+        && sum < charge.amount_minor.saturating_sub(charge.refunded_minor)
 }
 
 fn not_recorded(other: &Charged, why: &str) -> String {

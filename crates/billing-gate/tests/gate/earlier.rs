@@ -184,3 +184,12 @@ async fn a_page_of_payments_that_is_too_large_is_read_in_parts() {
     }
     world.check(&gate, "inv-1", "charged earlier: PAID").await;
 }
+
+#[tokio::test]
+async fn a_payment_that_a_clerk_has_recorded_too_low_holds_the_charge_back() {
+    let (world, customer, gate) = invoiced(false).await;
+    let payment = world.shop_payment(&customer, BY_CARD).await;
+    world.transfer(&payment, 500);
+    world.check(&gate, "inv-1", "not handled").await;
+    assert_eq!(world.total("charges"), 1);
+}

@@ -4,7 +4,9 @@ use billing_client::v1::{self, InvoiceStatus, Owner};
 use billing_client::{Failure, LeaseGuard, Rejection};
 use billing_core::{Bill, InvoiceId};
 use billing_env::within;
-use billing_gate::{Attempt, Outcome, PayerChoice, PaymentForm, bill_of, is_customer_attempt};
+use billing_gate::{
+    Attempt, Closed, Outcome, PayerChoice, PaymentForm, bill_of, is_customer_attempt,
+};
 
 use super::call::{Call, due_invoice};
 use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
@@ -21,6 +23,9 @@ impl Call {
             let state = self.invoice(&id).await?;
             let about = |error: ApiError| error.about(&state);
             self.check_payable(&state).map_err(about)?;
+            if state.customer_attempt && state.attempt_outdated {
+                Box::pin(self.end_outdated(&state)).await.map_err(about)?;
+            }
             if let Some(form) = self.offer(&id).await.map_err(about)? {
                 return Ok((form, self.invoice(&id).await?));
             }
@@ -49,6 +54,23 @@ impl Call {
                     .provider_customer(&bill_of(&invoice)?, PayerChoice::Configured);
                 customer.map(drop).map_err(no_payer)
             }
+            _ => Ok(()),
+        }
+    }
+
+    /// The customer has chosen a transfer of 80, got a credit note of 10, and is back to pay 70.
+    async fn end_outdated(&self, state: &v1::InvoiceBalance) -> Result<(), ApiError> {
+        let attempt = state.invoice.iter().flat_map(|it| &it.open_attempt).next();
+        let Some(attempt) = attempt.filter(|it| !it.provider_object.is_empty()) else {
+            return Ok(());
+        };
+        let mut object = v1::ObjectToClose::default();
+        object.provider_object.clone_from(&attempt.provider_object);
+        object.idempotency_key.clone_from(&attempt.idempotency_key);
+        object.account = (attempt.terms.as_ref())
+            .map(|it| v1::ProviderAccount::new(&it.provider, &it.account, it.live));
+        match self.gate().replace_object(self.client(), &object).await? {
+            Closed::NotYet(_) if state.debit_running => Err(processing()),
             _ => Ok(()),
         }
     }
@@ -113,15 +135,11 @@ impl Call {
         let (client, gate) = (self.client(), self.gate());
         let state = self.state(id).await?;
         let attempt = lease.open_attempt();
-        let attempt = attempt.filter(|it| is_customer_attempt(it));
+        let attempt = attempt.filter(|it| is_customer_attempt(it) && !it.withdrawn);
         let (Some(attempt), Some(invoice)) = (attempt, due_invoice(&state)) else {
             return Ok(None);
         };
         let (attempt, bill) = (Attempt::try_from(attempt)?, bill_of(&invoice)?);
-        if attempt.withdrawn {
-            let replaced = gate.replace_customer_attempt(client, lease, &bill, &attempt);
-            return Ok(Some(Err(Box::pin(replaced).await)));
-        }
         let customer = match self.customer(&state, &bill, lease).await {
             Some(Ok(customer)) => customer,
             Some(Err(why)) => {
