@@ -293,7 +293,7 @@ async fn a_watchdog_that_reads_no_orders_is_killed_with_the_descendants() -> Res
     let mut first = site.hold_family("--ttl 10s", "wait").await?;
     kill_process(pid(&site.read("watchdog"))?, Signal::STOP)?;
     // Each signal is an order, so the socket fills sooner.
-    let has_exited = async || Ok(first.signal(Signal::HUP).is_err());
+    let has_exited = async || Ok(first.signal(Signal::TERM).is_err());
     wait_until("billingctl gives up", TIMEOUT, has_exited).await?;
     assert_eq!(site.survivors(), [""; 0]);
     first.expect_exit(2, &["the watchdog ended or hung"]).await

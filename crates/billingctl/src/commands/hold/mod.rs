@@ -64,21 +64,26 @@ async fn wait_for_lease(
     signals: &mut Signals,
 ) -> Result<LeaseGuard, Problem> {
     let clock = context.env.clock.clone();
-    let waiting = wait_in_turns(acquire.wait, async |turn| {
-        let ends = clock.monotonic() + turn;
-        let mut options = AcquireOptions::wait(turn);
+    let began = clock.monotonic();
+    let left = || acquire.wait.saturating_sub(clock.monotonic().since(began));
+    let waiting = async {
+        let mut wait = acquire.wait;
         loop {
-            let answer = session.acquire(&acquire.invoice_id, options).await;
-            let left = ends.since(clock.monotonic());
-            if answer.is_ok() || session.is_valid() || left.is_zero() {
-                return or_rejection(answer);
+            let answer = wait_in_turns(wait, async |turn| {
+                let options = AcquireOptions::wait(turn);
+                or_rejection(session.acquire(&acquire.invoice_id, options).await)
+            });
+            let answer = answer.await;
+            if session.is_valid() || left().is_zero() {
+                return answer;
             }
             // An outage has outlasted the TTL. Nothing runs yet, so a new session waits on.
+            let _ = session.close().await;
             let renewed = SessionOptions::new(session.holder(), acquire.ttl);
             *session = session.client().open_session(renewed).await?;
-            options = AcquireOptions::wait(ends.since(clock.monotonic()));
+            wait = left();
         }
-    });
+    };
     let answer = tokio::select! {
         answer = waiting => answer?,
         signal = signals.next() => return Err(Problem::Reported(exit(BY_SIGNAL + signal.as_raw()))),

@@ -6,6 +6,7 @@ use std::{fs::File, io, time::Duration};
 use billing_client::{LeaseGuard, Loss};
 use billing_env::{BootTime, Clock, Env, within};
 use futures::FutureExt;
+use rustix::fs::{FileType, fstat};
 use rustix::process::{Pid, Signal, getpgrp};
 use rustix::termios::tcgetpgrp;
 use tokio::process::{Child, Command};
@@ -62,7 +63,7 @@ pub struct Supervised {
     schedule: Schedule,
     /// The watchdog has sent [`Message::Starting`].
     started: bool,
-    in_terminal: bool,
+    stdin_is_terminal: bool,
 }
 
 impl Supervised {
@@ -74,8 +75,11 @@ impl Supervised {
         guard: &LeaseGuard,
         stdin_is_terminal: bool,
     ) -> io::Result<Supervised> {
-        // With a pipe as stdin, a command may still ask for a password.
-        let in_terminal = stdin_is_terminal || is_in_foreground();
+        // With a pipe as stdin, a command may still ask for a password. A script's background job
+        // has the device /dev/null.
+        let is_piped = fstat(io::stdin())
+            .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) != FileType::CharacterDevice);
+        let in_terminal = stdin_is_terminal || (is_piped && is_in_foreground());
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
         let descendants = Descendants::adopt()?;
@@ -121,7 +125,7 @@ impl Supervised {
                 valid_until_ns: guard.valid_until().0,
             },
             started: false,
-            in_terminal,
+            stdin_is_terminal,
         })
     }
 
@@ -144,8 +148,8 @@ impl Supervised {
             };
             interrupted |= signal.is_some();
             // Ctrl-C has reached the command already.
-            let signal =
-                signal.filter(|it| !(*it == Signal::INT && self.in_terminal && is_in_foreground()));
+            let is_key = || self.stdin_is_terminal && is_in_foreground();
+            let signal = signal.filter(|it| !(*it == Signal::INT && is_key()));
             self.schedule.valid_until_ns = guard.valid_until().0;
             let (link, schedule) = (&mut self.link, &self.schedule);
             let sending = async {
