@@ -6,11 +6,12 @@ use billing_core::InvoiceId;
 /// Stripe's 500 characters of a metadata value hold no more ids. Further ones are ignored.
 const LISTED_MAX: usize = 250;
 const PUNCTUATION: [char; 4] = [',', ';', '|', '\n'];
+const WORDS: [&str; 3] = [" and ", " + ", " & "];
 
 /// The ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. Empty if it has fewer than
 /// two.
 pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
-    let words = [" and ", " + ", " & "].into_iter();
+    let words = WORDS.into_iter();
     let text = words.fold(text.to_owned(), |text, word| text.replace(word, ","));
     let separators: &[char] = match is_punctuated(&text) {
         true => &PUNCTUATION,
@@ -26,7 +27,7 @@ pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
 
 /// Whether the text has a separator that is rare in a single id, unlike the space in `RE 17`.
 pub(crate) fn is_punctuated(text: &str) -> bool {
-    text.contains(PUNCTUATION)
+    text.contains(PUNCTUATION) || WORDS.iter().any(|word| text.contains(word))
 }
 
 /// The text in the form of one id. A list that is too long for that loses its last ids.

@@ -22,7 +22,7 @@ use crate::books::{ChargeState, ProviderCharge, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
-use crate::recorded::entries;
+use crate::recorded::{debt, entries};
 use crate::webhooks::{EventError, try_later};
 
 /// The looks beside a creation are repeated if they began longer ago than this.
@@ -385,6 +385,7 @@ fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> boo
         || entries(recorded).filter(|it| it.kind() == v1::EntryKind::Transfer && !it.struck);
     let sum: u64 = typed().map(|it| it.amount_minor.unsigned_abs()).sum();
     typed().any(|it| charge.has_reference(&it.entry_id) && it.split_from.is_empty())
+        && debt(recorded).is_some_and(|it| it.currency == charge.currency.as_str())
         && sum < charge.amount_minor.saturating_sub(charge.refunded_minor)
 }
 

@@ -78,6 +78,15 @@ impl KnownInvoices {
         let (invoice, recorded) = whole.or(has_it.or(first).copied())?;
         Some(Target::new(invoice, recorded.clone(), named))
     }
+
+    /// 80 from anyone for `shop|17` may be another program's, and must not pay the invoice 17 of 80.
+    /// 130 are recorded, because the ledger then asks an operator.
+    fn proves_list(&self, target: &Target, charge: &ProviderCharge) -> bool {
+        let due = target.recorded.balance.as_ref().map(|it| it.due_minor);
+        target.others.iter().any(|other| self.0.contains_key(other))
+            || entries(&target.recorded).any(|it| charge.has_reference(&it.entry_id))
+            || charge.amount_minor > due.unwrap_or_default().unsigned_abs()
+    }
 }
 
 /// What a payment with two ids names. None: its first id.
@@ -90,15 +99,17 @@ pub(super) async fn named_by_both(
     second: &InvoiceId,
 ) -> Result<Option<InvoiceId>, Failure> {
     let known = KnownInvoices::read(ledger, &[first, second.as_str()]).await?;
-    if !known.0.contains_key(second) {
+    let Some(of_second) = known.0.get(second) else {
         return Ok(None);
-    }
+    };
     let of_first = known.target(first, "");
-    if of_first.is_none_or(|it| debt(&it.recorded).is_none()) {
+    let Some(of_first) = of_first.filter(|it| debt(&it.recorded).is_some()) else {
         return Ok(Some(second.clone()));
-    }
-    let both = InvoiceId::new(&format!("{first},{second}")).ok();
-    Ok(both.filter(|both| known.target(both.as_str(), "").is_some()))
+    };
+    let both = format!("{first},{second}");
+    let is_list = customer(&of_first.recorded) == customer(of_second)
+        && listed_ids(&both).contains(&of_first.invoice);
+    Ok(InvoiceId::new(&both).ok().filter(|_| is_list))
 }
 
 impl NamedCharge {
@@ -135,7 +146,8 @@ pub(super) async fn target_of(
     let known = KnownInvoices::read(ledger, &[named]).await?;
     let target = known.target(named, charge.reference());
     // A ledger charges one invoice at a time, so its payments list nothing.
-    let target = target.filter(|it| it.others.is_empty() || !charge.is_by_billingd());
+    let is_meant = |it: &Target| !charge.is_by_billingd() && known.proves_list(it, charge);
+    let target = target.filter(|it| it.others.is_empty() || is_meant(it));
     let unknown = |id| Target::new(id, v1::InvoiceBalance::default(), named);
     Ok(target.or_else(|| charge.invoice.as_ref().map(unknown)))
 }

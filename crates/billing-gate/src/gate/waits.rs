@@ -73,7 +73,8 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         refusal: &Refusal,
     ) -> bool {
-        if refusal.retry != RetryAdvice::CorrectPayer || self.overdue(job.bill) < PAYER_AWAITED {
+        let of_payer = [RetryAdvice::CorrectPayer, RetryAdvice::ReplaceObject];
+        if !of_payer.contains(&refusal.retry) || self.overdue(job.bill) < PAYER_AWAITED {
             return false;
         }
         // After a failed read, the next attempt decides.

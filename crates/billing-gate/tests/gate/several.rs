@@ -79,7 +79,10 @@ async fn a_listed_invoice_that_is_stated_later_is_not_charged() {
 async fn an_event_records_a_guests_list_of_which_one_invoice_is_known() {
     let (world, _, gate) = invoiced(false).await;
     let guest = world.customer("").await;
-    let payment = pay(&world, &guest, "inv-1,later", 2000, BY_CARD).await;
+    let of_another_program = pay(&world, &guest, "shop|inv-1", 1500, BY_CARD).await;
+    let _ = gate.record_payment(&world.desk, &of_another_program).await;
+    assert_ne!(world.status("inv-1"), Status::Paid);
+    let payment = pay(&world, &guest, "inv-1 & later", 2000, BY_CARD).await;
     let receipt = gate.record_payment(&world.desk, &payment).await;
     assert!(matches!(receipt, Ok(Receipt::Recorded)), "{receipt:?}");
     assert_eq!(world.status("inv-1"), Status::Review);
