@@ -88,10 +88,10 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
              then: {confirm}"
         ),
         NextStepKind::ListPayment => format!(
-            "book {entry} in the table unless its open amount counts it already, and let the query \
-             `payments` in billing.toml list it; without that query, and only if the customer still \
-             owes the row's whole amount: billingctl source counted {id} --reference {reference}; \
-             if it pays something else: {strike}"
+            "book {entry} and any dispute in the table unless its open amount counts them already, \
+             and let the query `payments` in billing.toml list it; without that query, and only if \
+             the customer still owes the row's whole amount: billingctl source counted {id} \
+             --reference {reference}; if it pays something else: {strike}"
         ),
         NextStepKind::CheckDispute if state.row_closed => format!(
             "if the table has booked the dispute {entry}, and the row is paid all the same: \

@@ -77,9 +77,9 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
              what was not owed. Then confirm it."
         ),
         NextStepKind::ListPayment => format!(
-            "Book {entry} in the table, unless the row's open amount counts it already. If the \
-             table lists no payments, say here that the row counts it. If it pays something else, \
-             strike it."
+            "Book {entry} and any dispute in the table, unless the row's open amount counts them \
+             already. If the table lists no payments, say here that the row counts the payment. If \
+             it pays something else, strike it."
         ),
         NextStepKind::CheckDispute if state.row_closed => format!(
             "Book the dispute {entry} in the table, and a worker reads the new amount. Only if the \

@@ -45,9 +45,7 @@ impl Sitting {
         for (debt, said) in invoices.iter().enumerate() {
             let id = shop.debts[debt].id.clone();
             let mut is_new = |step: String| {
-                let (is_closed, refunded) = (said.row_closed, refunded_minor(said));
-                let line =
-                    format!("advice on {id}, row closed {is_closed}, refunded {refunded}: {step}");
+                let line = format!("advice on {id}, {}: {step}", situation(said));
                 let is_new = self.taken.insert(line.clone());
                 if is_new {
                     shop.world.note(format_args!("{line}"));
@@ -74,8 +72,11 @@ impl Sitting {
     }
 }
 
-fn refunded_minor(said: &v1::InvoiceBalance) -> i64 {
-    said.balance.as_ref().map_or(0, |it| it.refunded_minor)
+/// The operator takes a step again only after one of these has changed.
+fn situation(said: &v1::InvoiceBalance) -> String {
+    let sums = said.balance.clone().unwrap_or_default();
+    let (is_closed, owed, refunded) = (said.row_closed, sums.owed_minor, sums.refunded_minor);
+    format!("row closed {is_closed}, owed {owed}, refunded {refunded}")
 }
 
 /// The operator with one invoice on the screen.
@@ -100,6 +101,9 @@ impl Desk<'_, '_> {
             }
             NextStepKind::ListPayment if !self.said.row_closed => {
                 self.shop.book(debt, entry)?;
+                if truth.unpaid() > 0 && self.shop.row_open(debt)? == Some(0) {
+                    self.book_losses()?;
+                }
                 let has_query = self.shop.table.iter().any(Table::lists_payments);
                 if !has_query && self.shop.row_open(debt)? > Some(0) {
                     self.ask(Request::Counted(entry.clone()));

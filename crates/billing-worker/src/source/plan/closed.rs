@@ -47,12 +47,14 @@ impl Pair<'_> {
             && !invoice.row_closed
             && invoice.sum(|it| it.own && !self.has_ours(it)) > 0;
         let has_open_loss = invoice.balance.due_minor > 0 && invoice.has_loss();
+        let is_given_up = invoice.row_closed && invoice.balance.due_minor == 0;
         Step::Ask(match self.overpayment() {
             Some(question) => question,
             _ if status == InvoiceStatus::Cancelled && !has_lost_ours => return Step::Nothing,
             _ if has_open_loss && !has_lost_ours => Question::LossNotInRow,
             _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
-            _ if row.has_no_trace() => Question::RowGone,
+            // An operator's cancellation would outlast the row's return.
+            _ if row.has_no_trace() && !is_given_up => Question::RowGone,
             _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,
             _ if !has_payment || invoice.row_closed || self.shows_payments() => {
                 return Step::Nothing;
@@ -103,6 +105,7 @@ impl Pair<'_> {
         let (setup, invoice, row) = (self.setup, self.invoice, self.row);
         let (has_fence, entries) = (row.fence.is_some(), &invoice.balance.entries);
         let is_all_outside = invoice.money_in().all(|it| !it.own);
+        let is_all_refunded = invoice.balance.paid_minor <= invoice.balance.refunded_minor;
         match invoice.status() {
             // The row may be in another database with a table of this name.
             _ if row.has_no_trace() && invoice.is_old => false,
@@ -115,7 +118,10 @@ impl Pair<'_> {
                 // The row was open with 80, and now lists a transfer of 80.
                 let closes =
                     |it: &v1::Entry| !it.own && !it.counted_by_source && is_listed(row, it);
-                has_fence || is_all_outside || invoice.sum(closes) >= invoice.row_open
+                has_fence
+                    || is_all_outside
+                    || (is_all_refunded && row.is_void())
+                    || invoice.sum(closes) >= invoice.row_open
             }
             InvoiceStatus::Failed if !self.is_void() && !invoice.has_object => {
                 // A payment that version 0.2 has struck has no entry.

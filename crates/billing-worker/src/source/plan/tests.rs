@@ -32,6 +32,7 @@ const TABLE: &str = "
     pending 80 new                          | void                           | Cancel
     pending 80                              | void                           | void
     pending 80                              | gone unfenced                  | void
+    pending 80 closed owed=0                | gone unfenced                  | Nothing
     pending 80 old                          | gone unfenced                  | RowGone
     cancelled 80 owed=0 by_row closed       | open 80                        | open 80
     cancelled 80 owed=0 by_row closed       | open 81                        | OtherDebt
@@ -92,6 +93,7 @@ const TABLE: &str = "
     paid 80, ours 80                        | paid unfenced                  | ClosedWithoutPayment
     paid 80, ours 80                        | void unfenced                  | VoidWithoutPayment
     paid 80 refunded=80, ours 80            | void unfenced                  | Nothing
+    review 80 refunded=80, ours 80 asked    | void unfenced                  | void
     review 80, wire 80 asked, ours 80       | paid unfenced lists=wire       | paid wire
     paid 80, ours 80                        | gone unfenced                  | PaidRowGone
     failed 80, ours 80, lost 30             | gone unfenced                  | PaidRowGone
