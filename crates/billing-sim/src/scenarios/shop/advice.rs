@@ -74,9 +74,9 @@ impl Sitting {
 
 /// The operator takes a step again only after one of these has changed.
 fn situation(said: &v1::InvoiceBalance) -> String {
-    let sums = said.balance.clone().unwrap_or_default();
-    let (is_closed, owed, refunded) = (said.row_closed, sums.owed_minor, sums.refunded_minor);
-    format!("row closed {is_closed}, owed {owed}, refunded {refunded}")
+    let (is_closed, open) = (said.row_closed, said.row_open_minor);
+    let refunded = said.balance.as_ref().map_or(0, |it| it.refunded_minor);
+    format!("row closed {is_closed}, last open with {open}, refunded {refunded}")
 }
 
 /// The operator with one invoice on the screen.

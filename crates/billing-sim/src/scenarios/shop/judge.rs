@@ -260,7 +260,13 @@ impl Ending<'_> {
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
             NextStepKind::StateDebt => self.was_lost || debt.needs_call || debt.way == Way::Row,
-            NextStepKind::ConfirmOrStrike => self.was_lost || self.was_cancelled_early,
+            NextStepKind::ConfirmOrStrike => {
+                // A credit note of 51 has waited for a debt that is then stated with 22.
+                let credited: u64 = debt.credit_notes.values().sum();
+                let is_too_large = debt.credit_notes.contains_key(id)
+                    && debt.statements.iter().any(|it| it.amount < credited);
+                self.was_lost || self.was_cancelled_early || is_too_large
+            }
             NextStepKind::RecordLostEntries => self.was_lost,
             // Stripe can always say how an attempt has ended.
             _ => false,
