@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, NextStepKind};
+use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
 use billing_worker::reconcile::{Finding, NextStep};
 
 use super::debt::Way;
 use super::operator::Request;
 use super::state::{Shop, VISIT};
 use super::table::Table;
+use crate::machines::node::LEDGER;
 use crate::properties::broken;
 
 /// One sitting of the operator, who takes no step twice in it.
@@ -174,14 +176,19 @@ impl Desk<'_, '_> {
         self.shop.ask(self.debt, request);
     }
 
-    /// `billingctl charge resolve --charged`, which uses the invoice's newest key.
+    /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its first.
     fn confirm(&mut self, entry: &str) -> Result<()> {
         let id = &self.shop.debts[self.debt].id;
         let records = self.shop.world.records().iter().filter(|it| it.is_of(id));
         let key = records
             .flat_map(|it| &it.record.key)
             .max_by_key(|it| it.number);
-        let (key, entry) = (key.context("no key")?.to_string(), entry.to_owned());
+        let first = IdempotencyKey {
+            ledger: LedgerId::new(LEDGER)?,
+            number: AttemptNumber::FIRST,
+            invoice: InvoiceId::new(id)?,
+        };
+        let (key, entry) = (key.unwrap_or(&first).to_string(), entry.to_owned());
         self.ask(Request::Confirm { key, entry });
         Ok(())
     }
