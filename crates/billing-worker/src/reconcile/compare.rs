@@ -396,8 +396,10 @@ impl Comparison<'_> {
                 .iter()
                 .any(|row| row.owed && row.state == RowState::Paid);
         // A deposit that the database has subtracted is no payment of the ledger's invoice. A ledger
-        // that knows the table can record it, and then says whether our charge counted it.
-        let is_recordable = self.options.fix && (ledger.has_source || is_lost);
+        // that knows the table can record it, and then says whether our charge counted it. An awaited
+        // debt gets it too: 80 on the shop's page may have paid the row beside our 80.
+        let is_recordable =
+            self.options.fix && (ledger.has_source || ledger.awaits_debt || is_lost);
         let is_outside = |Charge { charge, .. }: &Charge| {
             charge.idempotency_key.is_none() && !ledger.counts(charge) && !is_recordable
         };
