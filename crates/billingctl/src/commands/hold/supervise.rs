@@ -63,7 +63,7 @@ pub struct Supervised {
     schedule: Schedule,
     /// The watchdog has sent [`Message::Starting`].
     started: bool,
-    stdin_is_terminal: bool,
+    in_terminal: bool,
 }
 
 impl Supervised {
@@ -125,7 +125,7 @@ impl Supervised {
                 valid_until_ns: guard.valid_until().0,
             },
             started: false,
-            stdin_is_terminal,
+            in_terminal,
         })
     }
 
@@ -148,7 +148,7 @@ impl Supervised {
             };
             interrupted |= signal.is_some();
             // Ctrl-C has reached the command already.
-            let is_key = || self.stdin_is_terminal && is_in_foreground();
+            let is_key = || self.in_terminal && is_in_foreground();
             let signal = signal.filter(|it| !(*it == Signal::INT && is_key()));
             self.schedule.valid_until_ns = guard.valid_until().0;
             let (link, schedule) = (&mut self.link, &self.schedule);
