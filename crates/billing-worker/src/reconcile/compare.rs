@@ -398,8 +398,10 @@ impl Comparison<'_> {
         // A deposit that the database has subtracted is no payment of the ledger's invoice. A ledger
         // that knows the table can record it, and then says whether our charge counted it. An awaited
         // debt gets it too: 80 on the shop's page may have paid the row beside our 80.
-        let is_recordable =
-            self.options.fix && (ledger.has_source || ledger.awaits_debt || is_lost);
+        let has_ours = charges.iter().any(|it| self.judge.is_ours(it));
+        let is_awaited =
+            ledger.awaits_debt || (is_unknown && has_ours && self.judge.can_await_debts());
+        let is_recordable = self.options.fix && (ledger.has_source || is_awaited || is_lost);
         let is_outside = |Charge { charge, .. }: &Charge| {
             charge.idempotency_key.is_none() && !ledger.counts(charge) && !is_recordable
         };
