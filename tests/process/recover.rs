@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::common::{TestBed, back_up, restore};
 use crate::reconcile::POOR;
-use crate::source::shop::Shop;
+use crate::source::{balances::open_shop, shop::Shop};
 
 const CHARGE: &str = "--until-empty --patience 30s --session-ttl 5s --skip-earlier-payments";
 const DEBIT: &str = "--payment-method pm_usBankAccount_processing";
@@ -265,4 +265,28 @@ async fn a_row_is_paid_only_by_the_payment_that_was_made_for_it() -> Result<()> 
     assert_eq!(shop.count("status = 'paid'").await?, 2);
     assert_eq!(test.intents("succeeded").await?, ["1", "2", "3"]);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_second_payment_that_a_closed_row_lists_is_recovered() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &["pm_card_visa"]).await?;
+    shop.edit_mapping("url_env = \"DATABASE_URL\"", "sqlite = 'shop.db'")?;
+    let source = source_flag(&shop);
+    back_up(&test.cluster).await?;
+    test.worker(&format!("{CHARGE} {source} --yes"))?
+        .expect(0, &["charged=1"])?;
+    let form = "amount=8000&currency=eur&payment_method=pm_card_visa&confirm=true\
+        &metadata[invoice_id]=1";
+    let id = test.post("/v1/payment_intents", form).await?;
+    shop.sql(&format!(
+        "INSERT INTO journal VALUES (1, 8000, '{id}', NULL)"
+    ))
+    .await?;
+
+    test.restore().await?;
+    test.worker(&format!("recover {source} --allow-charges"))?;
+    test.cluster.submit([invoice("1", "ana", 8000)]).await?;
+    test.expect_balances(&["1 REVIEW to_refund=8000"]).await
 }

@@ -41,7 +41,7 @@ const JOURNAL: &str = "SELECT concat(id, ':', cents) FROM journal ORDER BY id, c
 const LONG_AGO_S: i64 = 1_610_712_000;
 
 /// Creates the invoices 1, 2 and so on, each of 80.00 EUR, with these payment methods.
-async fn open_shop(shop: &Shop, cards: &[&str]) -> Result<()> {
+pub async fn open_shop(shop: &Shop, cards: &[&str]) -> Result<()> {
     shop.admin(SCHEMA).await?;
     for (id, card) in (1..).zip(cards) {
         shop.sql(&format!(

@@ -1,7 +1,7 @@
 //! Charges the rows of a user's table with real processes. SQLite runs everywhere. The other
 //! tests require PostgreSQL or MariaDB.
 
-mod balances;
+pub mod balances;
 mod charging;
 mod faults;
 mod init;
