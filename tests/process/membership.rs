@@ -1,10 +1,14 @@
 //! Nodes join, are replaced and leave a real cluster while a client acquires leases. Every
 //! acknowledged lease keeps its token, tokens only grow, and no call fails.
 
-use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{AcquireLoad, Cluster, NodeView, TIMEOUT, wait_until};
+use std::process::Command;
 
-use crate::common::start_cluster;
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{
+    AcquireLoad, Cluster, NodeView, TIMEOUT, binary, free_ports, wait_until,
+};
+
+use crate::common::{one_node, start_cluster, start_in};
 
 const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_NOT_JOINED: i32 = 9;
@@ -158,4 +162,27 @@ async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()
     cluster.start_node_without_addresses(fourth)?;
     cluster.wait_until_caught_up(fourth).await?;
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_node_joins_no_other_cluster_at_an_address_that_it_has_learned() -> Result<()> {
+    let (folder, mut cluster) = start_cluster(3, &[]).await?;
+    cluster.kill(2)?;
+    cluster.kill(3)?;
+    let mut other = one_node(folder.path().join("other"));
+    other.ports = vec![cluster.ports()[1], free_ports(1)?[0]];
+    let mut other = Cluster::start(other).await?;
+
+    let ports = free_ports(2)?;
+    let mut join = Command::new(binary("billingd")?);
+    join.args(["join", "--node-id", "4", "--cluster", &cluster.endpoint(1)])
+        .args(["--listen", &format!("127.0.0.1:{}", ports[0])])
+        .args(["--raft-listen", &format!("127.0.0.1:{}", ports[1])])
+        .arg("--data-dir")
+        .arg(folder.path().join("fourth"));
+    let mut joining = start_in(&folder, "join", join)?;
+    let words = ["belongs to another cluster"];
+    joining.expect_exit(EXIT_NOT_JOINED, &words).await?;
+    assert_eq!(other.view(1).await?.members.len(), 1);
+    Ok(())
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
 use billing_env::{Env, within};
+use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
@@ -102,14 +103,22 @@ enum CallFailed {
 }
 
 /// The members of the cluster, called by the joining node.
+#[derive(Clone)]
 struct Members<'a> {
     env: &'a Env,
     credentials: Credentials,
+    /// From `--cluster`.
+    given: &'a [String],
+    /// The given addresses, then those that members have named. From this machine, a named address
+    /// may lead to another cluster.
     addresses: Vec<String>,
+    /// The data folder of the last member that answered. `None` with nodes before version 0.4,
+    /// whose addresses are called unchecked.
+    folder_id: Option<String>,
 }
 
 impl<'a> Members<'a> {
-    fn new(join: &JoinArgs, env: &'a Env, tls: Option<&Tls>) -> Result<Members<'a>, Fatal> {
+    fn new(join: &'a JoinArgs, env: &'a Env, tls: Option<&Tls>) -> Result<Members<'a>, Fatal> {
         let token = join.token_file.as_ref().map(Token::read).transpose();
         Ok(Members {
             env,
@@ -117,7 +126,9 @@ impl<'a> Members<'a> {
                 tls: tls.cloned(),
                 token: token.map_err(|error| Fatal::Settings(error.to_string()))?,
             },
+            given: &join.cluster,
             addresses: join.cluster.clone(),
+            folder_id: None,
         })
     }
 
@@ -129,9 +140,21 @@ impl<'a> Members<'a> {
         request
     }
 
+    /// The start of a call's URL. Only the cluster that has the folder in its path serves the call.
+    fn origin(&self, address: &str) -> String {
+        match &self.folder_id {
+            Some(id) if self.given.iter().all(|given| given != address) => {
+                format!("http://{address}{CLUSTER_OF}{id}")
+            }
+            Some(_) | None => format!("http://{address}"),
+        }
+    }
+
     fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let origin = self.origin(address).parse();
+        let origin = origin.map_err(|_| Status::invalid_argument("no valid address"))?;
         let (env, credentials) = (self.env.clone(), self.credentials.clone());
         let address = address.to_owned();
         let connector = Connector::new(tower::service_fn(move |_| {
@@ -139,12 +162,12 @@ impl<'a> Members<'a> {
             async move { Ok(TokioIo::new(connecting.await?)) }
         }));
         let channel = billing_rpc::channel(&endpoint.connect_timeout(STATUS_TIMEOUT), connector);
-        Ok(ClusterServiceClient::new(channel))
+        Ok(ClusterServiceClient::with_origin(channel, origin))
     }
 
     /// Calls one member after another until one answers. The call must be safe to repeat.
     async fn call<R: Clone, T, Fut>(
-        &self,
+        &mut self,
         timeout: Duration,
         message: &R,
         call: impl Fn(ClusterServiceClient<Channel>, Request<R>) -> Fut,
@@ -164,7 +187,13 @@ impl<'a> Members<'a> {
                 Err(status) => Err(status),
             };
             match answered {
-                Ok(answer) => return Ok(answer.into_inner()),
+                Ok(answer) => {
+                    let id = answer.metadata().get(FOLDER_ID);
+                    if let Some(id) = id.and_then(|id| id.to_str().ok()) {
+                        self.folder_id = Some(id.to_owned());
+                    }
+                    return Ok(answer.into_inner());
+                }
                 Err(status) => match Failure::from(status) {
                     Failure::Rejected(rejection) => return Err(CallFailed::Refused(rejection)),
                     Failure::NotApplied(status) | Failure::Unknown(status) => {
@@ -196,10 +225,9 @@ impl<'a> Members<'a> {
         if any.leader_id == any.node_id || any.leader_id == 0 {
             return Ok(any);
         }
-        let leader = Members {
-            env: self.env,
-            credentials: self.credentials.clone(),
+        let mut leader = Members {
             addresses: vec![any.leader_address.clone()],
+            ..self.clone()
         };
         Ok(leader
             .call(STATUS_TIMEOUT, request, get)
@@ -388,15 +416,24 @@ pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal
                 tracing::info!(behind, applied, "joining: entries behind the leader");
             }
             if caught_up {
-                promote(join, here.node, &members).await?;
+                promote(join, here.node, &mut members).await?;
             }
+        } else if here
+            .members
+            .iter()
+            .any(|it| it.node == here.node && it.voter)
+            && here.members.iter().all(|it| Some(it.node) != join.replaces)
+        {
+            // The replaced node may have been the only member that could be asked.
+            tracing::info!(node = here.node, "joined: this node has a vote");
+            return Ok(());
         }
         env.clock.sleep(RETRY_AFTER).await;
     }
 }
 
 /// Requests a vote for the node. After a temporary refusal the caller requests it again.
-async fn promote(join: &JoinArgs, node: u64, members: &Members<'_>) -> Result<(), Fatal> {
+async fn promote(join: &JoinArgs, node: u64, members: &mut Members<'_>) -> Result<(), Fatal> {
     let promote = v1::PromoteMemberRequest {
         node_id: node,
         replaces: join.replaces.unwrap_or(0),
