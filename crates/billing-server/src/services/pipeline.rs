@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::{Pin, pin};
+use std::slice;
 use std::task::{Context, Poll, ready};
 
 use billing_core::{Command, OutOfBounds, Reply};
@@ -15,7 +16,7 @@ use billing_env::MonoTime;
 use billing_proto::v1::pipeline_request::Request as Message;
 use billing_proto::v1::pipeline_response::Result as TaggedResult;
 use billing_proto::{Failure, status, v1};
-use futures::future::{AbortHandle, Abortable, BoxFuture};
+use futures::future::{AbortHandle, Abortable, Aborted, BoxFuture, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::task::coop::unconstrained;
@@ -26,7 +27,7 @@ use super::backend::Backend;
 use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, reply_to};
-use super::{batch, reads};
+use super::{batch, reads, time_left};
 use crate::node::proposals::PendingAnswer;
 
 /// Requests of one stream that may be in progress, without the acquires that wait; a batch counts
@@ -110,6 +111,14 @@ enum Work {
     },
     /// A read, a batch, or a command that needs more than its place in the queue.
     Other(Abortable<BoxFuture<'static, Result<TaggedResult, Failure>>>),
+}
+
+/// How a [`Work`] has ended.
+enum Done {
+    Command(Result<Reply, Failure>, Responder, MonoTime),
+    Other(TaggedResult),
+    /// The client expects no response.
+    Withdrawn,
 }
 
 /// A response that the Pipeline can carry.
@@ -198,17 +207,21 @@ fn or_error(result: Result<TaggedResult, Failure>) -> TaggedResult {
 }
 
 impl Future for InFlight {
-    /// No result: the client withdrew the request and expects no response.
-    type Output = (Slot, Option<TaggedResult>);
+    type Output = (Slot, Done);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let result = match &mut self.work {
+        let done = match &mut self.work {
             Work::Command {
-                asked, responder, ..
-            } => Some(responder.result(reply_to(ready!(asked.poll_answer(cx))))),
-            Work::Other(work) => ready!(work.poll_unpin(cx)).ok().map(or_error),
+                asked,
+                responder,
+                since,
+            } => Done::Command(reply_to(ready!(asked.poll_answer(cx))), *responder, *since),
+            Work::Other(work) => match ready!(work.poll_unpin(cx)) {
+                Ok(result) => Done::Other(or_error(result)),
+                Err(Aborted) => Done::Withdrawn,
+            },
         };
-        Poll::Ready((self.slot, result))
+        Poll::Ready((self.slot, done))
     }
 }
 
@@ -229,12 +242,8 @@ impl Stream for Pipeline {
             // `unconstrained`, because each answer would cost a unit of tokio's budget.
             // `ANSWERING_MAX` bounds this loop.
             match pin!(unconstrained(this.in_flight.next())).poll(cx) {
-                Poll::Ready(Some((slot, result))) => {
-                    // `withdraw` has freed the slot of a withdrawn request, and a new request may
-                    // use its tag by now.
-                    if let Some(result) = result {
-                        this.finish(slot, result);
-                    }
+                Poll::Ready(Some((slot, done))) => {
+                    this.answer(slot, done);
                     continue;
                 }
                 Poll::Ready(None) | Poll::Pending => {}
@@ -410,7 +419,7 @@ impl Pipeline {
             return self.refuse(tag, Failure::NotApplied(full));
         }
         let work = work.map(|result| result.map(T::tagged).map_err(Failure::from));
-        let (work, handle) = futures::future::abortable(work.boxed());
+        let (work, handle) = abortable(work.boxed());
         if waits {
             self.withdrawals.insert(tag, (handle, items));
         }
@@ -443,6 +452,27 @@ impl Pipeline {
             handle.abort();
             self.waiting -= items;
             self.tags.remove(&tag);
+        }
+    }
+
+    fn answer(&mut self, slot: Slot, done: Done) {
+        let node = &self.backend.node;
+        match done {
+            Done::Command(mut reply, responder, since)
+                if time_left::has_late_grant(node, since, slice::from_ref(&reply)) =>
+            {
+                let node = node.clone();
+                let checked = async move {
+                    time_left::check_grants(&node, since, slice::from_mut(&mut reply)).await;
+                    Ok(responder.result(reply))
+                };
+                let work = Work::Other(abortable(checked.boxed()).0);
+                self.in_flight.push(InFlight { slot, work });
+            }
+            Done::Command(reply, responder, _) => self.finish(slot, responder.result(reply)),
+            Done::Other(result) => self.finish(slot, result),
+            // `withdraw` has freed the slot, and a new request may use its tag by now.
+            Done::Withdrawn => {}
         }
     }
 

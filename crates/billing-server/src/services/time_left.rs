@@ -44,14 +44,10 @@ pub async fn check_grants(
     called_at: MonoTime,
     replies: &mut [Result<Reply, Failure>],
 ) {
-    let is_late = node.now().since(called_at) > Duration::from_millis(CURRENT_FOR_MS);
-    if !is_late || !rule!(LateGrantChecked) {
+    if !has_late_grant(node, called_at, replies) {
         return;
     }
     let granted = Vec::from_iter(replies.iter().filter_map(granted_lease).cloned());
-    if granted.is_empty() {
-        return;
-    }
     let mut current = read_again(node, &granted).await.map(Vec::into_iter);
     for reply in replies {
         let Ok(Reply::Leased(leased)) = reply else {
@@ -69,6 +65,17 @@ pub async fn check_grants(
             }
         }
     }
+}
+
+/// Whether [`check_grants`] has work to do.
+pub fn has_late_grant(
+    node: &Node,
+    called_at: MonoTime,
+    replies: &[Result<Reply, Failure>],
+) -> bool {
+    replies.iter().any(|reply| granted_lease(reply).is_some())
+        && node.now().since(called_at) > Duration::from_millis(CURRENT_FOR_MS)
+        && rule!(LateGrantChecked)
 }
 
 fn granted_lease(reply: &Result<Reply, Failure>) -> Option<&LeaseView> {

@@ -2,6 +2,7 @@
 //! ways a stream ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_core::Rejection;
@@ -18,7 +19,7 @@ use tonic::{Code, Status, Streaming};
 use super::calls::{
     self, acquire, acquire_waiting, attach, batch, begin, charged, failed, release, session, settle,
 };
-use crate::harness::{Cluster, assert_matches, peer};
+use crate::harness::{Cluster, Fault, assert_matches, peer};
 
 /// A stream to one node.
 struct Pipe {
@@ -394,4 +395,27 @@ async fn a_stopping_node_ends_its_streams_and_their_waiting_requests() -> Result
     });
     assert_matches!(ended?, Ok(()));
     stopped
+}
+
+#[tokio::test]
+async fn a_late_grant_whose_lease_has_ended_is_refused() -> Result<()> {
+    let cluster = Cluster::start(2).await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let mut pipe = Pipe::open(&cluster, leader).await?;
+    cluster.network.set(leader, followers[0], Fault::Stalled);
+    let request = calls::with_request_id(7, acquire("inv-7", "ana"));
+    let withdrawal = v1::ReleaseLeaseRequest {
+        session_id: request.request_id.clone(),
+        seq: 1,
+        ..Default::default()
+    };
+    pipe.send(1, Message::AcquireLease(request)).await?;
+    pipe.send(2, Message::ReleaseLease(withdrawal)).await?;
+    // In paused time. A grant is late after 250 ms.
+    tokio::time::sleep(Duration::from_millis(270)).await;
+    cluster.network.mend();
+    let answer = pipe.next_two().await?.remove(&1).context("no answer")?;
+    let (_, failure) = error(answer)?;
+    assert_matches!(failure, Failure::Rejected(Rejection::LeaseEnded { .. }));
+    cluster.stop_all().await
 }
