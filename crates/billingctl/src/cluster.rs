@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeMap, future::ready, time::Duration};
 
-use billing_client::{AcquireOptions, BuildError, Client, CredentialsError, LeaseGuard, is_denied};
-use billing_core::Rejection;
+use billing_client::{BuildError, Client, CredentialsError, is_denied};
 use billing_env::{Env, within};
 use billing_explain::balance::InvoiceState;
 use billing_proto::{Failure, v1};
@@ -14,7 +13,7 @@ use tokio::sync::OnceCell;
 
 use crate::{
     args::{ENDPOINTS_MAX, Global},
-    failure::{Problem, io_message, one_line, or_rejection},
+    failure::{Problem, io_message, one_line},
     text::span,
 };
 
@@ -193,21 +192,14 @@ impl Cluster {
         taken.map_err(|failure| one_line(&failure))
     }
 
-    /// Acquires a lease without a session, so it lasts for its TTL. When the answer is lost, this
-    /// waits until the request is withdrawn: no lease should be held whose token is not known.
-    pub async fn acquire_lease(
-        &self,
-        invoice_id: &str,
-        holder: &str,
-        options: AcquireOptions,
-    ) -> Result<Result<LeaseGuard, Rejection>, Problem> {
-        let client = self.client().await?;
-        let failure = match or_rejection(client.acquire(invoice_id, holder, options).await) {
-            Ok(answer) => return Ok(answer),
-            Err(failure) => failure,
+    /// The problem for an acquire without a session that got no answer. First waits until the
+    /// request is withdrawn: no lease should be held whose token is not known.
+    pub async fn unanswered_acquire(&self, invoice_id: &str, failure: Failure) -> Problem {
+        let withdrawn = match &self.client {
+            Ok(client) => client.given_back(self.timeout).await,
+            Err(_) => false,
         };
-        let withdrawn = client.given_back(self.timeout).await;
-        Err(match failure {
+        match failure {
             Failure::Unknown(status) if withdrawn => Problem::failed(
                 format!(
                     "the answer was lost, and the request was taken back: {}",
@@ -219,7 +211,7 @@ impl Cluster {
                 "it may be held until its TTL has passed: billingctl lease get {}",
                 crate::text::quoted(invoice_id)
             )),
-        })
+        }
     }
 }
 

@@ -102,7 +102,7 @@ pub struct Acquire {
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "30s")]
     pub ttl: Duration,
     /// How long to queue while another holder has the lease, or `forever`. First come, first
-    /// served; every 5m a waiter joins the queue anew.
+    /// served; every 5m a waiter joins the queue anew. A wait that has begun outlasts an outage.
     #[arg(long, value_name = "SPAN", value_parser = wait, default_value = "0s")]
     pub wait: Duration,
     /// The exit code if another holder has the lease at the end of the wait.

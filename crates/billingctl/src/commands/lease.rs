@@ -1,7 +1,7 @@
 //! `billingctl lease ...`
 
 use billing_client::{AcquireOptions, FencingToken};
-use billing_proto::v1;
+use billing_proto::{Failure, v1};
 
 use super::{
     context::{Context, page_size},
@@ -70,13 +70,20 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let holder = acquire.holder.unwrap_or_else(default_holder);
     let (cluster, id) = (context.cluster, &acquire.invoice_id);
-    let waiting = wait_in_turns(acquire.wait, async |turn| {
+    let (client, clock) = (cluster.client().await?, context.env.clock.clone());
+    let began = clock.monotonic();
+    let waited = || clock.monotonic().since(began);
+    let waiting = wait_in_turns(acquire.wait, waited, async |turn| {
         let options = AcquireOptions::wait(turn).ttl(acquire.ttl);
-        cluster.acquire_lease(id, &holder, options).await
+        client.acquire(id, &holder, options).await
     });
-    let guard = waiting
-        .await?
-        .map_err(|rejection| refused(&mut context, rejection, acquire.conflict_exit_code))?;
+    let guard = match waiting.await {
+        Ok(guard) => guard,
+        Err(Failure::Rejected(rejection)) => {
+            return Err(refused(&mut context, rejection, acquire.conflict_exit_code));
+        }
+        Err(failure) => return Err(cluster.unanswered_acquire(id, failure).await),
+    };
     let lease = v1::Lease {
         invoice_id: guard.invoice_id().to_owned(),
         token: guard.token().0,

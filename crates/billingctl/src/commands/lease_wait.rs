@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use billing_core::{Rejection, limits::WAIT_MS_MAX};
+use billing_proto::Failure;
+use billing_tls::HandshakeError;
+use tonic::Code;
 
 use super::context::Context;
 use crate::failure::{Exit, Problem};
@@ -10,19 +13,31 @@ use crate::failure::{Exit, Problem};
 /// The longest wait that the cluster accepts in one request.
 const TURN_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
 
-/// Calls `acquire` with parts of `wait`, until the lease is no longer held by another or `wait` is
-/// used up. Each call joins the queue at its end.
-pub async fn wait_in_turns<T, E>(
-    mut wait: Duration,
-    mut acquire: impl AsyncFnMut(Duration) -> Result<Result<T, Rejection>, E>,
-) -> Result<Result<T, Rejection>, E> {
+/// Calls `acquire` with parts of `wait`, while another holder has the lease or the cluster is down.
+/// `waited` returns the time so far. Each call joins the queue at its end.
+pub async fn wait_in_turns<T>(
+    wait: Duration,
+    waited: impl Fn() -> Duration,
+    mut acquire: impl AsyncFnMut(Duration) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut left = wait;
     loop {
-        let turn = wait.min(TURN_MAX);
-        wait -= turn;
-        match acquire(turn).await? {
-            Err(Rejection::HeldByOther { .. }) if !wait.is_zero() => {}
-            answer => return Ok(answer),
+        let answer = acquire(left.min(TURN_MAX)).await;
+        left = wait.saturating_sub(waited());
+        if left.is_zero() || !answer.as_ref().is_err_and(is_temporary) {
+            return answer;
         }
+    }
+}
+
+/// The client reports an outage only after its own retries, so the next turn needs no pause.
+fn is_temporary(failure: &Failure) -> bool {
+    match failure {
+        Failure::Rejected(rejection) => matches!(rejection, Rejection::HeldByOther { .. }),
+        Failure::NotApplied(status) => {
+            status.code() == Code::Unavailable && HandshakeError::find(status).is_none()
+        }
+        Failure::Unknown(_) => true,
     }
 }
 
@@ -43,32 +58,46 @@ pub fn refused(
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+
     use billing_core::{HolderId, InvoiceId};
+    use billing_proto::status::outcome_unknown;
+    use tonic::Status;
 
     use super::*;
 
-    /// The seconds of each turn, if the lease is granted in the fourth.
-    async fn turns(wait: Duration) -> Vec<u64> {
-        let held = Rejection::HeldByOther {
-            invoice: InvoiceId::new("inv-7").expect("an id"),
-            holder: HolderId::new("ben").expect("a name"),
-            expires_in_ms: 1,
-        };
-        let mut turns = Vec::new();
-        let waited = wait_in_turns(wait, async |turn: Duration| {
-            turns.push(turn.as_secs());
-            Ok::<_, ()>((turns.len() == 4).then_some(()).ok_or(held.clone()))
+    /// The seconds of each turn, if three end with `failure` and the fourth with the lease.
+    async fn turns(wait: Duration, failure: impl Fn() -> Failure) -> Vec<u64> {
+        let turns = RefCell::new(Vec::new());
+        let waited = || Duration::from_secs(turns.borrow().iter().sum());
+        let answer = wait_in_turns(wait, waited, async |turn: Duration| {
+            turns.borrow_mut().push(turn.as_secs());
+            (turns.borrow().len() == 4).then_some(()).ok_or(failure())
         });
-        let granted = waited.await.expect("no failure").is_ok();
-        assert_eq!(granted, turns.len() == 4);
-        turns
+        assert_eq!(answer.await.is_ok(), turns.borrow().len() == 4);
+        turns.take()
     }
 
     #[tokio::test]
     async fn a_long_wait_is_made_of_requests_that_the_cluster_accepts() {
-        assert_eq!(turns(Duration::ZERO).await, [0]);
-        assert_eq!(turns(Duration::from_secs(300)).await, [300]);
-        assert_eq!(turns(Duration::from_secs(700)).await, [300, 300, 100]);
-        assert_eq!(turns(Duration::MAX).await, [300; 4]);
+        let held = || {
+            Failure::Rejected(Rejection::HeldByOther {
+                invoice: InvoiceId::new("inv-7").expect("an id"),
+                holder: HolderId::new("ben").expect("a name"),
+                expires_in_ms: 1,
+            })
+        };
+        assert_eq!(turns(Duration::ZERO, held).await, [0]);
+        assert_eq!(turns(Duration::from_secs(300), held).await, [300]);
+        assert_eq!(turns(Duration::from_secs(700), held).await, [300, 300, 100]);
+        assert_eq!(turns(Duration::MAX, held).await, [300; 4]);
+    }
+
+    #[tokio::test]
+    async fn a_wait_outlasts_an_outage_but_not_a_missing_role() {
+        let down = || Failure::Unknown(outcome_unknown("no majority"));
+        assert_eq!(turns(Duration::MAX, down).await, [300; 4]);
+        let denied = || Failure::NotApplied(Status::permission_denied("no role"));
+        assert_eq!(turns(Duration::MAX, denied).await, [300]);
     }
 }

@@ -10,6 +10,8 @@ mod link;
 mod supervise;
 mod watchdog;
 
+use std::time::Duration;
+
 use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
 use billing_env::within;
 
@@ -65,27 +67,23 @@ async fn wait_for_lease(
 ) -> Result<LeaseGuard, Problem> {
     let clock = context.env.clock.clone();
     let began = clock.monotonic();
-    let left = || acquire.wait.saturating_sub(clock.monotonic().since(began));
-    let waiting = async {
-        let mut wait = acquire.wait;
+    let waited = || clock.monotonic().since(began);
+    let waiting = wait_in_turns(acquire.wait, waited, async |mut turn: Duration| {
         loop {
-            let answer = wait_in_turns(wait, async |turn| {
-                let options = AcquireOptions::wait(turn);
-                or_rejection(session.acquire(&acquire.invoice_id, options).await)
-            });
-            let answer = answer.await;
-            if session.is_valid() || left().is_zero() {
+            let options = AcquireOptions::wait(turn);
+            let answer = session.acquire(&acquire.invoice_id, options).await;
+            if session.is_valid() || waited() >= acquire.wait {
                 return answer;
             }
             // An outage has outlasted the TTL. Nothing runs yet, so a new session waits on.
             let _ = session.close().await;
             let renewed = SessionOptions::new(session.holder(), acquire.ttl);
             *session = session.client().open_session(renewed).await?;
-            wait = left();
+            turn = turn.min(acquire.wait.saturating_sub(waited()));
         }
-    };
+    });
     let answer = tokio::select! {
-        answer = waiting => answer?,
+        answer = waiting => or_rejection(answer)?,
         signal = signals.next() => return Err(Problem::Reported(exit(BY_SIGNAL + signal.as_raw()))),
     };
     answer.map_err(|rejection| refused(context, rejection, acquire.conflict_exit_code))
