@@ -174,6 +174,54 @@ async fn an_operator_answers_for_a_table_that_lists_no_payments() -> Result<()> 
     Ok(())
 }
 
+#[tokio::test]
+async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DECLINED]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["declined=1"]).await?;
+    billing
+        .record("1", EntryKind::Payment, "pi_part", 3000)
+        .await?;
+    billing
+        .record("1", EntryKind::Dispute, "du_1", 1000)
+        .await?;
+    billing.charge_all(1, &["may or may not count"]).await?;
+    shop.sql(
+        "UPDATE invoices SET cents = 6000, card = 'pm_card_visa';
+        INSERT INTO journal VALUES (1, 3000, 'pi_part', NULL), (1, -1000, 'du_1', NULL)",
+    )
+    .await?;
+    billing.charge_all(1, &["has taken nothing back"]).await?;
+    billing.operator("invoice retry 1").await?;
+    billing.charge_all(1, &["charged=1 "]).await?;
+    assert_eq!(billing.charges().await?, "1:6000");
+    assert_eq!(shop.sql(JOURNAL).await?, "1:-1000 1:3000 1:6000");
+    Ok(())
+}
+
+#[tokio::test]
+async fn reconcile_takes_no_payment_after_our_charge_for_a_deposit() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &["pm_card_visa"]).await?;
+    let billing = Billing::start(&shop).await?;
+    let mut bill = invoice("1", "ana", 8000);
+    bill.currency = "EUR".to_owned();
+    billing.cluster.submit([bill]).await?;
+    billing.run("--until-empty", 0, &["charged=1 "]).await?;
+    let form = "amount=8000&currency=eur&payment_method=pm_card_visa&confirm=true\
+        &metadata[invoice_id]=1";
+    let paid = billing.provider.call("POST /v1/payment_intents", form);
+    let id = paid.await?["id"].as_str().context("an id")?.to_owned();
+    shop.sql(&format!(
+        "UPDATE invoices SET cents = 0;
+        INSERT INTO journal VALUES (1, 8000, '{id}', NULL)"
+    ))
+    .await?;
+    let compare = "reconcile --since 1d --wait 0s --source billing.toml";
+    billing.run(compare, 1, &["80.00 EUR too much"]).await
+}
+
 async fn each_payment_and_dispute_is_booked_with_its_own_amount_and_date(shop: Shop) -> Result<()> {
     open_shop(&shop, &["pm_card_visa", DECLINED, "pm_card_visa"]).await?;
     let billing = Billing::start(&shop).await?;

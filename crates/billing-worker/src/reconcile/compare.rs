@@ -390,28 +390,6 @@ impl Comparison<'_> {
         {
             ledger.payer_ids.extend(row.provider_customer);
         }
-        // No worker submits an open row that the lost log has called paid.
-        let is_lost = self.judge.lost_since.is_some()
-            && row
-                .iter()
-                .any(|row| row.owed && row.state == RowState::Paid);
-        // A deposit that the database has subtracted is no payment of the ledger's invoice. A ledger
-        // that knows the table can record it, and then says whether our charge counted it. An awaited
-        // debt gets it too: 80 on the shop's page may have paid the row beside our 80.
-        let has_ours = charges.iter().any(|it| self.judge.is_ours(it));
-        let is_awaited =
-            ledger.awaits_debt || (is_unknown && has_ours && self.judge.can_await_debts());
-        let is_recordable = self.options.fix && (ledger.has_source || is_awaited || is_lost);
-        let is_outside = |Charge { charge, .. }: &Charge| {
-            charge.idempotency_key.is_none() && !ledger.counts(charge) && !is_recordable
-        };
-        if let Some(source) = self.source.filter(|_| charges.iter().any(is_outside)) {
-            let counted = source
-                .counted_payments(id.as_str())
-                .await?
-                .unwrap_or_default();
-            charges.retain(|known| !(is_outside(known) && names(&counted, &known.charge)));
-        }
         let is_share = |it: &Charge| {
             ledger
                 .id_of(&it.charge)
@@ -447,14 +425,46 @@ impl Comparison<'_> {
         }
         charges.sort_by_key(|known| known.charge.created);
 
-        Ok(Case {
+        let mut case = Case {
             id: Some(id.clone()),
             ledger,
             charges,
             unmatched,
             objects,
             row,
-        })
+        };
+        self.remove_deposits(id, &mut case).await?;
+        Ok(case)
+    }
+
+    /// A deposit that the database has subtracted is no payment of the ledger's invoice: 30 were
+    /// paid, the row asked for 50, and we charged 50. A payment since our charge is no deposit.
+    async fn remove_deposits(&self, id: &InvoiceId, case: &mut Case) -> anyhow::Result<()> {
+        let (ledger, charges) = (&case.ledger, &mut case.charges);
+        // No worker submits an open row that the lost log has called paid.
+        let is_lost = self.judge.lost_since.is_some()
+            && (case.row.iter()).any(|row| row.owed && row.state == RowState::Paid);
+        // A ledger that knows the table can record a deposit, and then says whether our charge
+        // counted it. An awaited debt gets it too: 80 on the shop's page may have paid the row
+        // beside our 80.
+        let ours = charges.iter().filter(|it| self.judge.is_ours(it));
+        let last_charged = ours.map(|it| it.charge.created).max();
+        let is_unknown = ledger.bill().is_none();
+        let is_awaited = ledger.awaits_debt
+            || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
+        let is_recordable = self.options.fix && (ledger.has_source || is_awaited || is_lost);
+        let may_be_deposit = |Charge { charge, .. }: &Charge| {
+            charge.idempotency_key.is_none()
+                && !ledger.counts(charge)
+                && !is_recordable
+                && last_charged.is_none_or(|charged| charge.created < charged)
+        };
+        if let Some(source) = self.source.filter(|_| charges.iter().any(may_be_deposit)) {
+            let counted = source.counted_payments(id.as_str()).await?;
+            let counted = counted.unwrap_or_default();
+            charges.retain(|known| !(may_be_deposit(known) && names(&counted, &known.charge)));
+        }
+        Ok(())
     }
 
     /// How the customer paid. None: the provider must know this payment.

@@ -160,7 +160,7 @@ pub enum FindingKind {
 impl FindingKind {
     fn heading(self) -> &'static str {
         match self {
-            FindingKind::Twice => "Charged twice",
+            FindingKind::Twice => "Paid twice",
             FindingKind::Missing => "PAID but not charged",
             FindingKind::OtherAmount => "Another amount or currency",
             FindingKind::NotPaid => "Charged but not recorded as paid",
