@@ -286,7 +286,8 @@ class Test:
         self.look("running")
         self.look("nodes 10.0.0.4")
         self.machines["node1"].run(f"{CURL_PROVIDER}/_config/faults -d delay_ms=0")
-        self.look(f"finished {self.submitted}")
+        # The first live charge came before the run.
+        self.look(f"finished {INVOICES}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
         ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
         expect("paid invoices", len(ledger), self.submitted)
