@@ -98,8 +98,7 @@ test-stalls: debug ## the tests, while one random thread after another stops for
 test-switches: ## without a cluster: the ledger's invariants notice a safety rule that is switched off
 	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage
 
-test-release: ## with a release build of billingd: a node whose state differs from the majority's must exit
-	$(CARGO) build --release --locked -p billing-server
+test-release: build ## with a release build of billingd: a node whose state differs from the majority's must exit
 	TESTED_BILLINGD=target/release/billingd $(RUN_TESTS) --test process divergence::
 
 # This version of Stripe's package is generated from the API version in profiles.toml.
@@ -132,7 +131,7 @@ cluster: ## three nodes in the foreground on ports 7101 to 7103, data in DATA=da
 
 WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
 
-bench: build bench-binary $(if $(filter all peers failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a few minutes (BENCH='pairs --rounds 1' measures one thing)
+bench: build bench-binary $(if $(filter all peers failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
 	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
 
 bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')

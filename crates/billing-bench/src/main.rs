@@ -59,7 +59,7 @@ struct Args {
 
 #[derive(Debug, Parser)]
 enum Bench {
-    /// Every figure of docs/performance.md, in a few minutes. Needs etcd, NATS and PostgreSQL
+    /// Every figure of docs/performance.md, in a quarter of an hour. Needs etcd, NATS and PostgreSQL
     All,
     /// Acquire and release pairs: by plain calls, over the Pipeline, and a hundred at once
     Pairs(pairs::Args),
@@ -88,12 +88,13 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 8] = [
+const ALL: [&str; 9] = [
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
     "failover --kind kill,stop --runs 5",
-    "peers --callers 1,16,256",
+    "peers --callers 1,16,256 --tls",
+    "short-leases --leases 3000000",
     "provider --in-flight 1,64",
     "source --invoices 20000,200000",
     "large --paid 500000 --open 100000",
