@@ -112,15 +112,18 @@ impl InvoiceState {
         Some(self.order.as_ref()?.payment_method.as_str()).filter(|it| !it.is_empty())
     }
 
+    /// Whether an application has stated the debt, and has not asked for its charge.
+    pub fn awaits_call(&self) -> bool {
+        self.owner == i32::from(v1::Owner::Api) && self.order.is_none()
+    }
+
     /// The payment method of a retry, in words.
     pub fn retry_method(&self) -> String {
         match self.named_method() {
             Some(method) => format!("{method}, which the application named"),
             None if self.open_attempt.is_some() => "that of the open attempt".into(),
             None if self.order.is_some() => DEFAULT_METHOD.into(),
-            None if self.owner == i32::from(v1::Owner::Api) => {
-                "none, until the application asks for the charge".into()
-            }
+            None if self.awaits_call() => "none, until the application asks for the charge".into(),
             None => "that of the row or the payers file, or else the customer's default".into(),
         }
     }

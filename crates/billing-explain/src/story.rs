@@ -406,6 +406,9 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         }
         InvoiceStatus::Waiting | InvoiceStatus::Paid if state.next_step.is_some() => for_operator(),
         _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
+        InvoiceStatus::Pending if state.awaits_call() => {
+            format!("{hint}No attempt follows until the application asks for the charge.")
+        }
         InvoiceStatus::Pending if state.closing_object => {
             format!("After that, the next attempt follows {when}.")
         }

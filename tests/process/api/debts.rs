@@ -9,6 +9,8 @@ async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> R
     put(4900, 0).await?.is(200, json!({"revision": 1}));
     let mut run = test.start_worker("run", &["--until-empty"])?;
     run.expect_exit(0, &[]).await?;
+    let waits = ["until the application asks for the charge"];
+    common::billingctl(&test.cluster, "invoice explain inv-1", 0, &waits).await?;
     let declined = test.decline("inv-1", POOR).await?;
 
     let with_fee = async || test.charge("inv-1", json!({"amount_minor": 5400})).await;
