@@ -91,7 +91,8 @@ class Test:
             for name in FOUNDERS if prompt == "nodes" else [prompt]:
                 typed = ""
                 if "billingd-go-live" in command:
-                    self.stand_in_for_stripe(self.machines[name])
+                    if self.machines[name].unit("UnitFileState", "billing-worker") == "enabled":
+                        self.stand_in_for_stripe(self.machines[name])
                     typed = f"{LIVE_KEY}\n"
                 printed = self.machines[name].run(command, typed=typed)
                 print(f"{name}$ {command}{printed}\n", file=self.transcript, flush=True)
@@ -101,9 +102,7 @@ class Test:
         return outputs
 
     def stand_in_for_stripe(self, machine):
-        """If the machine has a worker, gives it a sandbox that takes live keys."""
-        if machine.unit("UnitFileState", "billing-worker") != "enabled":
-            return
+        """Gives the machine's worker a sandbox that takes live keys."""
         machine.run(f"""
             sudo billingctl cluster init-tls --dir /opt/provider --node 1=127.0.0.1
             sudo chmod 755 /opt/provider
@@ -324,6 +323,18 @@ class Test:
         expect("its exit code", machine.unit("ExecMainStatus", "billingd-reconcile"), "1")
         self.say("the daily backup keeps seven; the daily reconcile reports a stray charge")
 
+    def add_worker(self):
+        machine = self.machines["node4"]
+        # Each machine has a sandbox of its own, so the first worker must not take the charge.
+        self.machines["node1"].run("sudo systemctl stop billing-worker")
+        self.stand_in_for_stripe(machine)
+        self.follow("Add a worker")
+        order = {"amount_minor": 4900, "currency": "EUR", "customer": "cus_NffrFeUfNV2Hib"}
+        url = f"https://{machine.address}:7300/v1/invoices/inv-2/charge"
+        self.desk.run(f"curl -K setup/api-live.curl {url} --json '{json.dumps(order)}'")
+        expect("the new worker's charges", self.charges(machine), {"inv-2": [4900]})
+        self.say("a worker with the first one's settings charges for the same token")
+
     def one_machine(self):
         machine, self.commands = self.machines["single"], 0
         *_, rehearsed, _, charged = self.follow("One machine")
@@ -423,6 +434,7 @@ class Test:
         self.upgrade()
         self.finish_run()
         self.daily_tasks()
+        self.add_worker()
         self.without_bundle()
         self.mishaps()
         self.worker_alone()

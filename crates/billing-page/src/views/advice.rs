@@ -64,7 +64,8 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
                     "That can keep {} too much, so first refund what your books show as not owed.",
                     state.money(excess)
                 ),
-                None => "That can give up the rest, so first record money that came another way."
+                None => "After that, billingd might not charge the rest, so first record money \
+                         that came another way."
                     .to_owned(),
             };
             format!(
@@ -127,7 +128,8 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     let sum = state.money(minor);
     let mut sentences = Vec::new();
     if state.may_be_rest() {
-        let check = "First check that the application has stated the whole debt, not only a rest.";
+        let check = "First check that the amount here is the whole invoice, and not what was left \
+                     after a payment.";
         sentences.push(check.to_owned());
     }
     if !state.is_at_stripe(payment) && state.may_lose_payment() {
@@ -136,7 +138,8 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     sentences.push(match state.is_at_stripe(payment) {
         true => format!(
             "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. It \
-             appears here after Stripe's webhook or the next reconciliation."
+             appears here after Stripe's webhook or a reconciliation with --fix. Without these, \
+             record it here, with Stripe's id of the refund."
         ),
         false => {
             format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")

@@ -59,8 +59,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Split => (
             "Split the payment",
-            "A part of the payment goes to the invoice that lacks it. A worker charges what stays \
-             open on either invoice.",
+            "You move a part of this payment to the other invoice that it was meant for. A worker \
+             charges what stays open on either invoice.",
         ),
         Action::StateDebt => (
             "State the debt",
