@@ -1,7 +1,7 @@
 //! `billingd join` is killed before each change to its folder, and then repeated. The cluster was
 //! restored, and each new node replaces a dead voter.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Result, ensure};
 use billing_testkit::harness::{
@@ -28,6 +28,9 @@ const JOINED: &str = "this node has a vote";
 const STEPS_MIN: usize = 50;
 /// The later steps in a busy cluster are appends to the log.
 const STEPS_MAX: usize = 150;
+/// Each join copies the whole ledger. Without a pace, a slow join lets the ledger grow, and the next
+/// join is slower still.
+const SUBMIT_EVERY: Duration = Duration::from_millis(100);
 /// The file with the number of the change before which the next process is killed. 0: none.
 const KILL_AT: &str = "kill-at";
 /// The file with a line for each change.
@@ -44,7 +47,9 @@ async fn killed_at_every_step(is_busy: bool) -> Result<()> {
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client.clone();
     let load = tokio::spawn(async move {
+        let mut pace = tokio::time::interval(SUBMIT_EVERY);
         for invoice in invoices(if is_busy { usize::MAX } else { 0 }) {
+            pace.tick().await;
             // The outcome may be unknown while the leader changes.
             let _ = client.submit_invoices([invoice], |_| {}).await;
         }
