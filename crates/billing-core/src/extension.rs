@@ -13,7 +13,7 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
-use crate::entry::{Decision, Entry, Row};
+use crate::entry::{Decision, Entry, KeptPayment, Row};
 use crate::ids::{AmountMinor, ObjectId, RetryInMs};
 use crate::order::{BeforeCustomer, EarlyAttempts, Order};
 
@@ -103,6 +103,8 @@ extension! {
         only_amount: AmountMinor = 14, since 4;
         /// The only statement was a charge call, which may name an unknown customer.
         stated_by_request: () = 15, since 4;
+        /// What the sum of a cancellation consists of.
+        kept_payments: Vec<KeptPayment> = 16, since 4;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]

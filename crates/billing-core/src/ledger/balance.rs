@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::state::{Attempt, Invoice, ProviderObject};
+use crate::currency::Currency;
 use crate::entry::{Balance, Closing, Decision, Entry, EntryKind, EntryView, Question, Row};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::reply::{AttemptState, ReviewReason};
@@ -26,6 +27,10 @@ impl Sums {
 }
 
 impl Entry {
+    pub(super) fn is_money_in(&self, currency: Currency) -> bool {
+        self.kind.is_money_in() && self.currency.is_none_or(|it| it == currency)
+    }
+
     /// The part of this payment that was refunded because it was too much.
     pub(super) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
         let refunds = entries.iter().filter(|it| !it.struck);
@@ -63,7 +68,7 @@ impl Invoice {
 
     /// Whether an operator or the table has given up the unpaid rest.
     pub fn is_given_up(&self) -> bool {
-        matches!(self.decision(), Some(Decision::Cancelled { .. })) || self.closed_by().is_some()
+        self.is_cancelled() || self.closed_by().is_some()
     }
 
     /// Whether the last report has said that the row owes nothing.
@@ -156,6 +161,12 @@ impl Invoice {
         (refunded.min(amount), disputed.min(amount))
     }
 
+    /// A payment less its disputes and the shares of other invoices.
+    pub(super) fn worth_of(&self, entries: &[Entry], payment: &Entry) -> u64 {
+        let disputed = self.taken_from(entries, payment).1 * u64::from(rule!(DisputeIsOwedAgain));
+        (self.amount_of(payment) - disputed).saturating_sub(self.moved_from(&payment.id))
+    }
+
     pub fn balance(&self) -> Balance {
         self.sums().balance
     }
@@ -169,6 +180,7 @@ impl Invoice {
         let (closed_by, is_given_up) = (self.closed_by(), self.is_given_up());
         let (mut kept, mut counted, mut counted_at_close, mut counted_excess) = (0, 0, 0, 0);
         let (mut perhaps_owed, mut perhaps_closed_with, mut is_debt_unsure) = (0, 0, false);
+        let mut unbooked_disputes = 0;
         for entry in entries.iter() {
             let amount = self.amount_of(entry);
             if entry.kind == EntryKind::CreditNote && !entry.struck {
@@ -181,14 +193,14 @@ impl Invoice {
                 && row.is_some_and(|row| row.counted.contains(payment))
             {
                 counted += amount;
+                unbooked_disputes += amount;
             }
-            if !entry.kind.is_money_in() || entry.currency.is_some_and(|it| it != sum.currency) {
+            if !entry.is_money_in(sum.currency) {
                 continue;
             }
             let (refunded, disputed) = self.taken_from(&entries, entry);
             balance.disputed += disputed;
-            let paid = amount - disputed * u64::from(rule!(DisputeIsOwedAgain));
-            let paid = paid.saturating_sub(self.moved_from(&entry.id));
+            let paid = self.worth_of(&entries, entry);
             let excess = match rule!(RefundIsNotOwedAgain) {
                 true => entry.refunded_excess(&entries),
                 false => refunded,
@@ -235,7 +247,13 @@ impl Invoice {
             let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
             match self.decision() {
                 Some(Decision::Accepted { owed }) => owed,
-                Some(Decision::Cancelled { kept, .. }) => given_up(kept.max(counted)),
+                Some(Decision::Cancelled { kept, .. }) => {
+                    given_up(match self.worth_of_kept_payments(&entries) {
+                        // The row still counts 33, although a bank has taken 11 of them.
+                        Some(worth) => worth.max(counted - unbooked_disputes),
+                        None => kept.max(counted),
+                    })
+                }
                 None if closed_by.is_some() => given_up(0),
                 None => whole,
             }

@@ -9,7 +9,7 @@ use crate::command::{
     CancelDebt, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry, RequeueInvoice,
     RetryInvoice,
 };
-use crate::entry::{Decision, EntryKind};
+use crate::entry::EntryKind;
 use crate::order::BeforeCustomer;
 use crate::reply::AttemptState;
 
@@ -135,9 +135,7 @@ impl Ledger {
         };
         let number = attempt.number;
         match attempt.state {
-            AttemptState::Withdrawn
-                if matches!(invoice.decision(), Some(Decision::Cancelled { .. })) =>
-            {
+            AttemptState::Withdrawn if invoice.is_cancelled() => {
                 return invoice.status_reply();
             }
             AttemptState::Open | AttemptState::Withdrawn => {}

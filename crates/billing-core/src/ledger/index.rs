@@ -220,8 +220,9 @@ impl Invoice {
             row.counted.len() + row.closed_by.iter().flatten().count()
         });
         let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
+        let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
         self.attempts.len() <= ARCHIVED_ATTEMPTS_MAX
-            && entries + counted + payers <= ARCHIVED_ATTEMPTS_MAX
+            && entries + counted + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
             // A dispute of a shared payment changes all of its invoices.

@@ -9,6 +9,7 @@ pub mod audit;
 mod audit_log;
 mod awaited;
 mod balance;
+mod cancellation;
 mod claims;
 mod corrections;
 mod debts;

@@ -5,7 +5,6 @@ use super::state::Phase;
 use super::*;
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
-use crate::entry::Decision;
 use crate::recent::merge_sorted;
 use crate::reply::{Bill, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, Looked, ObjectToClose};
 
@@ -443,8 +442,7 @@ impl Ledger {
             row_closed: invoice.has_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
-            attempt_outdated: invoice.has_withdrawn_attempt()
-                && !matches!(invoice.decision(), Some(Decision::Cancelled { .. })),
+            attempt_outdated: invoice.has_withdrawn_attempt() && !invoice.is_cancelled(),
             order: self.order_view(invoice),
             stated: invoice.stated(),
             awaits_debt: invoice.awaits_debt(),

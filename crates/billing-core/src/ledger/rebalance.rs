@@ -33,24 +33,6 @@ impl Invoice {
         self.extension.entries.get_or_insert_default()
     }
 
-    /// Gives up what is not paid yet. Without entries, the phase or the attempt says that.
-    pub fn give_up_rest(&mut self, by_row: bool) {
-        if self.has_entries() {
-            let sums = self.sums();
-            let kept = match self.awaits_debt() {
-                true => self
-                    .charges
-                    .iter()
-                    .map(|it| it.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
-                    .sum(),
-                false => sums.kept.min(sums.balance.owed),
-            };
-            self.extension.decision = Some(Decision::Cancelled { kept, by_row });
-            // Nothing is charged, whether the row counts a dispute or not.
-            self.count_disputes_in_question();
-        }
-    }
-
     /// Ends each question about a dispute with the answer that the row's amount includes it.
     pub(super) fn count_disputes_in_question(&mut self) {
         let entries = self.extension.entries.iter_mut().flatten();
@@ -241,6 +223,9 @@ impl Ledger {
         change: impl FnOnce(&mut Self, &mut Taken),
     ) {
         invoice.change().entries_mut();
+        if self.has(Addition::KeptPayments) {
+            invoice.change().name_kept_payments();
+        }
         let due_before = invoice.balance().due;
         change(self, invoice);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();

@@ -220,6 +220,83 @@ fn a_cancellation_keeps_the_part_payment_and_gives_up_the_rest() {
     ");
 }
 
+const CANCELLED_WITH_33: &str = "
+        from release 4
+         0s  op submits inv of 86                             => submitted
+         1s  hook records payment pi_a of 33 on inv           => PENDING
+         2s  op cancels inv                                   => CANCELLED
+";
+
+#[test]
+fn a_payment_after_a_cancellation_makes_up_for_no_loss_of_an_earlier_one() {
+    check(&format!("
+        {CANCELLED_WITH_33}
+         3s  hook records payment pi_b of 53 on inv           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         4s  hook records dispute du_a of 11 from pi_a on inv => REVIEW
+         4s  balance of inv                                   => REVIEW, owed 22, paid 75, disputed 11, to refund 53
+         5s  hook records dispute du_b of 3 from pi_b on inv  => REVIEW
+         5s  balance of inv                                   => REVIEW, owed 22, paid 72, disputed 14, to refund 50
+         6s  op strikes du_a of inv                           => REVIEW
+         6s  balance of inv                                   => REVIEW, owed 33, paid 83, disputed 3, to refund 50
+    "));
+}
+
+#[test]
+fn a_won_dispute_about_a_kept_payment_is_no_sum_to_refund() {
+    check(&format!("
+        {CANCELLED_WITH_33}
+         3s  hook records dispute du_a of 11 from pi_a on inv => CANCELLED
+         3s  balance of inv                                   => CANCELLED, owed 22, paid 22, disputed 11
+         4s  op strikes du_a of inv                           => CANCELLED
+         4s  balance of inv                                   => CANCELLED, owed 33, paid 33
+    "));
+}
+
+#[test]
+fn a_second_cancellation_keeps_no_refunded_payment() {
+    check(&format!("
+        {CANCELLED_WITH_33}
+         3s  hook records payment pi_b of 53 on inv           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         4s  hook records refund re_b of 53 from pi_b on inv  => CANCELLED
+         5s  op requeues inv                                  => PENDING
+         6s  op cancels inv                                   => CANCELLED
+         7s  hook records payment pi_c of 20 on inv           => REVIEW
+             alarm: inv pi_c: charged although cancelled
+         8s  hook records dispute du_a of 11 from pi_a on inv => REVIEW
+         8s  balance of inv                                   => REVIEW, owed 22, paid 95, refunded 53, disputed 11, to refund 20
+    "));
+}
+
+#[test]
+fn a_share_that_returns_to_a_cancelled_invoice_is_to_be_refunded() {
+    check("
+        from release 4
+         0s  op submits inv of 86                             => submitted
+         0s  op submits other of 50                           => submitted
+         1s  op records transfer t1 of 83 on inv              => PENDING
+         2s  op splits t1 on inv to other giving 50           => PAID
+         3s  op cancels inv                                   => CANCELLED
+         4s  op strikes t1 of other                           => FAILED
+             alarm: inv t1: charged although cancelled
+         4s  balance of inv                                   => REVIEW, owed 33, paid 83, to refund 50
+    ");
+}
+
+#[test]
+fn a_kept_payment_that_was_recorded_twice_stays_kept() {
+    check(&format!(
+        "
+        {CANCELLED_WITH_33}
+         3s  op records transfer t1 of 33 on inv              => REVIEW
+             alarm: inv t1: charged although cancelled
+         4s  op strikes pi_a of inv                           => CANCELLED
+         4s  balance of inv                                   => CANCELLED, owed 33, paid 33
+    "
+    ));
+}
+
 #[test]
 fn a_partly_paid_invoice_can_be_postponed_and_retried_but_not_corrected() {
     check("

@@ -249,6 +249,30 @@ fn a_paid_row_keeps_a_disputed_debt_until_it_knows_of_the_dispute() {
 }
 
 #[test]
+fn a_payment_after_the_end_of_a_row_makes_up_for_no_dispute() {
+    for end in [
+        "op cancels inv",
+        "db reports inv of 53 remainder void counting pi_a",
+    ] {
+        let answer = if end.starts_with("op") {
+            "CANCELLED"
+        } else {
+            "corrected"
+        };
+        check(&format!("
+        from release 4
+         0s  db reports inv of 53 remainder counting pi_a     => submitted
+         0s  hook records payment pi_a of 33 on inv           => PENDING
+         1s  {end}                                            => {answer}
+         5s  op records transfer t1 of 53 on inv              => REVIEW
+             alarm: inv t1: charged although cancelled
+         6s  hook records dispute du_a of 11 from pi_a on inv => REVIEW
+         6s  balance of inv                                   => REVIEW, owed 22, paid 75, disputed 11, to refund 53
+        "));
+    }
+}
+
+#[test]
 fn a_dispute_reopens_the_debt_of_a_paid_row_and_not_of_a_void_one() {
     for (closed, status) in [("closed", "FAILED"), ("void", "CANCELLED")] {
         check(&format!(

@@ -19,6 +19,7 @@ pub(super) enum Addition {
     Archive,
     ClosingObjects,
     CustomerAttempts,
+    KeptPayments,
     LateDeclines,
     StoredOwners,
 }
@@ -56,7 +57,7 @@ impl Ledger {
             Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
             Addition::Archive => 2,
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
-            Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+            Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since
     }

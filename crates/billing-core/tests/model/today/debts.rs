@@ -21,7 +21,7 @@ struct Model {
     charged: u64,
     disputed: u64,
     gap: u64,
-    /// The money that had come when the rest was cancelled.
+    /// The money that had come when the rest was cancelled, less its disputes since.
     kept: Option<u64>,
     status: Option<InvoiceStatus>,
 }
@@ -32,7 +32,7 @@ impl Model {
     }
 
     fn owed(&self) -> u64 {
-        self.kept.map_or(self.whole(), |kept| kept.min(self.paid))
+        self.kept.unwrap_or(self.whole())
     }
 
     fn lacking(&self) -> u64 {
@@ -119,6 +119,7 @@ impl Reference for Model {
             }
             4 | 5 if self.charged > self.disputed => {
                 (self.disputed, self.paid) = (self.disputed + 10, self.paid - 10);
+                self.kept = self.kept.map(|kept| kept - 10);
                 format!("op records dispute d{nth} of 10 from pi_1 on inv")
             }
             6 if matches!(self.status, Some(Pending | Failed)) => {
