@@ -219,7 +219,24 @@ async fn reconcile_takes_no_payment_after_our_charge_for_a_deposit() -> Result<(
     ))
     .await?;
     let compare = "reconcile --since 1d --wait 0s --source billing.toml";
-    billing.run(compare, 1, &["80.00 EUR too much"]).await
+    billing.run(compare, 1, &["80.00 EUR too much"]).await?;
+
+    // Only the shop knows whether its table has asked for more than the file.
+    let asks = format!("your table lists {id}, so find out whether more was owed");
+    billing
+        .run(&format!("{compare} --fix"), 1, &[&asks])
+        .await?;
+    assert_eq!(billing.statuses("1").await?, "Review+8000");
+    let file = billing.cluster.folder().join("fee.csv");
+    std::fs::write(
+        file,
+        "invoice_id,customer_id,amount_minor,currency\n1,ana,16000,EUR\n",
+    )?;
+    billing
+        .operator("invoice submit fee.csv --correct-attempted")
+        .await?;
+    assert_eq!(billing.statuses("1").await?, "Paid");
+    Ok(())
 }
 
 async fn each_payment_and_dispute_is_booked_with_its_own_amount_and_date(shop: Shop) -> Result<()> {

@@ -1,7 +1,7 @@
 //! What the ledger and the provider know about one invoice, and the sums that follow from it. Does
 //! no I/O.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus};
+use billing_client::v1::{self, EntryKind, InvoiceStatus, NextStepKind};
 use billing_core::{Currency, IdempotencyKey, InvoiceId, Money};
 use billing_gate::{
     ChargeState, OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
@@ -29,6 +29,9 @@ pub struct Case {
     pub objects: Vec<OpenObject>,
     /// Read only if the invoice was never submitted.
     pub row: Option<Row>,
+    /// The payments that the table lists. Read only if the ledger advises a refund, and the debt
+    /// does not come from that table.
+    pub booked: Vec<String>,
 }
 
 /// An invoice as the ledger has it. Empty if the ledger does not know it.
@@ -125,6 +128,10 @@ impl LedgerSide {
     /// A node without balances does not say which object an open invoice has.
     pub fn shows_object(&self) -> bool {
         self.balance.is_some() || self.bill().is_none() || self.is_closed()
+    }
+
+    pub fn advises_refund(&self) -> bool {
+        (self.next_step.iter()).any(|it| it.kind() == NextStepKind::Refund)
     }
 
     /// None: the invoice needs no decision, or the node is too old to name one.
@@ -350,6 +357,23 @@ impl Case {
             known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
         };
         self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, it)| it.is_missing())
+    }
+
+    /// The newest payment from outside, if the table lists it. A file has stated 80, we have charged
+    /// them, and the table lists 10 more: they may be a fee that only the shop knows.
+    pub fn possible_fee(&self) -> Option<&str> {
+        let ledger = &self.ledger;
+        let is_outside = |it: &&v1::Entry| {
+            matches!(it.kind(), EntryKind::Payment | EntryKind::Transfer) && !it.own && !it.struck
+        };
+        let id = &ledger.entries().iter().rfind(is_outside)?.entry_id;
+        let mut charges = self.charges.iter().map(|it| &it.charge);
+        let is_booked = self.booked.contains(id)
+            || charges.any(|it| it.has_reference(id) && names(&self.booked, it));
+        // A cancelled debt takes no correction.
+        let credited = ledger.balance.as_ref()?.credited_minor.unsigned_abs();
+        let is_whole = ledger.owed() + credited >= ledger.bill()?.amount_minor.unsigned_abs();
+        (is_booked && is_whole).then_some(id)
     }
 
     /// What the customer has paid too much, once all debits have arrived. The provider's books give

@@ -425,6 +425,13 @@ impl Comparison<'_> {
         }
         charges.sort_by_key(|known| known.charge.created);
 
+        let mut booked = None;
+        if let Some(source) = self
+            .source
+            .filter(|_| ledger.advises_refund() && !ledger.has_source)
+        {
+            booked = source.counted_payments(id.as_str()).await?;
+        }
         let mut case = Case {
             id: Some(id.clone()),
             ledger,
@@ -432,6 +439,7 @@ impl Comparison<'_> {
             unmatched,
             objects,
             row,
+            booked: booked.unwrap_or_default(),
         };
         self.remove_deposits(id, &mut case).await?;
         Ok(case)

@@ -136,16 +136,19 @@ impl Judge {
             let payment = known.charge.reference().to_owned();
             return NextStep::IdentifyPayment { payment };
         }
-        let is_refund = ledger
-            .next_step
-            .iter()
-            .any(|it| it.kind() == NextStepKind::Refund);
-        if is_refund && self.lost_since.is_some() {
+        if ledger.advises_refund() && self.lost_since.is_some() {
             // The customer has paid 85 and the backup says 80. The lost log may have added a fee.
             return NextStep::RepeatCorrection;
         }
-        let advice = ledger.advice().filter(|_| case.has_equal_sides());
-        advice.unwrap_or(NextStep::Explain)
+        if !case.has_equal_sides() {
+            return NextStep::Explain;
+        }
+        match case.possible_fee() {
+            Some(payment) => NextStep::CheckDebt {
+                payment: payment.to_owned(),
+            },
+            None => ledger.advice().unwrap_or(NextStep::Explain),
+        }
     }
 
     /// The objects through which a customer could pay what the ledger does not ask for.

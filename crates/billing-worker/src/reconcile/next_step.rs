@@ -29,6 +29,8 @@ pub enum NextStep {
     Strike { entry_id: String },
     /// Find out which debt this payment is for.
     IdentifyPayment { payment: String },
+    /// Find out whether more was owed than billingd was told, because the table lists this payment.
+    CheckDebt { payment: String },
     /// Repeat the changes of the invoice that a restore has lost.
     RepeatCorrection,
     /// Compare the invoice's entries with the provider's records.
@@ -73,6 +75,9 @@ impl NextStep {
             ),
             NextStep::IdentifyPayment { payment } => format!(
                 "find out which debt {payment} pays. If billingd collects that debt, record the payment with `billingctl invoice paid` before it is charged"
+            ),
+            NextStep::CheckDebt { payment } => format!(
+                "your table lists {payment}, so find out whether more was owed than billingd was told, such as a fee. If so, state the whole debt again; a file needs --correct-attempted. If not, this names the refund: billingctl invoice get {id}"
             ),
             NextStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
             NextStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),

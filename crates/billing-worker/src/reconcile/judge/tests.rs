@@ -21,6 +21,9 @@ fn a_refund_is_advised_only_by_a_ledger_that_has_all_facts() -> Result<()> {
         PAID owed=80 a=80 absent                  |                        => Missing: Strike
         REVIEW owed=80 a=80 b=30 over=30 REFUND   | a=80 b=30              => Twice 30: Refund
         REVIEW owed=80 a=80 b=30 over=30 REFUND   | a=80 b=30 contested    => Twice 30: Wait, Returned: Wait
+        REVIEW owed=80 a=80 b=30 booked over=30 REFUND | a=80 b=30         => Twice 30: CheckDebt
+        REVIEW owed=80 a=80 booked b=30 over=30 REFUND | a=80 b=30         => Twice 30: Refund
+        REVIEW owed=80 a=80 b=80 booked absent REFUND | a=80               => Missing: Strike, NotPaid: Explain
         REVIEW owed=80 a=90 over=10 REFUND        | a=90 refund=10         => Returned 10: Fix, NotPaid: Fix, record a
         REVIEW owed=80 a=80 b=80 absent REFUND    | a=80                   => Missing: Strike, NotPaid: Explain
         REVIEW owed=80 a=85 over=5 REFUND restored | a=85                  => OtherAmount 5: RepeatCorrection
@@ -129,6 +132,7 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
             "a" | "b" => {
                 let mut entry = v1::Entry::default();
                 (entry.entry_id, entry.amount_minor) = (word.to_owned(), number.into());
+                entry.set_kind(v1::EntryKind::Payment);
                 sums.entries.push(entry);
                 invoice.charge_references.push(word.to_owned());
             }
@@ -143,6 +147,7 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
             "over" => sums.to_refund_minor = number.into(),
             "gap" => sums.gap_minor = number.into(),
             "moved" => sums.entries[0].moved_minor = number.into(),
+            "booked" => case.booked.push(last),
             "absent" => case.unmatched.push((last, Unmatched::NotFound)),
             "share" => case.unmatched.push((last, Unmatched::Share)),
             "struck" => invoice.struck_references = std::mem::take(&mut invoice.charge_references),
