@@ -134,10 +134,8 @@ pub enum Decision {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptPayment {
     pub(crate) id: Reference,
-    /// The part that was refunded by then, because it was too much.
-    pub(crate) refunded_excess: u64,
     /// The part that was kept, and its disputes, which the merchant may still win.
-    pub(crate) at_most: u64,
+    pub(crate) with_disputes: u64,
 }
 
 /// The sums of an invoice, in minor units of its currency. All are 0 if it was never submitted.

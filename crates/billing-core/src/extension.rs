@@ -103,7 +103,7 @@ extension! {
         only_amount: AmountMinor = 14, since 4;
         /// The only statement was a charge call, which may name an unknown customer.
         stated_by_request: () = 15, since 4;
-        /// What the sum of a cancellation consists of.
+        /// The payments whose disputes change the sum of a cancellation.
         kept_payments: Vec<KeptPayment> = 16, since 4;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;

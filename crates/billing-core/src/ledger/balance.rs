@@ -247,13 +247,13 @@ impl Invoice {
             let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
             match self.decision() {
                 Some(Decision::Accepted { owed }) => owed,
-                Some(Decision::Cancelled { kept, .. }) => {
-                    given_up(match self.worth_of_kept_payments(&entries) {
-                        // The row still counts 33, although a bank has taken 11 of them.
-                        Some(worth) => worth.max(counted - unbooked_disputes),
-                        None => kept.max(counted),
-                    })
+                // The row still counts a kept payment of 33, although a bank has taken 11 of it.
+                Some(Decision::Cancelled { kept, .. })
+                    if self.extension.kept_payments.is_some() =>
+                {
+                    given_up(kept.max(counted - unbooked_disputes))
                 }
+                Some(Decision::Cancelled { kept, .. }) => given_up(kept.max(counted)),
                 None if closed_by.is_some() => given_up(0),
                 None => whole,
             }

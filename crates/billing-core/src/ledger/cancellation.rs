@@ -1,4 +1,4 @@
-//! What a cancelled invoice still owes: the present worth of the payments that the merchant has kept.
+//! What a cancelled invoice still owes: the payments that the merchant has kept, less their disputes.
 //!
 //! An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 //! 33 back, 22 are owed, and all 53 are to be refunded. If the merchant wins, 33 are owed again.
@@ -25,8 +25,10 @@ impl Invoice {
                     .sum(),
                 false => sums.kept.min(sums.balance.owed),
             };
+            if !self.is_cancelled() {
+                self.extension.kept_payments = None;
+            }
             self.extension.decision = Some(Decision::Cancelled { kept, by_row });
-            self.extension.kept_payments = None;
             // Nothing is charged, whether the row counts a dispute or not.
             self.count_disputes_in_question();
         }
@@ -47,14 +49,11 @@ impl Invoice {
         }
         let entries = self.entries();
         let as_kept = |payment: &Entry| {
-            let refunded_excess = payment.refunded_excess(&entries);
-            let part = self
-                .worth_of(&entries, payment)
-                .saturating_sub(refunded_excess);
+            let worth = self.worth_of(&entries, payment);
+            let part = worth.saturating_sub(payment.refunded_excess(&entries));
             (part > 0).then(|| KeptPayment {
                 id: payment.id.clone(),
-                refunded_excess,
-                at_most: part + self.taken_from(&entries, payment).1,
+                with_disputes: part + self.taken_from(&entries, payment).1,
             })
         };
         let payments = entries
@@ -63,16 +62,28 @@ impl Invoice {
         self.extension.kept_payments = Some(payments.filter_map(as_kept).collect());
     }
 
-    /// None: the payments are not named, so the sum of the cancellation holds.
-    ///
-    /// A payment that an operator has struck keeps its worth here: a transfer of 33 may be struck
-    /// because a webhook has recorded the same 33 since.
-    pub(super) fn worth_of_kept_payments(&self, entries: &[Entry]) -> Option<u64> {
-        let worth = |kept: &KeptPayment| {
-            let worth = self.worth_of(entries, entries.iter().find(|it| it.id == kept.id)?);
-            Some(worth.saturating_sub(kept.refunded_excess).min(kept.at_most))
+    /// What banks have taken from the kept payments.
+    pub(super) fn kept_and_disputed(&self) -> u64 {
+        let entries = self.entries();
+        let disputed = |kept: &KeptPayment| {
+            let payment = entries.iter().find(|it| it.id == kept.id)?;
+            let (refunded, disputed) = self.taken_from(&entries, payment);
+            // The balance leaves out the refunds of a struck payment. A customer who has got 33
+            // back by a refund and again by a dispute must not get them a third time.
+            let left_out = if payment.struck { refunded } else { 0 };
+            disputed.min(kept.with_disputes).checked_sub(left_out)
         };
-        let payments = self.extension.kept_payments.as_ref()?;
-        Some(payments.iter().filter_map(worth).sum())
+        let payments = self.extension.kept_payments.iter().flatten();
+        payments.filter_map(disputed).sum()
+    }
+
+    /// Changes the kept sum by the disputes since [`Self::kept_and_disputed`] was `before`.
+    pub(super) fn follow_kept_disputes(&mut self, before: u64) {
+        let now = self.kept_and_disputed();
+        if let Some(Decision::Cancelled { kept, .. }) = &mut self.extension.decision
+            && self.extension.kept_payments.is_some()
+        {
+            *kept = (*kept + before).saturating_sub(now);
+        }
     }
 }

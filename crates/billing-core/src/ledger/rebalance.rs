@@ -227,7 +227,9 @@ impl Ledger {
             invoice.change().name_kept_payments();
         }
         let due_before = invoice.balance().due;
+        let disputed_before = invoice.kept_and_disputed();
         change(self, invoice);
+        invoice.change().follow_kept_disputes(disputed_before);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
             self.meet_debt(invoice);

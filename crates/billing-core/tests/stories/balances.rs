@@ -278,10 +278,35 @@ fn a_share_that_returns_to_a_cancelled_invoice_is_to_be_refunded() {
          1s  op records transfer t1 of 83 on inv              => PENDING
          2s  op splits t1 on inv to other giving 50           => PAID
          3s  op cancels inv                                   => CANCELLED
+         3s  hook records dispute du_1 of 11 from t1 on inv   => CANCELLED
          4s  op strikes t1 of other                           => FAILED
              alarm: inv t1: charged although cancelled
-         4s  balance of inv                                   => REVIEW, owed 33, paid 83, to refund 50
+         4s  balance of inv                                   => REVIEW, owed 22, paid 72, disputed 11, to refund 50
     ");
+}
+
+#[test]
+fn a_late_payment_may_be_refunded_from_a_kept_one() {
+    let late = format!(
+        "
+        {CANCELLED_WITH_33}
+         3s  hook records payment pi_b of 53 on inv           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         4s  hook records refund re_a of 33 from pi_a on inv  => REVIEW
+    "
+    );
+    check(&format!("
+        {late}
+         5s  hook records dispute du_b of 20 from pi_b on inv => CANCELLED
+         6s  op strikes du_b of inv                           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         6s  balance of inv                                   => REVIEW, owed 33, paid 86, refunded 33, to refund 20
+    "));
+    check(&format!("
+        {late}
+         5s  hook records dispute du_a from pi_a on inv       => REVIEW
+         5s  balance of inv                                   => REVIEW, owed 33, paid 53, disputed 33, to refund 20
+    "));
 }
 
 #[test]

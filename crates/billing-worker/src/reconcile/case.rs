@@ -373,7 +373,7 @@ impl Case {
         // A cancelled debt takes no correction.
         let credited = ledger.balance.as_ref()?.credited_minor.unsigned_abs();
         let is_whole = ledger.owed() + credited >= ledger.bill()?.amount_minor.unsigned_abs();
-        (is_booked && is_whole).then_some(id)
+        (is_booked && is_whole && ledger.owed() > 0).then_some(id)
     }
 
     /// What the customer has paid too much, once all debits have arrived. The provider's books give
