@@ -599,6 +599,10 @@ impl Ledger {
             }
             Some(_) => self.change_money(invoice, Cause::Other, |ledger, invoice| {
                 ledger.remove_entry(invoice, &strike.reference, &strike.evidence);
+                // Its disputes no longer count, so they must not lower a cancellation's sum.
+                if let Some(kept) = &mut invoice.change().extension.kept_payments {
+                    kept.retain(|it| it.id != strike.reference);
+                }
             }),
             None if invoice.struck(&strike.reference) => {}
             None => {

@@ -318,6 +318,7 @@ fn a_kept_payment_that_was_recorded_twice_stays_kept() {
              alarm: inv t1: charged although cancelled
          4s  op strikes pi_a of inv                           => CANCELLED
          4s  balance of inv                                   => CANCELLED, owed 33, paid 33
+         5s  hook records dispute du_a of 11 from pi_a on inv => CANCELLED
     "
     ));
 }
