@@ -13,7 +13,8 @@ impl Invoice {
         matches!(self.decision(), Some(Decision::Cancelled { .. }))
     }
 
-    /// Gives up what is not paid yet. Without entries, the phase or the attempt says that.
+    /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
+    /// sets the phase or withdraws the attempt instead.
     pub fn give_up_rest(&mut self, by_row: bool) {
         if self.has_entries() {
             let sums = self.sums();
@@ -44,7 +45,17 @@ impl Invoice {
             self.extension.kept_payments = None;
             return;
         };
-        if self.extension.kept_payments.is_some() || self.sums().kept > kept {
+        if self.extension.kept_payments.is_some() {
+            return;
+        }
+        // Release 3 has let 11 of a late payment make up for a dispute, and advised a refund of the
+        // other 42. So after a dispute, refunded money has come too.
+        let sums = self.sums();
+        let has_come = match sums.balance.disputed {
+            0 => sums.kept,
+            _ => sums.balance.paid,
+        };
+        if has_come > kept {
             return;
         }
         let entries = self.entries();

@@ -1,6 +1,6 @@
 //! Balances: payments, transfers and credit notes, and the charge of what remains.
 
-use crate::check::check;
+use crate::check::{Play, check};
 
 #[test]
 fn two_payments_of_40_pay_an_invoice_of_80() {
@@ -251,6 +251,25 @@ fn a_won_dispute_about_a_kept_payment_is_no_sum_to_refund() {
          4s  op strikes du_a of inv                           => CANCELLED
          4s  balance of inv                                   => CANCELLED, owed 33, paid 33
     "));
+}
+
+#[test]
+fn a_dispute_that_release_3_has_made_up_for_is_refunded_when_it_is_won() {
+    let mut play = Play::new(billing_core::Config::default(), 3, false);
+    play.bootstrap();
+    play.tell("
+         0s  op submits inv of 86                             => submitted
+         1s  hook records payment pi_a of 33 on inv           => PENDING
+         2s  op cancels inv                                   => CANCELLED
+         3s  hook records payment pi_b of 53 on inv           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         4s  hook records dispute du_a of 11 from pi_a on inv => REVIEW
+         5s  hook records refund re_b of 42 from pi_b on inv  => CANCELLED
+         6s  op upgrades to 4                                 => done
+         7s  op strikes du_a of inv                           => REVIEW
+             alarm: inv pi_b: charged although cancelled
+         7s  balance of inv                                   => REVIEW, owed 33, paid 86, refunded 42, to refund 11
+    ");
 }
 
 #[test]
