@@ -16,6 +16,7 @@ pub mod fail_stop;
 pub mod folders;
 pub mod links;
 pub mod log;
+pub mod messages;
 pub mod network;
 pub mod pieces;
 mod progress;
@@ -35,8 +36,8 @@ pub mod waiters;
 use std::sync::Arc;
 
 use billing_env::BoxFuture;
-use openraft::Config;
-use openraft::errors::Fatal;
+use openraft::errors::RaftError;
+use openraft::{Config, ConfigError};
 
 pub use fail_stop::{EndReason, FailStop};
 pub use pieces::Offload;
@@ -58,7 +59,7 @@ pub fn build(
     network: Network,
     log: LogStore,
     machine: StateMachine,
-) -> BoxFuture<'static, Result<Raft, Fatal<TypeConfig>>> {
+) -> BoxFuture<'static, Result<Raft, RaftError<TypeConfig, ConfigError>>> {
     Box::pin(Raft::build(node, config, network, log, machine))
 }
 

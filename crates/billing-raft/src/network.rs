@@ -1,5 +1,4 @@
-//! Sends openraft's messages to one other node. Every call has a time-out. After a stream could not
-//! be opened it waits before it reports that, because openraft tries again at once.
+//! Sends openraft's messages to one other node. Every call has a time-out.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,10 +12,13 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, v2::RaftNetworkV2};
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+    RPCTypes, RaftNetworkFactory,
+};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::sleep;
@@ -25,6 +27,7 @@ use tonic::{Code, Response, Status};
 use super::disk_room::DiskRooms;
 use super::fail_stop::FailStop;
 use super::links::{Lane, Link, Links, body, payload};
+use super::messages::{AppendAnswer, VoteMessage};
 use super::reached::{Acknowledged, Reached};
 use super::snapshot::{Description, Snapshot, SnapshotFile, SnapshotHeader};
 use super::transfers::Transfers;
@@ -195,11 +198,11 @@ impl PeerClient {
 /// Reads a request of an append stream. Refuses one whose commit is from a later leadership than
 /// its vote.
 ///
-/// openraft 0.10.0-alpha.37 checks that it still leads, and reads the commit afterwards. If that
+/// A leader before version 0.5 checks that it still leads, and reads the commit afterwards. If that
 /// thread stalls in between while the node loses the leadership and wins a later one, the request
 /// has the old vote and the new commit. A follower of the old leadership would then apply entries
 /// that were replaced. A leader publishes only commits of its own entries, so the commit of such a
-/// request always names the later leadership. openraft 0.10.2 makes this check unnecessary.
+/// request always names the later leadership. The check stays while such a leader can be a member.
 pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let request: AppendEntriesRequest<TypeConfig> = body("append", message)?;
     match request.leader_commit {
@@ -212,8 +215,10 @@ pub fn append_request(message: &Payload) -> Result<AppendEntriesRequest<TypeConf
     }
 }
 
-fn append_answer(message: Result<Payload, Status>) -> Rpc<StreamAppendResult<TypeConfig>> {
-    body("append answer", &message.map_err(failure)?).map_err(failure)
+fn append_answer(message: Result<Payload, Status>) -> Rpc<AppendResult<TypeConfig>> {
+    let message = message.map_err(failure)?;
+    let answer: AppendAnswer = body("append answer", &message).map_err(failure)?;
+    Ok(answer.into())
 }
 
 /// After Unreachable openraft backs off. After any other error it tries again soon.
@@ -276,51 +281,20 @@ fn is_superseded(
         && request.leader_commit <= next.leader_commit
 }
 
-impl RaftNetworkV2<TypeConfig> for PeerClient {
-    type SnapshotData = SnapshotFile;
-
+impl NetBackoff<TypeConfig> for PeerClient {
     /// Snapshots keep openraft's longer pause.
     fn backoff(&self) -> Option<Backoff> {
         (self.lane == Lane::Entries).then(|| Backoff::new(std::iter::repeat(RECONNECT_PAUSE)))
     }
+}
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        // Heartbeats and probes use a stream with one request, so that there is only one way to
-        // append.
-        let last = rpc
-            .entries
-            .last()
-            .map(|entry| entry.log_id)
-            .or(rpc.prev_log_id);
-        let one = async {
-            let only = payload("append", &rpc).map_err(failure)?;
-            let mut answers = self.open(futures::stream::iter([only])).await?;
-            match answers.next().await {
-                Some(answer) => append_answer(answer),
-                None => Err(RPCError::Network(NetworkError::from_string(
-                    "the stream ended without an answer",
-                ))),
-            }
-        };
-        let answer = self
-            .within(option.soft_ttl(), RPCTypes::AppendEntries, one)
-            .await?;
-        Ok(match answer {
-            Ok(matching) if matching == last => AppendEntriesResponse::Success,
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            refused @ Err(_) => AppendEntriesResponse::from(refused),
-        })
-    }
-
+/// Heartbeats and probes use a stream with one request.
+impl NetStreamAppend<TypeConfig> for PeerClient {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -344,15 +318,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             });
             let requests = requests.filter_map(|request| std::future::ready(request.ok()));
             let opened = self.within(limit, RPCTypes::AppendEntries, self.open(requests));
-            let answers = match opened.await {
-                Ok(answers) => answers,
-                Err(error) => {
-                    // openraft backs off only while it sends, and a stream that never opened sends
-                    // nothing.
-                    sleep(RECONNECT_PAUSE).await;
-                    return Err(error);
-                }
-            };
+            let answers = opened.await?;
             let patience = self.network.patience;
             let timeout = self.timeout(RPCTypes::AppendEntries, patience);
             let (target, acknowledged) = (self.target, self.network.acknowledged.clone());
@@ -383,7 +349,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             Ok(Box::pin(stream) as BoxStream<'s, _>)
         })
     }
+}
 
+impl NetVote<TypeConfig> for PeerClient {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
@@ -392,7 +360,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         self.unary(
             RPCTypes::Vote,
             "vote",
-            &rpc,
+            &VoteMessage::from(rpc),
             &option,
             |mut link, request| async move { link.client.vote(request).await },
         )
@@ -405,14 +373,18 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         self.unary(
-            RPCTypes::Vote,
+            RPCTypes::PreVote,
             "pre-vote",
-            &rpc,
+            &VoteMessage::from(rpc),
             &option,
             |mut link, request| async move { link.client.pre_vote(request).await },
         )
         .await
     }
+}
+
+impl NetSnapshot<TypeConfig> for PeerClient {
+    type SnapshotData = SnapshotFile;
 
     async fn full_snapshot(
         &mut self,
@@ -429,7 +401,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             sent = sending => sent.map_err(StreamingError::from),
         }
     }
+}
 
+impl NetTransferLeader<TypeConfig> for PeerClient {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,

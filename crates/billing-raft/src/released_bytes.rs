@@ -8,12 +8,13 @@ use std::fmt::Debug;
 use billing_core::Stamp;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse,
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::codec;
+use crate::messages::{AppendAnswer, VoteMessage};
 use crate::types::{
     Batch, Entry, LogId, Membership, Peer, Proposal, SnapshotMeta, TypeConfig, Vote, log_id_at,
 };
@@ -99,12 +100,15 @@ fn replication_messages_keep_their_bytes() {
         leader_commit: Some(log_id_at(6)),
     };
     check(append, "04 030201 01 010107 01 0302ac02 00 01 010106");
-    let answer = check::<StreamAppendResult<TypeConfig>>;
+    let answer = |result: AppendResult<TypeConfig>, bytes| check(AppendAnswer::from(result), bytes);
     answer(Ok(None), "04 00 00");
     answer(Ok(Some(last())), "04 00 01 0302ac02");
-    let conflict = StreamAppendError::Conflict(last());
+    let conflict = AppendError::Conflict {
+        log_id: last(),
+        hint: Some(ConflictHint::new(vec![earlier()])),
+    };
     answer(Err(conflict), "04 01 00 0302ac02");
-    let outvoted = StreamAppendError::HigherVote(candidate());
+    let outvoted = AppendError::HigherVote(candidate());
     answer(Err(outvoted), "04 01 01 050400");
     check(SnapshotResponse::<TypeConfig>::new(leader()), "04 030201");
 }
@@ -112,9 +116,12 @@ fn replication_messages_keep_their_bytes() {
 #[test]
 fn election_messages_keep_their_bytes() {
     let mut request = VoteRequest::<TypeConfig>::new(candidate(), Some(last()));
-    check(request.clone(), "04 050400 01 0302ac02 00");
-    request.leadership_transfer = true;
-    check(request, "04 050400 01 0302ac02 01");
+    check(
+        VoteMessage::from(request.clone()),
+        "04 050400 01 0302ac02 00",
+    );
+    request.leadership_transfer_from = Some(leader());
+    check(VoteMessage::from(request), "04 050400 01 0302ac02 01");
     let granted = VoteResponse::<TypeConfig>::new(candidate(), Some(last()), true);
     check(granted, "04 050400 01 01 0302ac02");
 

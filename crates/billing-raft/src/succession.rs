@@ -52,11 +52,13 @@ impl Succession {
         silent == Some(vote) || *self.0.ended_silent.lock() == Some(vote)
     }
 
-    /// Changes an incoming request for a vote. If the leader is gone for this node too, its
-    /// lease does not count.
+    /// Changes an incoming request for a vote. If the leader is gone for this node too, the request
+    /// counts as a transfer from that leader, so that its lease does not hold the election back.
     pub fn incoming(&self, mut request: VoteRequest<TypeConfig>) -> VoteRequest<TypeConfig> {
-        if self.gone().is_some_and(|gone| gone < request.vote) {
-            request.leadership_transfer = true;
+        if let Some(gone) = self.gone()
+            && gone < request.vote
+        {
+            request.leadership_transfer_from.get_or_insert(gone);
         }
         request
     }

@@ -4,10 +4,7 @@
 use std::ffi::OsString;
 
 use clap::Parser;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteResponse};
 use serde::{Serialize, de::DeserializeOwned};
 
 use billing_core::{Actor, Command};
@@ -22,6 +19,7 @@ use crate::node::proposals::Answer;
 use crate::raft::codec;
 use crate::raft::folders::Record;
 use crate::raft::links::Introduction;
+use crate::raft::messages::{AppendAnswer, VoteMessage};
 use crate::raft::snapshot::{Description, SnapshotHeader};
 use crate::raft::types::{Entry, LogId, TypeConfig};
 use crate::services::{caller, page};
@@ -43,9 +41,8 @@ pub fn peers(bytes: &[u8]) {
     round_trip::<Greeting>(bytes);
     round_trip::<Greeted>(bytes);
     round_trip::<AppendEntriesRequest<TypeConfig>>(bytes);
-    round_trip::<AppendEntriesResponse<TypeConfig>>(bytes);
-    round_trip::<StreamAppendResult<TypeConfig>>(bytes);
-    round_trip::<VoteRequest<TypeConfig>>(bytes);
+    round_trip::<AppendAnswer>(bytes);
+    round_trip::<VoteMessage>(bytes);
     round_trip::<VoteResponse<TypeConfig>>(bytes);
     round_trip::<TransferLeaderRequest<TypeConfig>>(bytes);
     round_trip::<SnapshotHeader>(bytes);
@@ -299,10 +296,11 @@ mod tests {
             packed(&answers),
             packed(&change),
             packed(&ChangeAnswer::Elsewhere("node 2 leads".into())),
-            packed(&VoteRequest::<TypeConfig>::new(
-                Vote::new(4, 1),
-                Some(log_id(9)),
-            )),
+            packed(&VoteMessage {
+                vote: Vote::new(4, 1),
+                last_log_id: Some(log_id(9)),
+                leadership_transfer: true,
+            }),
         ];
         let decoder = Decoder {
             name: "server_peers",

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use billing_core::{Actor, Command};
 use billing_proto::raft::Payload;
 use futures::future::Either;
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
@@ -188,14 +187,10 @@ impl Forwarder {
     /// may still arrive, and gets one more heartbeat interval.
     async fn replaced(&self, leader: u64) {
         let node = &*self.peers.node;
-        let mut metrics = node.raft.server_metrics();
-        let vote = metrics.borrow_watched().vote;
-        while metrics
-            .borrow_watched()
-            .current_leader
-            .is_none_or(|leads| leads == leader)
-        {
-            if metrics.changed().await.is_err() {
+        let mut role = node.role_changes();
+        let vote = node.vote();
+        while node.leader_id().is_none_or(|leads| leads == leader) {
+            if role.changed().await.is_err() {
                 return std::future::pending().await; // The node stops, and its callers have time-outs.
             }
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use billing_store::StoreError;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use openraft::async_runtime::WatchReceiver as _;
 use tonic::Code;
 
 use super::membership::removal::RemovalWatch;
@@ -28,7 +27,7 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     meet_all(&peers, &removal).await;
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();
-    let mut metrics = node.raft.server_metrics();
+    let mut role = node.role_changes();
     let mut led = None;
     loop {
         greet_all(&peers, &removal).await;
@@ -50,7 +49,7 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
                         return;
                     }
                 }
-                if metrics.changed().await.is_err() {
+                if role.changed().await.is_err() {
                     return std::future::pending().await;
                 }
             }

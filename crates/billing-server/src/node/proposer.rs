@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use billing_core::{Command, Reply};
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::impls::ProgressResponder;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
 
@@ -226,7 +225,7 @@ pub(crate) async fn ready_leadership(
     let ready = async {
         in_flight.until_not_paused().await;
         let mut base = node.replica.clock.ready();
-        let mut metrics = node.raft.server_metrics();
+        let mut role = node.role_changes();
         loop {
             let Some(leadership) = node.leadership() else {
                 return Err(node.no_leader());
@@ -237,7 +236,7 @@ pub(crate) async fn ready_leadership(
             // This node was elected, and has not applied its first entry yet.
             let gone = tokio::select! {
                 changed = base.changed() => changed.is_err(),
-                changed = metrics.changed() => changed.is_err(),
+                changed = role.changed() => changed.is_err(),
             };
             if gone {
                 return Err(CallError::not_applied("the node is stopping"));

@@ -20,7 +20,7 @@ use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
 use crate::raft::replica::Replica;
-use crate::raft::types::{LeaderId, Membership, Peer};
+use crate::raft::types::{LeaderId, Membership, Peer, Vote};
 use crate::raft::{Raft, error::CallError};
 
 /// Who leads, and where its clients' listener is.
@@ -49,6 +49,8 @@ pub(crate) struct RaftNode {
     pub closing: watch::Sender<bool>,
     /// Notified again and again while this node is cut off from the majority.
     pub cut_off: Notify,
+    /// See [`RaftNode::role_changes`].
+    pub role_changed: watch::Receiver<()>,
 }
 
 impl RaftNode {
@@ -63,6 +65,27 @@ impl RaftNode {
         future: F,
     ) -> impl Future<Output = Option<F::Output>> {
         billing_env::within(&*self.env.clock, limit, future)
+    }
+
+    /// Returns a channel that wakes its receiver when this node's vote, role, leader or membership
+    /// changes from now on. The channel closes when openraft has ended.
+    ///
+    /// openraft's own server metrics would wake a follower's tasks at every append, because they
+    /// include the time of the leader's last message.
+    pub fn role_changes(&self) -> watch::Receiver<()> {
+        let mut changes = self.role_changed.clone();
+        changes.mark_unchanged();
+        changes
+    }
+
+    /// The vote that this node has stored.
+    pub fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    /// The id of the leader, as far as this node knows.
+    pub fn leader_id(&self) -> Option<u64> {
+        self.raft.server_metrics().borrow_watched().current_leader
     }
 
     /// This node's leadership, if it leads as far as it knows.

@@ -30,11 +30,11 @@ use crate::raft::archivist::{ArchivePage, Archivist};
 use crate::raft::disk_room::DiskRoom;
 use crate::raft::fail_stop::EndReason;
 use crate::raft::links::{Introduction, Lane, add_release, body, introduction, payload, release};
+use crate::raft::messages::{AppendAnswer, VoteMessage};
 use crate::raft::network::append_request;
 use crate::raft::reached::Reached;
 use crate::raft::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::raft::succession::Succession;
-use crate::raft::types::TypeConfig;
 
 pub(crate) struct PeerService {
     pub peers: Arc<Peers>,
@@ -162,7 +162,7 @@ impl RaftService for PeerService {
             });
         let requests = Box::pin(requests);
         let answers = self.peers.node.raft.stream_append(requests).map(|answer| {
-            let answer = answer.map_err(stopped)?;
+            let answer = AppendAnswer::from(answer.map_err(stopped)?);
             payload("append answer", &answer)
         });
         let mut response: Response<Answers> = Response::new(Box::pin(answers));
@@ -173,15 +173,23 @@ impl RaftService for PeerService {
     async fn vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         self.check_caller(&request).await?;
         self.takes_part()?;
-        let vote = self.succession.incoming(body("vote", request.get_ref())?);
-        let answer = self.peers.node.raft.vote(vote).await.map_err(stopped)?;
+        let message: VoteMessage = body("vote", request.get_ref())?;
+        let raft = &self.peers.node.raft;
+        // If this node's vote changes before openraft handles the request, the new lease holds.
+        let own_vote = raft
+            .with_raft_state(|state| *state.vote_ref())
+            .await
+            .map_err(stopped)?;
+        let vote = self.succession.incoming(message.into_request(own_vote));
+        let answer = raft.vote(vote).await.map_err(stopped)?;
         payload("vote", &answer).map(Response::new)
     }
 
     async fn pre_vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         self.check_caller(&request).await?;
         self.takes_part()?;
-        let vote: VoteRequest<TypeConfig> = body("pre-vote", request.get_ref())?;
+        let message: VoteMessage = body("pre-vote", request.get_ref())?;
+        let vote = VoteRequest::new(message.vote, message.last_log_id);
         let answer = self.peers.node.raft.pre_vote(vote.clone()).await;
         let answer = answer.map_err(stopped)?;
         let answer = self.succession.pre_voted(&vote, answer);

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use billing_env::MonoTime;
 use futures::future::join_all;
-use openraft::async_runtime::WatchReceiver as _;
 
 use super::peers::{Greeting, Peers};
 use super::raft_node::{RaftNode, is_majority};
@@ -28,11 +27,11 @@ const SILENT_TIMEOUTS: u32 = 4;
 pub(crate) async fn run(peers: Arc<Peers>, silence: Silence) {
     let node = &*peers.node;
     let patience = node.config.election_timeout_max;
-    let mut metrics = node.raft.server_metrics();
+    let mut role = node.role_changes();
     let mut began: Option<(LeaderId, MonoTime)> = None;
     loop {
         let Some(leadership) = node.leadership() else {
-            if metrics.changed().await.is_err() {
+            if role.changed().await.is_err() {
                 return;
             }
             continue;
@@ -82,9 +81,9 @@ async fn be_silent(peers: &Peers, silence: &Silence, leadership: LeaderId, since
 
 /// Resolves when this leadership has ended.
 async fn lost(node: &RaftNode, leadership: LeaderId) {
-    let mut metrics = node.raft.server_metrics();
+    let mut role = node.role_changes();
     while node.leadership() == Some(leadership) {
-        if metrics.changed().await.is_err() {
+        if role.changed().await.is_err() {
             return;
         }
     }

@@ -163,6 +163,7 @@ pub(super) async fn start(
     // Set before openraft runs, because it may stand for election at once.
     raft.runtime_config().elect(restore_meeting.is_over());
     let founding = config.founding.clone();
+    let (role_sender, role_changed) = watch::channel(());
     let node = Arc::new(RaftNode {
         config,
         env,
@@ -177,6 +178,7 @@ pub(super) async fn start(
         leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
         cut_off: Default::default(),
+        role_changed,
     });
     node.raft.run();
     introduce_as_member(&node).await?;
@@ -250,7 +252,7 @@ pub(super) async fn start(
         spawn(reads::run(peers.clone(), pending_reads)),
         spawn(ticks::run(commands.clone())),
         spawn(watch_disk(node.clone(), disk.log.clone())),
-        spawn(watch_consensus(node.clone())),
+        spawn(watch_consensus(node.clone(), role_sender)),
         spawn(log_growth::run(growth)),
         spawn(full_disk::watch(
             changes.clone(),
@@ -406,11 +408,25 @@ async fn watch_disk(node: Arc<RaftNode>, log: Arc<dyn LogDisk>) {
     }
 }
 
-/// Ends the node when openraft ends by itself.
-async fn watch_consensus(node: Arc<RaftNode>) {
+/// Feeds [`RaftNode::role_changes`], and ends the node when openraft ends by itself.
+async fn watch_consensus(node: Arc<RaftNode>, role_changed: watch::Sender<()>) {
     let mut metrics = node.raft.metrics();
+    let mut last_role = None;
     loop {
-        let running = metrics.borrow_watched().running_state.clone();
+        let (running, role) = {
+            let metrics = metrics.borrow_watched();
+            let membership = *metrics.membership_config.log_id();
+            let role = (
+                metrics.vote,
+                metrics.state,
+                metrics.current_leader,
+                membership,
+            );
+            (metrics.running_state.clone(), role)
+        };
+        if last_role.replace(role) != Some(role) {
+            role_changed.send_replace(());
+        }
         if let Err(fatal) = running {
             if !node.is_closing() {
                 node.fail_stop.trip(EndReason::Bug(format!(

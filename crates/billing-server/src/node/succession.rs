@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tokio::io::AsyncReadExt;
 use tonic::Status;
 
@@ -21,6 +21,7 @@ use super::probe::Prober;
 use super::raft_node::{RaftNode, is_majority, until_true};
 use crate::raft::Peer;
 use crate::raft::links::{Lane, body, payload};
+use crate::raft::messages::VoteMessage;
 use crate::raft::succession::Succession;
 use crate::raft::types::{LeaderId, TypeConfig, Vote};
 
@@ -78,7 +79,7 @@ impl FollowedLeader {
 pub(crate) async fn run(peers: Arc<Peers>, succession: Succession) {
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();
-    let mut metrics = node.raft.server_metrics();
+    let mut role = node.role_changes();
     let timeout = node.config.leader_timeout;
     let prober = timeout.map(|timeout| Prober::new(peers.clone(), timeout));
     loop {
@@ -86,13 +87,13 @@ pub(crate) async fn run(peers: Arc<Peers>, succession: Succession) {
         // False when openraft has ended.
         let moved_on = async {
             loop {
-                if metrics.changed().await.is_err() {
+                if role.changed().await.is_err() {
                     return false;
                 }
                 // Without a leader to watch, every change is a reason to look again.
                 if followed
                     .as_ref()
-                    .is_none_or(|followed| followed.vote != metrics.borrow_watched().vote)
+                    .is_none_or(|followed| followed.vote != node.vote())
                 {
                     return true;
                 }
@@ -283,7 +284,11 @@ async fn campaign(peers: &Peers, gone: Vote) {
         term: gone.leader_id.term + 1,
         node_id: node.config.node,
     };
-    let request = VoteRequest::new(Vote::new(candidate.term, candidate.node_id), last);
+    let request = VoteMessage {
+        vote: Vote::new(candidate.term, candidate.node_id),
+        last_log_id: last,
+        leadership_transfer: false,
+    };
     if !would_win(peers, &followed, &request).await {
         return;
     }
@@ -298,11 +303,7 @@ async fn campaign(peers: &Peers, gone: Vote) {
     tracing::debug!(reason = refused, "no campaign");
 }
 
-async fn would_win(
-    peers: &Peers,
-    followed: &FollowedLeader,
-    request: &VoteRequest<TypeConfig>,
-) -> bool {
+async fn would_win(peers: &Peers, followed: &FollowedLeader, request: &VoteMessage) -> bool {
     let node = &*peers.node;
     let mut granted = BTreeSet::from([node.config.node]);
     let mut answers: FuturesUnordered<_> = followed
@@ -337,7 +338,7 @@ async fn pre_vote(
     peers: &Peers,
     to: u64,
     peer: &Peer,
-    request: &VoteRequest<TypeConfig>,
+    request: &VoteMessage,
 ) -> Result<VoteResponse<TypeConfig>, Status> {
     let mut link = peers.links.to(to, &peer.raft, Lane::Pulse)?;
     let request = link.request(payload("pre-vote", request)?);

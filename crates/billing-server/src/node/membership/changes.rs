@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{MembershipReason, Rejection};
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
 use tokio::sync::Mutex;
@@ -157,7 +156,7 @@ impl MembershipChanges {
     pub async fn finish_begun(self: Arc<Self>) {
         let node = &*self.peers.node;
         let mut closing = node.closing.subscribe();
-        let mut metrics = node.raft.server_metrics();
+        let mut role = node.role_changes();
         let joint = || node.membership().membership().get_joint_config().len() > 1;
         loop {
             if node.leadership().is_some() && joint() {
@@ -175,7 +174,7 @@ impl MembershipChanges {
             tokio::select! {
                 biased;
                 () = until_true(&mut closing) => return,
-                changed = metrics.changed() => if changed.is_err() { return },
+                changed = role.changed() => if changed.is_err() { return },
             }
         }
     }

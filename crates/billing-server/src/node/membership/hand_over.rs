@@ -1,8 +1,6 @@
 //! Hands the leadership to another voter: when an operator asks, before this leader loses its vote,
 //! and when this node stops.
 
-use openraft::async_runtime::WatchReceiver as _;
-
 use super::rules::ClusterView;
 use crate::node::peers::{Greeting, Peers};
 use crate::node::proposer::EntriesInFlight;
@@ -10,8 +8,8 @@ use crate::node::raft_node::RaftNode;
 use crate::raft::error::CallError;
 
 /// The first of `successors` that answers now. One that was heard from within an election timeout
-/// may have died since, and openraft never takes a transfer back: until the others elect a leader,
-/// this one neither writes nor sends heartbeats.
+/// may have died since, and openraft cannot cancel a transfer: until the next election, this leader
+/// neither writes nor sends heartbeats.
 pub(super) async fn first_answering(
     peers: &Peers,
     view: &ClusterView,
@@ -70,13 +68,12 @@ pub(super) async fn hand_over(
 
 /// Resolves with the new leader once another node leads; with `None` when the consensus has ended.
 async fn another_leads(node: &RaftNode) -> Option<u64> {
-    let mut metrics = node.raft.server_metrics();
+    let mut role = node.role_changes();
     loop {
-        let leads = metrics.borrow_watched().current_leader;
-        if let Some(leads) = leads.filter(|&leads| leads != node.config.node) {
+        if let Some(leads) = node.leader_id().filter(|&leads| leads != node.config.node) {
             return Some(leads);
         }
-        if metrics.changed().await.is_err() {
+        if role.changed().await.is_err() {
             return None;
         }
     }
