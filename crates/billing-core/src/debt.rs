@@ -1,5 +1,5 @@
 //! Who has stated a debt, what waits for that statement, and what a person must do next. The rules
-//! are in `ledger/debts.rs`, `ledger/awaited.rs` and `ledger/shares.rs`.
+//! are in `ledger/money/debts.rs`, `ledger/money/awaited.rs` and `ledger/money/shares.rs`.
 
 use serde::{Deserialize, Serialize};
 

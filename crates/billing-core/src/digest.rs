@@ -1,6 +1,6 @@
 //! Hashes for the state hash. serde turns a record into canonical bytes (fixed-width little-endian
 //! numbers, lengths before contents, variants by number), so every stored field is hashed.
-//! Audit records are hashed in another form, see ledger/audit.rs.
+//! Audit records are hashed in another form, see ledger/record/audit.rs.
 
 use serde::ser::{self, Serialize};
 use std::fmt;

@@ -1,5 +1,5 @@
 //! The entries of an invoice's balance, and what else the ledger stores to compute it. The rules are
-//! in `ledger/balance.rs`.
+//! in `ledger/money/balance.rs`.
 
 use serde::{Deserialize, Serialize};
 

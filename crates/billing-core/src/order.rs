@@ -1,5 +1,5 @@
 //! What the ledger keeps of an application's request for a charge, and of a payment by the customer.
-//! The rules are in `ledger/orders.rs`.
+//! The rules are in `ledger/money/orders.rs`.
 
 use serde::{Deserialize, Serialize};
 

@@ -178,6 +178,14 @@ pub enum Rejection {
     },
 }
 
+/// Builds the rejection "`field` must be `bound`".
+pub(crate) fn invalid(field: &'static str, bound: impl Into<String>) -> Rejection {
+    Rejection::InvalidArgument {
+        field: field.into(),
+        bound: bound.into().into(),
+    }
+}
+
 fn paused(provider: &ProviderId) -> String {
     match provider.as_str() {
         ALL_PROVIDERS => "all charges are".to_owned(),

@@ -1,8 +1,9 @@
 //! What a node must know about each command before it proposes it.
 
 use super::Work::{New, Ongoing};
-use super::facts::command_table;
-use super::*;
+use super::facts::{self, NamesSessions, Sender, Work, command_table};
+use super::{Command, ReleaseLease};
+use crate::ids::{FencingToken, InvoiceId};
 
 const NONE: FencingToken = FencingToken::NONE;
 

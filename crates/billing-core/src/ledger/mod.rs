@@ -2,75 +2,54 @@
 //! its rule, in the files beside this one. Nothing else changes the state. See
 //! docs/internals/ledger.md.
 
-mod ages;
-mod archive;
-mod attempts;
-pub mod audit;
-mod audit_log;
-mod awaited;
-mod balance;
-mod cancellation;
-mod claims;
-mod corrections;
-mod debts;
-mod entries;
-mod hashes;
-mod index;
-mod invariants;
-mod invoices;
-mod leases;
+mod attempt;
+mod lease;
 mod legacy;
-mod listing;
-mod next_step;
+mod money;
 mod operator;
-mod orders;
-mod reads;
-mod rebalance;
-mod report;
-mod rows;
-mod sessions;
-mod settle;
-mod shares;
-mod snapshot;
-mod state;
-mod taken;
+mod query;
+mod record;
 #[cfg(test)]
 pub(crate) mod tests;
-mod time;
-mod waiters;
 
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::command::{Command, StateDebt};
-use crate::cow::CowMap;
-use crate::debt::Owner;
-use crate::digest::{Tag, digest, write_canonical};
-use crate::extension::LedgerExtension;
-use crate::ids::*;
-use crate::limits::*;
+use serde::{Deserialize, Serialize};
 
+use crate::command::{Command, StateDebt};
+use crate::debt::Owner;
+use crate::extension::LedgerExtension;
+use crate::ids::{
+    Actor, AttemptNumber, ClusterTime, Evidence, FencingToken, IdempotencyKey, InvoiceId, LedgerId,
+    ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
+};
+use crate::limits::{
+    ANSWERS_KEPT_MAX, AUDIT_RECORDS_MAX, DOUBT_BACKOFF_MS_MAX, DOUBT_BACKOFF_MS_MIN,
+    FULL_CHECK_EVERY, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
+    RETRY_BACKOFF_MS_MIN, SESSIONS_ENDED_MAX, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX,
+    WAITERS_PER_SESSION_MAX,
+};
 use crate::rejection::Rejection;
 use crate::release::{DEBTS, Formats};
-use crate::reply::{
-    Alarm, Applied, ArchivedAudit, ArchivedInvoice, InvoiceStatus, InvoiceView, Reply, WaiterAnswer,
-};
+use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply, WaiterAnswer};
 use crate::rule;
 use crate::table::Table;
-use audit::{AuditRecord, RecordFields, What};
-use audit_log::AuditLog;
-use hashes::Stale;
-use index::{Index, is_listed};
 use legacy::Addition;
-use state::{EndedSession, IndexEntries, Invoice, Request, Session};
-use taken::Taken;
+use record::archive::Archive;
+use record::audit::{RecordFields, What};
+use record::audit_log::AuditLog;
+use record::hashes::Stale;
+use record::index::Index;
+use record::snapshot::FORMAT_OLDEST;
+use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 
-pub use invariants::Broken;
-pub use listing::{Group, Listing, SearchKey, Sums, Total};
-pub use reads::InvoiceFilter;
-pub use rebalance::ROW_CLOSED;
-pub use snapshot::{Archived, BadSnapshot};
+pub use money::rebalance::ROW_CLOSED;
+pub use query::listing::{Group, Listing, SearchKey, Sums, Total};
+pub use query::reads::InvoiceFilter;
+pub use record::audit;
+pub use record::invariants::Broken;
+pub use record::snapshot::{Archived, BadSnapshot};
 
 /// The answer to a statement or request that changes nothing.
 const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
@@ -134,7 +113,7 @@ pub struct Ledger {
     /// The oldest snapshot format that can hold this state.
     format: u16,
     audit: AuditLog,
-    archive: archive::Archive,
+    archive: Archive,
     index: Index,
     /// The sum of the digests of all records, except for changes in `stale`.
     digests: u128,
@@ -224,9 +203,9 @@ impl Ledger {
             charges_paused: None,
             release: 1,
             extension: LedgerExtension::default(),
-            format: snapshot::FORMAT_OLDEST,
+            format: FORMAT_OLDEST,
             audit: AuditLog::default(),
-            archive: archive::Archive::default(),
+            archive: Archive::default(),
             index: Index::default(),
             digests: 0,
             stale: Stale::default(),

@@ -1,13 +1,19 @@
 //! Commands of the operator: bootstrap, restore, allow charges, pause providers, end a lease. Each
 //! one is audited, and none ends a charge attempt.
 
-use super::entries::invalid;
-use super::leases::LeaseEnd;
-use super::*;
+use super::Ledger;
+use super::lease::leases::LeaseEnd;
+use super::record::audit::What;
+use super::record::invoice_handle::Taken;
 use crate::command::{
-    AllowCharges, Bootstrap, BootstrapWithin, FinishUpgrade, ForceRelease, PauseProvider, Restore,
+    AllowCharges, Bootstrap, BootstrapWithin, Command, FinishUpgrade, ForceRelease, PauseProvider,
+    Restore,
 };
-use crate::rejection::Bound;
+use crate::ids::{ClusterTime, FencingToken, SessionId, TtlMs};
+use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
+use crate::rejection::{Bound, Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
 
 /// Later than any cluster time: a restored ledger waits for the command `Restore`.
 const GRANTS_NEVER: ClusterTime = FOREVER;

@@ -1,16 +1,28 @@
 //! Tests that need private state: each invariant detects a damaged ledger, snapshots are complete,
 //! and clones do not change.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use super::audit::{CHAIN_START, verify_chain};
-use super::state::{Phase, Proof};
+use super::query::reads::InvoiceFilter;
+use super::record::audit::{CHAIN_START, verify_chain};
+use super::record::snapshot::BadSnapshot;
+use super::record::state::{Invoice, Phase, Proof};
 use super::*;
-use crate::command::*;
+use crate::command::{Command, *};
+use crate::cow::CowMap;
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::reply::AttemptState;
+use crate::ids::{
+    AmountMinor, AttemptNumber, ClaimMax, ClusterTime, FencingToken, InvoiceId, Priority,
+    RequestId, Seq, SessionId, Stamp, TtlMs, WaitMs, WallTime,
+};
+use crate::limits::{AUDIT_CHUNK_RECORDS, PAGE_MAX};
+use crate::rejection::Rejection;
+use crate::release::RELEASE;
+use crate::reply::{AttemptState, InvoiceStatus, Reply};
 
 fn stamp(ms: u64) -> Stamp {
     Stamp {

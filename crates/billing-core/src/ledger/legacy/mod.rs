@@ -8,8 +8,12 @@ mod records;
 mod release_2;
 mod release_3;
 
-use super::*;
-use crate::release::BALANCES;
+use super::Ledger;
+use crate::command::Command;
+use crate::extension::LedgerExtension;
+use crate::rejection::Rejection;
+use crate::release::{BALANCES, DEBTS};
+use crate::reply::Reply;
 
 /// A step of a shared rule that an earlier release does not take.
 #[derive(Clone, Copy)]

@@ -3,8 +3,8 @@
 use crate::command::{CancelDebt, CancelInvoice};
 use crate::debt::{Owner, Stated, StopReason};
 use crate::entry::{Decision, Entry, EntryKind, Question};
-use crate::ledger::rebalance::ROW_CLOSED;
-use crate::ledger::state::{Charge, Invoice, Phase};
+use crate::ledger::money::rebalance::ROW_CLOSED;
+use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::reply::ReviewReason;
 
 /// Workers of 0.2 and 0.3 give their reason as a sentence.

@@ -1,10 +1,16 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
-use crate::command::{Charged, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict};
-use crate::ledger::state::{Charge, Phase};
-use crate::ledger::*;
-use crate::rejection::Bound;
-use crate::reply::ReviewReason;
+use crate::command::{
+    Charged, Command, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict,
+};
+use crate::ids::{AttemptNumber, FencingToken};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Charge, Phase};
+use crate::limits::CHARGES_PER_INVOICE_MAX;
+use crate::rejection::{Bound, Rejection};
+use crate::reply::{Reply, ReviewReason};
 
 impl Ledger {
     pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {

@@ -1,9 +1,13 @@
 //! Statements up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
-use crate::command::{ReportRow, SubmitInvoice};
-use crate::ledger::invoices::check_same_bill;
-use crate::ledger::rows::check_bounds;
-use crate::ledger::*;
+use crate::command::{Command, ReportRow, SubmitInvoice};
+use crate::debt::Owner;
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::rows::check_bounds;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::rejection::Rejection;
+use crate::reply::Reply;
 
 impl Ledger {
     pub(super) fn run_release_3(&mut self, command: &Command) -> Result<Reply, Rejection> {

@@ -1,0 +1,440 @@
+//! Charge attempts: opened one at a time, continued by the next lease holder under the same
+//! idempotency key, and linked to the invoice's provider object.
+
+use std::sync::Arc;
+
+use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount, Terms};
+use crate::extension::LedgerExtension;
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ProviderId};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
+use crate::rejection::Rejection;
+use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
+use crate::rule;
+
+/// The wait that a refusal names while a worker cancels the invoice's object.
+pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
+/// The provider of [`Terms::manual`]. A person charges, so the ledger's mode does not apply.
+const MANUAL: &str = "manual";
+
+impl Ledger {
+    /// `amount`: what the caller will charge. None: the submitted amount.
+    pub(crate) fn begin(
+        &mut self,
+        begin: &BeginCharge,
+        amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        self.on_record(&begin.invoice, begin, |ledger, invoice, begin| {
+            ledger.begin_attempt(invoice, begin, amount)
+        })
+    }
+
+    pub(crate) fn check_charges_allowed(&self) -> Result<(), Rejection> {
+        match self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
+            true => Ok(()),
+            false => Err(Rejection::ChargesNotAllowed),
+        }
+    }
+
+    /// Whether a new attempt may begin in this mode. A test payment must not pay a real invoice.
+    pub(crate) fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
+        live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
+    }
+
+    fn check_not_paused(&self, provider: &ProviderId) -> Result<(), Rejection> {
+        let all = self.charges_paused.as_ref().map(|(all, why)| (all, why));
+        match all.or_else(|| self.paused.get_key_value(provider)) {
+            Some((provider, reason)) => Err(Rejection::ProviderPaused {
+                provider: provider.clone(),
+                reason: reason.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses if this account may begin no attempt now.
+    pub(crate) fn check_may_charge(
+        &self,
+        id: &InvoiceId,
+        account: &ProviderAccount,
+    ) -> Result<(), Rejection> {
+        self.check_charges_allowed()?;
+        self.check_not_paused(&account.provider)?;
+        match self.allows_mode(&account.provider, account.live) {
+            true => Ok(()),
+            false => Err(wrong_terms(id, "mode", "live", "test")),
+        }
+    }
+
+    fn begin_attempt(
+        &mut self,
+        invoice: &mut Taken,
+        begin: &BeginCharge,
+        amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, begin.token)?;
+        let sum = invoice
+            .submission
+            .as_ref()
+            .ok_or_else(|| Rejection::NotSubmitted {
+                invoice: begin.invoice.clone(),
+            })?;
+        self.check_charges_allowed()?;
+        let (amount, due) = (amount.unwrap_or(sum.amount), invoice.balance().due);
+        let check_amount = || match amount.get() == due || !rule!(ChargeIsWhatIsDue) {
+            true => Ok(()),
+            false => Err(wrong_terms(
+                &begin.invoice,
+                "amount_minor",
+                &due.to_string(),
+                &amount.to_string(),
+            )),
+        };
+        self.check_not_paused(&begin.terms.provider)?;
+        let not_due = |due_in_ms: u64| Rejection::NotDue {
+            invoice: begin.invoice.clone(),
+            due_in_ms,
+        };
+        let next_try_in_ms = self.scalars.now.ms_until(invoice.next_try);
+        match invoice.unresolved_attempt() {
+            Some(attempt)
+                if !rule!(WithdrawnAttemptNeverSent)
+                    && attempt.state == AttemptState::Withdrawn =>
+            {
+                self.take_over(invoice, begin)
+            }
+            Some(attempt) if attempt.state != AttemptState::Open => Err(Rejection::Closing {
+                invoice: begin.invoice.clone(),
+                number: attempt.number,
+                look_up_in_ms: self.look_up_in_ms(attempt),
+            }),
+            Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
+            Some(_) if !rule!(TakeOverKeepsKey) => {
+                invoice
+                    .change()
+                    .attempts
+                    .retain(|attempt| !attempt.is_unresolved());
+                self.open_attempt(invoice, begin, amount)
+            }
+            Some(attempt) => {
+                check_amount()?;
+                if let Some(recorded) = &attempt.terms {
+                    check_same_terms(&begin.invoice, recorded, &begin.terms)?;
+                }
+                self.take_over(invoice, begin)
+            }
+            // The customer attempt has ended since its gate acquired the lease.
+            None if self.has(Addition::CustomerAttempts) && begin.terms.are_for_customer() => {
+                Err(Rejection::NoOpenAttempt {
+                    invoice: begin.invoice.clone(),
+                })
+            }
+            None => {
+                check_amount()?;
+                if !self.allows_mode(&begin.terms.provider, begin.terms.live) {
+                    return Err(wrong_terms(&begin.invoice, "mode", "live", "test"));
+                }
+                if invoice.object_to_close().is_some() {
+                    return Err(not_due(next_try_in_ms.max(CLOSING_OBJECT_MS)));
+                }
+                // If the two clocks differ, the later due time counts. A wrong clock can delay a
+                // charge, never allow one early.
+                let due_in_ms = next_try_in_ms.max(self.wall_reached().ms_until(sum.due_at));
+                if due_in_ms > 0 {
+                    return Err(not_due(due_in_ms));
+                }
+                // By one of the clocks, the key would expire before it could be sent.
+                let apart_ms = self.wall_reached().ms_until(self.wall_perhaps());
+                if apart_ms >= begin.terms.valid_for.get() {
+                    return Err(Rejection::ClocksDisagree { apart_ms });
+                }
+                invoice.check_object_account(&begin.terms)?;
+                if invoice.waits_for_order() && begin.terms.provider.as_str() != MANUAL {
+                    return Err(wrong_terms(
+                        &begin.invoice,
+                        "payer",
+                        "the application's",
+                        "the worker's",
+                    ));
+                }
+                if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
+                    invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
+                    // A gate that has not read the order would charge another payment method.
+                    if !begin.terms.follows_order() {
+                        return Err(wrong_terms(
+                            &begin.invoice,
+                            "payer",
+                            "the order's",
+                            "the worker's",
+                        ));
+                    }
+                }
+                self.open_attempt(invoice, begin, amount)
+            }
+        }
+    }
+
+    /// Refuses a token that does not hold the lease.
+    fn check_holder(&self, invoice: &Invoice, token: FencingToken) -> Result<(), Rejection> {
+        if invoice.phase == Phase::Paid
+            && let Some(refused) = self.lease_refusal(invoice)
+        {
+            return Err(refused);
+        }
+        if rule!(TokenCheckedAtBegin) {
+            self.check_token(invoice, token)?;
+        }
+        Ok(())
+    }
+
+    /// Continues the same attempt under the same key. Another gate may have sent requests already,
+    /// even under this token: the gate may have restarted.
+    fn take_over(&mut self, invoice: &mut Taken, begin: &BeginCharge) -> Result<Reply, Rejection> {
+        let attempt = invoice.change_attempt();
+        attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
+        attempt.token = begin.token;
+        let number = Some(attempt.number);
+        self.append_audit(What::TakenOver, Some(&begin.invoice), begin.token, number);
+        self.begun_reply(invoice)
+    }
+
+    pub(crate) fn open_attempt(
+        &mut self,
+        invoice: &mut Taken,
+        begin: &BeginCharge,
+        amount: AmountMinor,
+    ) -> Result<Reply, Rejection> {
+        assert!(
+            invoice.status() == InvoiceStatus::Processing,
+            "a new attempt on {} only while PROCESSING",
+            invoice.id
+        );
+        let number = self.add_open_attempt(invoice, begin, amount)?;
+        invoice.change().begin_order();
+        self.append_audit(What::Begun, Some(&begin.invoice), begin.token, Some(number));
+        self.begun_reply(invoice)
+    }
+
+    /// The invoice must have no unresolved attempt.
+    pub(crate) fn add_open_attempt(
+        &mut self,
+        invoice: &mut Taken,
+        begin: &BeginCharge,
+        amount: AmountMinor,
+    ) -> Result<AttemptNumber, Rejection> {
+        let (now, wall) = (self.scalars.now, self.wall_reached());
+        let number = invoice.next_number()?;
+        let valid_for_ms = begin.terms.valid_for.get();
+        let mut attempt = Attempt {
+            number,
+            state: AttemptState::Open,
+            opened_by: begin.token,
+            token: begin.token,
+            taken_over: false,
+            terms: Some(self.trusted_terms(&begin.terms)),
+            not_after: now.plus(valid_for_ms),
+            not_after_wall: wall.plus(valid_for_ms),
+            decline: None,
+            proof: None,
+            extension: Default::default(),
+        };
+        let submitted = invoice.submission.as_ref().map(|sum| sum.amount);
+        attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
+        self.extension.note_mode(&begin.terms);
+        let changed = invoice.change();
+        if changed.standing_object().is_some() && changed.payable_object().is_none() {
+            // It has succeeded, so the rest needs a new one.
+            changed.cancel_object();
+        }
+        changed.doubts = 0;
+        changed.end_hold();
+        changed.add_attempt(attempt);
+        Ok(number)
+    }
+
+    /// After a restore, the key may have been used before. The provider may then forget an old
+    /// decline between two requests, and charge on the second one. So declines under this key do
+    /// not count as repeated for ever.
+    fn trusted_terms(&self, terms: &Arc<Terms>) -> Arc<Terms> {
+        let may_be_old = self.scalars.now < self.scalars.old_keys_until;
+        if !(rule!(RestoreDistrustsDeclines) && terms.sticky && may_be_old) {
+            return Arc::clone(terms);
+        }
+        Arc::new(Terms {
+            sticky: false,
+            ..Terms::clone(terms)
+        })
+    }
+
+    fn begun_reply(&self, invoice: &Invoice) -> Result<Reply, Rejection> {
+        self.open_attempt_view(invoice)
+            .map(|attempt| Reply::Begun(Box::new(attempt)))
+            .ok_or_else(|| Rejection::NoOpenAttempt {
+                invoice: invoice.id.clone(),
+            })
+    }
+
+    pub(crate) fn attach(
+        &mut self,
+        invoice: &mut Taken,
+        attach: &AttachProviderObject,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, attach.token)?;
+        let attempt = invoice.require_unresolved_attempt()?;
+        if rule!(FirstObjectStays)
+            && let Some(object) = invoice.standing_object()
+        {
+            return Ok(Reply::Attached {
+                object: object.id.clone(),
+            });
+        }
+        let terms = match (&attempt.terms, attempt.state) {
+            (Some(terms), AttemptState::Open) => Arc::clone(terms),
+            (_, _) => {
+                return Err(Rejection::Closing {
+                    invoice: attach.invoice.clone(),
+                    number: attempt.number,
+                    look_up_in_ms: self.look_up_in_ms(attempt),
+                });
+            }
+        };
+        if invoice
+            .object
+            .as_ref()
+            .is_some_and(|cancelled| cancelled.id == attach.object)
+        {
+            return Err(Rejection::InvalidArgument {
+                field: "object".into(),
+                bound: "a new object: the presented one was cancelled".into(),
+            });
+        }
+        let number = attempt.number;
+        invoice.change().object = Some(Box::new(ProviderObject {
+            id: attach.object.clone(),
+            provider: terms.provider.clone(),
+            account: terms.account.clone(),
+            live: terms.live,
+            cancelled: false,
+        }));
+        let what = What::ObjectAttached {
+            object: attach.object.clone(),
+        };
+        self.append_audit(what, Some(&attach.invoice), attach.token, Some(number));
+        Ok(Reply::Attached {
+            object: attach.object.clone(),
+        })
+    }
+
+    /// How long until a new lease makes a look-up count that finds no payment. Both clocks must
+    /// have passed the limit.
+    pub(super) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
+        let cluster = self.scalars.now.ms_until(attempt.in_flight_until().plus(1));
+        cluster.max(
+            self.wall_reached()
+                .ms_until(attempt.in_flight_until_wall().plus(1)),
+        )
+    }
+
+    pub(crate) fn open_attempt_view(&self, invoice: &Invoice) -> Option<ChargeAttempt> {
+        let attempt = invoice.unresolved_attempt()?;
+        Some(ChargeAttempt {
+            number: attempt.number,
+            idempotency_key: IdempotencyKey {
+                ledger: self.scalars.ledger_id.clone()?,
+                number: attempt.number,
+                invoice: invoice.id.clone(),
+            },
+            token: attempt.token,
+            state: attempt.state,
+            send_within_ms: attempt.send_within_ms(self.scalars.now, self.wall_perhaps()),
+            provider_object: invoice.standing_object().map(|object| object.id.clone()),
+            taken_over: attempt.taken_over,
+            terms: attempt.terms.clone(),
+            look_up_in_ms: self.look_up_in_ms(attempt),
+        })
+    }
+}
+
+impl LedgerExtension {
+    /// Remembers that an attempt with these terms has begun.
+    pub(crate) fn note_mode(&mut self, terms: &Terms) {
+        match terms.live {
+            _ if terms.provider.as_str() == MANUAL => {}
+            true => self.live = Some(()),
+            false => self.tested = Some(()),
+        }
+    }
+}
+
+fn wrong_terms(
+    invoice: &InvoiceId,
+    field: &'static str,
+    recorded: &str,
+    presented: &str,
+) -> Rejection {
+    Rejection::WrongTerms {
+        invoice: invoice.clone(),
+        field: field.into(),
+        recorded: recorded.into(),
+        presented: presented.into(),
+    }
+}
+
+impl Invoice {
+    /// Only the account that has the recorded object can confirm or cancel it.
+    pub(crate) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
+        let Some(object) = self.standing_object() else {
+            return Ok(());
+        };
+        let recorded = ProviderAccount {
+            provider: object.provider.clone(),
+            account: object.account.clone(),
+            live: object.live,
+        };
+        recorded.check_same(&self.id, &presented.into())
+    }
+}
+
+impl ProviderAccount {
+    pub(crate) fn check_same(
+        &self,
+        invoice: &InvoiceId,
+        presented: &Self,
+    ) -> Result<(), Rejection> {
+        let mode = |live: bool| if live { "live" } else { "test" };
+        let fields = [
+            (
+                "provider",
+                self.provider.as_str(),
+                presented.provider.as_str(),
+            ),
+            ("account", self.account.as_str(), presented.account.as_str()),
+            ("mode", mode(self.live), mode(presented.live)),
+        ];
+        for (field, recorded, presented) in fields {
+            if recorded != presented {
+                return Err(wrong_terms(invoice, field, recorded, presented));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A later holder must present the same parameters. The provider would refuse others, or take them
+/// for another charge.
+fn check_same_terms(
+    invoice: &InvoiceId,
+    recorded: &Terms,
+    presented: &Terms,
+) -> Result<(), Rejection> {
+    ProviderAccount::from(recorded).check_same(invoice, &presented.into())?;
+    let (recorded, presented) = (&recorded.fingerprint, &presented.fingerprint);
+    if recorded != presented {
+        let (recorded, presented) = (recorded.to_string(), presented.to_string());
+        return Err(wrong_terms(invoice, "fingerprint", &recorded, &presented));
+    }
+    Ok(())
+}

@@ -1,0 +1,329 @@
+//! Corrections to an invoice by workers and operators: postpone it, retry it now, mark it paid,
+//! cancel it at the provider, strike a payment, forget a lost provider object. A correction
+//! never opens an attempt for a charge, or ends one without evidence.
+
+use crate::command::{
+    CancelDebt, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry, RequeueInvoice,
+    RetryInvoice,
+};
+use crate::entry::EntryKind;
+use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
+use crate::ledger::Ledger;
+use crate::ledger::money::rebalance::Cause;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::limits::STRUCK_KEPT_MAX;
+use crate::order::BeforeCustomer;
+use crate::rejection::Rejection;
+use crate::reply::{AttemptState, Reply};
+
+impl Ledger {
+    pub(crate) fn postpone(
+        &mut self,
+        invoice: &mut Taken,
+        postpone: &PostponeInvoice,
+    ) -> Result<Reply, Rejection> {
+        let id = &postpone.invoice;
+        let now = self.scalars.now;
+        self.check_token(invoice, postpone.token)?;
+        Self::check_not_charged(invoice)?;
+        let changed = invoice.change();
+        changed.next_try = now.plus(postpone.retry_in.get());
+        changed.end_hold();
+        changed.notes_mut().reason = Some(postpone.reason.clone());
+        let what = What::Postponed {
+            reason: postpone.reason.clone(),
+        };
+        self.append_audit(what, Some(id), postpone.token, None);
+        self.end_lease_by_command(invoice);
+        self.end_request(invoice);
+        invoice.status_reply()
+    }
+
+    pub(crate) fn retry(
+        &mut self,
+        invoice: &mut Taken,
+        retry: &RetryInvoice,
+    ) -> Result<Reply, Rejection> {
+        let id = &retry.invoice;
+        let now = self.scalars.now;
+        match invoice.phase {
+            Phase::Ready => {}
+            Phase::Failed if retry.only_waiting => return invoice.status_reply(),
+            Phase::Failed => {
+                return self.requeue(
+                    invoice,
+                    &RequeueInvoice {
+                        invoice: id.clone(),
+                        reason: retry.reason.clone(),
+                    },
+                );
+            }
+            Phase::Paid | Phase::Review(_) | Phase::Cancelled => {
+                Self::check_not_charged(invoice)?;
+                return Err(Rejection::WrongStatus {
+                    invoice: id.clone(),
+                    status: invoice.status(),
+                    wanted: "PENDING, IN_DOUBT, WAITING or FAILED".into(),
+                });
+            }
+        }
+        if invoice.has_customer_attempt() && retry.only_waiting {
+            return invoice.status_reply(); // A new payer must not end the customer's payment.
+        }
+        if invoice.extension.before_customer.is_some() {
+            // The retry follows once a worker has cancelled the customer's payment.
+            invoice.change().extension.before_customer = Some(BeforeCustomer {
+                was_failed: false,
+                next_try: now,
+            });
+        }
+        let waits = invoice.next_try > now || invoice.waiting_until.is_some();
+        if waits && invoice.lease.is_none() {
+            let changed = invoice.change();
+            changed.next_try = now;
+            changed.waiting_until = None;
+            changed.end_hold();
+            let what = What::RetriedNow {
+                reason: retry.reason.clone(),
+            };
+            self.append_audit(what, Some(id), FencingToken::NONE, None);
+            self.review_if_unanswered(invoice);
+        }
+        invoice.status_reply()
+    }
+
+    /// Records the payment under the next attempt number, without a charge attempt.
+    pub(crate) fn mark_paid(
+        &mut self,
+        invoice: &mut Taken,
+        mark: &MarkInvoicePaid,
+    ) -> Result<Reply, Rejection> {
+        let (id, reference) = (&mark.invoice, &mark.reference);
+        let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
+        if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
+            return invoice.status_reply();
+        }
+        if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
+            Self::check_not_charged(invoice)?;
+        }
+        self.record_transfer(
+            invoice,
+            &RecordEntry::new(id, reference, EntryKind::Transfer),
+        )
+    }
+
+    /// Cancels at once if no payment can still succeed. Otherwise the attempt is withdrawn: the
+    /// next holder cancels the payment at the provider, and the invoice becomes CANCELLED. If the
+    /// charge came first, it is in REVIEW, or PAID before release 3.
+    pub(crate) fn withdraw_invoice(
+        &mut self,
+        invoice: &mut Taken,
+        withdraw: &CancelDebt,
+    ) -> Result<Reply, Rejection> {
+        let id = &withdraw.cancel.invoice;
+        if invoice.unresolved_attempt().is_none()
+            && let Some(withdrawn) = self.new_withdrawal(invoice)?
+        {
+            let number = withdrawn.number;
+            let changed = invoice.change();
+            changed.add_attempt(withdrawn);
+
+            return self.request_withdrawal(invoice, withdraw, number);
+        }
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|_| invoice.phase == Phase::Ready)
+        else {
+            return self.cancel(invoice, withdraw);
+        };
+        let number = attempt.number;
+        match attempt.state {
+            AttemptState::Withdrawn if invoice.is_cancelled() => {
+                return invoice.status_reply();
+            }
+            AttemptState::Open | AttemptState::Withdrawn => {}
+            AttemptState::Closing
+            | AttemptState::Settled
+            | AttemptState::Declined
+            | AttemptState::Cancelled => {
+                return Err(Rejection::Closing {
+                    invoice: id.clone(),
+                    number,
+                    look_up_in_ms: self.look_up_in_ms(attempt),
+                });
+            }
+        }
+        invoice.change_attempt().state = AttemptState::Withdrawn;
+        self.request_withdrawal(invoice, withdraw, number)
+    }
+
+    /// The customer may still complete the payment of an earlier attempt in the browser. Returns a
+    /// new attempt under which a worker cancels it, or None if there is no such payment.
+    fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
+        let last = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+        let terms = invoice.last_terms();
+        let unpaid =
+            matches!(invoice.phase, Phase::Ready | Phase::Failed) && invoice.charges.is_empty();
+        if terms.is_none() || !unpaid || invoice.standing_object().is_none() {
+            return Ok(None);
+        }
+        let mut extension = last.map(|it| it.extension.clone()).unwrap_or_default();
+        extension.was_pending = None;
+        Ok(Some(Attempt {
+            number: invoice.next_number()?,
+            state: AttemptState::Withdrawn,
+            opened_by: FencingToken::NONE,
+            token: FencingToken::NONE,
+            taken_over: true,
+            terms,
+            not_after: self.scalars.now,
+            not_after_wall: self.wall_reached(),
+            decline: None,
+            proof: None,
+            extension,
+        }))
+    }
+
+    fn request_withdrawal(
+        &mut self,
+        invoice: &mut Taken,
+        withdraw: &CancelDebt,
+        number: AttemptNumber,
+    ) -> Result<Reply, Rejection> {
+        let (id, now) = (&withdraw.cancel.invoice, self.scalars.now);
+        let changed = invoice.change();
+        changed.cancel_rest(withdraw.stop_reason, self.wall_perhaps());
+        changed.phase = Phase::Ready;
+        changed.end_waits(now);
+        let what = What::WithdrawalAsked {
+            reason: withdraw.cancel.reason.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        self.review_if_unanswered(invoice);
+        invoice.status_reply()
+    }
+
+    /// Refused while a request may still succeed: a wrong API key could hide an existing object.
+    pub(crate) fn forget_object(
+        &mut self,
+        invoice: &mut Taken,
+        forget: &ForgetObject,
+    ) -> Result<Reply, Rejection> {
+        let (id, now) = (&forget.invoice, self.scalars.now);
+        let recorded = invoice.object.as_ref();
+        let Some(object) = recorded.filter(|recorded| recorded.id == forget.object) else {
+            return Err(Rejection::OtherObject {
+                invoice: id.clone(),
+                presented: forget.object.clone(),
+                recorded: recorded.map(|recorded| recorded.id.clone()),
+            });
+        };
+        if object.cancelled {
+            return invoice.status_reply();
+        }
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        let is_payable = invoice.has_entries() && invoice.payable_object().is_some();
+        if let Some(charge) = invoice.charges.first().filter(|_| !is_payable) {
+            return Err(Rejection::ChargeRecorded {
+                invoice: id.clone(),
+                reference: charge.reference.clone(),
+            });
+        }
+        let live = invoice.unresolved_attempt();
+        let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));
+        if in_ms > 0 {
+            return Err(Rejection::TooEarly {
+                invoice: id.clone(),
+                in_ms,
+            });
+        }
+        let number = live.map(|attempt| attempt.number);
+        let withdrawn = live.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
+        let changed = invoice.change();
+        changed.cancel_object();
+        if let Some(attempt) = changed.unresolved_attempt_mut() {
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::Person {
+                at: now,
+                evidence: forget.evidence.clone(),
+            });
+            changed.end_waits(now);
+        }
+        let what = What::ObjectForgotten {
+            object: forget.object.clone(),
+            evidence: forget.evidence.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, number);
+        if invoice.has_entries() {
+            self.decide_by_balance(invoice, Cause::Other);
+        } else if withdrawn {
+            // The payment that was to be cancelled does not exist any more.
+            let what = What::InvoiceCancelled { reason: None };
+            self.close_invoice(invoice, Phase::Cancelled, what);
+        }
+        self.after_attempt(invoice);
+        invoice.status_reply()
+    }
+}
+
+impl Invoice {
+    pub fn next_number(&self) -> Result<AttemptNumber, Rejection> {
+        AttemptNumber::new(u64::from(self.number_last) + 1).map_err(|_| Rejection::AttemptsUsedUp {
+            invoice: self.id.clone(),
+        })
+    }
+
+    /// Forgets that the payment was struck, so that it can be recorded again.
+    pub fn unstrike(&mut self, reference: &Reference) {
+        // The money of a struck share has gone back to the bank, or to the invoice of its payment.
+        if self.split_from(reference).is_some() {
+            return;
+        }
+        if self.struck(reference)
+            && let Some(entries) = &mut self.extension.entries
+        {
+            entries.retain(|it| it.id != *reference && it.kind.payment() != Some(reference));
+        }
+        if let Some(notes) = &mut self.notes {
+            notes.struck.retain(|struck| struck != reference);
+        }
+    }
+
+    /// Removes the payment, and ends the attempt and the provider object that made it. Returns the
+    /// attempt's number. None: there is no such payment.
+    pub fn strike(&mut self, reference: &Reference, evidence: &Evidence) -> Option<AttemptNumber> {
+        let number = self
+            .charges
+            .iter()
+            .find(|it| it.reference == *reference)?
+            .number;
+        self.charges.retain(|charge| charge.reference != *reference);
+        let made_another = self.charges.iter().any(|charge| charge.number == number);
+        let attempt = self
+            .attempts
+            .iter_mut()
+            .find(|attempt| attempt.number == number && !made_another);
+        if let Some(attempt) = attempt {
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::Struck {
+                reference: reference.clone(),
+                evidence: evidence.clone(),
+            });
+        }
+        if let Some(object) = &mut self.object
+            && object.id.as_str() == reference.as_str()
+        {
+            object.cancelled = true;
+        }
+        let struck = &mut self.notes_mut().struck;
+        struck.push(reference.clone());
+        if struck.len() > STRUCK_KEPT_MAX {
+            struck.remove(0);
+        }
+        Some(number)
+    }
+}

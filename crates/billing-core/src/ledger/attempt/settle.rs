@@ -1,0 +1,668 @@
+//! Records outcomes and decides what each one proves. A reported charge always counts. A decline
+//! ends an attempt only if no request with the same key has succeeded or still can. Silence and
+//! time-outs never prove that the customer was not charged.
+
+use crate::command::{
+    Charged, Finality, NotCharged, Outcome, ResolveCharge, Retry, SettleCharge, Verdict,
+};
+use crate::digest::{Tag, digest};
+use crate::entry::Question;
+use crate::ids::{
+    AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference,
+    RetryInMs, WallTime,
+};
+use crate::ledger::Ledger;
+use crate::ledger::lease::leases::backoff_ms;
+use crate::ledger::legacy::Addition;
+use crate::ledger::money::entries::Keyed;
+use crate::ledger::money::rebalance::Cause;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
+use crate::limits::{ATTEMPTS_KEPT_MAX, PENDING_MS_MAX};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::rule;
+
+/// The gate's schedule for the next attempt. `retry_in`: None for no further attempt.
+#[derive(Clone, Copy)]
+pub(super) struct NextAttempt {
+    pub retry_in: Option<RetryInMs>,
+    /// Whether the ended attempt counts as one of the scheduled attempts.
+    pub counted: bool,
+}
+
+impl Ledger {
+    pub(crate) fn settle(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
+        let id = &settle.invoice;
+        self.check_key(id, &settle.key)?;
+        match &settle.outcome {
+            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => self
+                .with_invoice_or_new(id, |ledger, invoice| {
+                    ledger.record_charge(invoice, settle.key.number, settle.token, charged)
+                }),
+            Outcome::Cancelled { object } => {
+                self.on_record(id, settle, |ledger, invoice, settle| {
+                    ledger.object_cancelled(invoice, settle, object)
+                })
+            }
+            Outcome::NotCharged(ended)
+                if settle.token == FencingToken::NONE
+                    && self
+                        .invoice(id)
+                        .is_some_and(|it| self.keeps_late_decline(it)) =>
+            {
+                self.on_record(id, settle, |ledger, invoice, settle| {
+                    ledger.decline_withdrawn(invoice, settle, ended)
+                })
+            }
+            Outcome::Declined { .. }
+            | Outcome::NotCharged(_)
+            | Outcome::LookedUp(None)
+            | Outcome::Undecided { .. }
+            | Outcome::Pending { .. }
+            | Outcome::Unknown { .. } => self.on_record(id, settle, Self::settle_as_holder),
+        }
+    }
+
+    pub(crate) fn check_key(
+        &self,
+        invoice: &InvoiceId,
+        key: &IdempotencyKey,
+    ) -> Result<(), Rejection> {
+        if key.invoice != *invoice {
+            return Err(Rejection::InvalidArgument {
+                field: "idempotency_key".into(),
+                bound: "a key of the invoice that the request names".into(),
+            });
+        }
+        match &self.scalars.ledger_id {
+            Some(ledger_id) if *ledger_id == key.ledger => Ok(()),
+            Some(ledger_id) => Err(Rejection::ForeignKey {
+                presented: key.clone(),
+                ledger_id: ledger_id.clone(),
+            }),
+            None => Err(Rejection::NotBootstrapped),
+        }
+    }
+
+    /// For outcomes that only the holder of the lease may report, and only for the unresolved
+    /// attempt.
+    fn settle_as_holder(
+        &mut self,
+        invoice: &mut Taken,
+        settle: &SettleCharge,
+    ) -> Result<Reply, Rejection> {
+        let (id, now) = (&settle.invoice, self.scalars.now);
+        let outcome = digest(Tag::Outcome, &settle.outcome, &mut Vec::new());
+        let this = LastSettlement {
+            token: settle.token,
+            number: settle.key.number,
+            outcome,
+        };
+        if invoice.last_settlement.as_deref() == Some(&this)
+            && settle.token != FencingToken::NONE
+            && invoice.lease_token() != settle.token
+        {
+            // A repeat: the first report was recorded, but its answer was lost.
+            return invoice.status_reply();
+        }
+        if invoice.phase == Phase::Paid
+            && let Some(refused) = self.lease_refusal(invoice)
+        {
+            return Err(refused);
+        }
+        let decline = matches!(
+            settle.outcome,
+            Outcome::Declined { .. } | Outcome::NotCharged(_)
+        );
+        match self.check_token(invoice, settle.token) {
+            Err(_) if !rule!(TokenCheckedAtSettle) => {}
+            Err(_) if !rule!(StaleDeclineRefused) && decline => {}
+            checked => checked?,
+        }
+        let attempt = invoice.attempt_with_key(&settle.key)?;
+        let number = attempt.number;
+        let is_refuted = invoice.is_refuted_by(&settle.outcome);
+        match &settle.outcome {
+            Outcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
+            Outcome::Declined {
+                code,
+                retryable,
+                finality,
+            } => {
+                let decline = Decline {
+                    code: code.clone(),
+                    retryable: *retryable,
+                };
+                let proof = record_decline(invoice, settle.token, *finality, Some(decline));
+                let what = What::Declined {
+                    code: code.clone(),
+                    retryable: *retryable,
+                    finality: *finality,
+                    proven: proof.is_some(),
+                };
+                self.append_audit(what, Some(id), settle.token, Some(number));
+                if let Some(proof) = proof {
+                    self.end_without_charge(invoice, AttemptState::Declined, proof, None);
+                }
+            }
+            Outcome::LookedUp(_) => {
+                let lease =
+                    invoice
+                        .lease
+                        .as_ref()
+                        .map(|lease| match rule!(LookUpDatedByLeaseGrant) {
+                            true => (lease.granted_at, lease.granted_wall),
+                            false => (now, self.wall_reached()),
+                        });
+                let counts =
+                    lease
+                        .filter(|_| !waits_for_object(invoice))
+                        .filter(|(at, granted_wall)| {
+                            attempt.look_up_counts(*at, *granted_wall)
+                                || !rule!(EarlyLookUpProvesNothing)
+                        });
+                let what = What::LookedUpNone {
+                    counts: counts.is_some(),
+                };
+                self.append_audit(what, Some(id), settle.token, Some(number));
+                if let Some((granted_at, granted_wall)) = counts {
+                    let proof = Proof::LookedUp {
+                        granted_at,
+                        granted_wall,
+                    };
+                    self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
+                }
+            }
+            Outcome::Pending { expected_by } => {
+                // If the wall clock is wrong, the next holder just asks the provider too early. So
+                // a late date is never refused.
+                let wait_ms = self.wall_perhaps().ms_until(*expected_by);
+                if wait_ms > PENDING_MS_MAX {
+                    return Err(Rejection::InvalidArgument {
+                        field: "pending.expected_by".into(),
+                        bound: "at most 30 days ahead".into(),
+                    });
+                }
+                let what = What::Pending {
+                    expected_by: *expected_by,
+                };
+                self.append_audit(what, Some(id), settle.token, Some(number));
+                if invoice.has_customer_attempt() {
+                    invoice.change_attempt().extension.debit_running = Some(());
+                }
+                if self.has(Addition::LateDeclines) {
+                    invoice.change_attempt().extension.was_pending = Some(());
+                }
+                // A date in the past says nothing, so the attempt is in doubt.
+                invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
+            }
+            Outcome::Undecided { detail } => {
+                let lease = invoice.lease.as_ref();
+                let counts = lease.is_some_and(|lease| {
+                    attempt.look_up_counts(lease.granted_at, lease.granted_wall)
+                });
+                let what = What::Unknown {
+                    detail: detail.clone(),
+                };
+                self.append_audit(what, Some(id), settle.token, Some(number));
+                if counts {
+                    self.put_in_review(invoice, ReviewReason::Unanswered);
+                }
+            }
+            Outcome::Unknown { detail } => {
+                let what = What::Unknown {
+                    detail: detail.clone(),
+                };
+                self.append_audit(what, Some(id), settle.token, Some(number));
+            }
+            // `settle` has handled these.
+            Outcome::Charged(_) | Outcome::Cancelled { .. } => {}
+        }
+        invoice.change().last_settlement = Some(Box::new(this));
+        self.end_lease_by_command(invoice);
+        self.review_if_unanswered(invoice);
+        let reply = invoice.status_reply();
+        if is_refuted && invoice.unresolved_attempt().is_none() {
+            self.take_debt_back(invoice);
+        }
+        reply
+    }
+
+    /// A credit note of 10 has withdrawn a debit of 80, which the bank then refuses. The other 70 are
+    /// not presented. That holds once the cancellation of the object has ended the attempt.
+    /// Nor is a refused debit of 80 that a clerk has cancelled at the provider.
+    fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
+        let attempt = invoice.unresolved_attempt();
+        (invoice.has_withdrawn_attempt()
+            || attempt.is_some_and(|it| it.extension.was_pending.is_some()))
+            && !invoice.has_customer_attempt()
+            && self.has(Addition::LateDeclines)
+            && rule!(WithdrawnDeclineCounts)
+    }
+
+    /// Needs no lease, because it ends no attempt and can only delay the next one.
+    fn decline_withdrawn(
+        &mut self,
+        invoice: &mut Taken,
+        settle: &SettleCharge,
+        ended: &NotCharged,
+    ) -> Result<Reply, Rejection> {
+        if invoice
+            .attempt_with_key(&settle.key)?
+            .extension
+            .wait_after_decline
+            .is_none()
+        {
+            let unproven = NotCharged {
+                finality: Finality::None,
+                ..ended.clone()
+            };
+            self.not_charged(invoice, settle, &unproven);
+        }
+        invoice.status_reply()
+    }
+
+    /// A decline with the gate's reason and the gate's schedule.
+    fn not_charged(&mut self, invoice: &mut Taken, settle: &SettleCharge, ended: &NotCharged) {
+        let id = &settle.invoice;
+        invoice.change().notes_mut().reason = ended.reason.clone();
+        let (retry_in, counted) = match &ended.retry {
+            Retry::Never => (None, true),
+            Retry::After(waits) => (invoice.next_wait(waits), true),
+            Retry::Uncounted(wait) => (Some(*wait), false),
+        };
+        let decline = counted.then(|| Decline {
+            code: ended.code.clone(),
+            retryable: retry_in.is_some(),
+        });
+        let proof = record_decline(invoice, settle.token, ended.finality, decline);
+        let what = What::NotCharged {
+            code: ended.code.clone(),
+            reason: ended.reason.clone(),
+            finality: ended.finality,
+            proven: proof.is_some(),
+            retry_in,
+            counted,
+        };
+        self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
+        let is_withdrawn = invoice.has_withdrawn_attempt();
+        let is_kept = counted && self.keeps_late_decline(invoice);
+        if is_kept {
+            let wait = &mut invoice.change_attempt().extension.wait_after_decline;
+            if wait.replace(retry_in).is_none() {
+                self.note_decline(invoice, ended, retry_in, counted);
+            }
+        }
+        if let Some(proof) = proof {
+            if !is_withdrawn && !is_kept {
+                self.note_decline(invoice, ended, retry_in, counted);
+            }
+            let next = NextAttempt { retry_in, counted };
+            self.end_without_charge(invoice, AttemptState::Declined, proof, Some(next));
+        }
+    }
+
+    /// Ends the unresolved attempt with evidence that the customer was not charged. The invoice is
+    /// tried again later or becomes FAILED. `next`: the gate's schedule; None: the ledger's own
+    /// back-off.
+    pub(super) fn end_without_charge(
+        &mut self,
+        invoice: &mut Taken,
+        state: AttemptState,
+        proof: Proof,
+        next: Option<NextAttempt>,
+    ) {
+        let (now, config) = (self.scalars.now, &self.config);
+        let attempt = invoice.change_attempt();
+        let by_customer = attempt.is_by_customer();
+        let withdrawn = attempt.state == AttemptState::Withdrawn;
+        let declined = attempt.extension.wait_after_decline.take();
+        let declined = declined.map(|retry_in| NextAttempt {
+            retry_in,
+            counted: true,
+        });
+        let next = declined.or(next);
+        attempt.state = state;
+        attempt.proof = Some(proof);
+        let retryable = attempt
+            .decline
+            .as_ref()
+            .is_none_or(|decline| decline.retryable);
+        let backoff = backoff_ms(
+            config.retry_backoff_ms_min,
+            config.retry_backoff_ms_max,
+            invoice.retries,
+        );
+        let is_cancelled = withdrawn && !invoice.has_entries();
+        let is_outdated = withdrawn && !is_cancelled && declined.is_none();
+        let (wait, counted) = match next {
+            _ if is_outdated || by_customer => (0, false),
+            None => (backoff, true),
+            Some(next) => (next.retry_in.map_or(0, RetryInMs::get), next.counted),
+        };
+        let changed = invoice.change();
+        changed.waiting_until = None;
+        changed.doubts = 0;
+        changed.count_failure(counted);
+        changed.next_try = now.plus(wait);
+        let give_up = match next {
+            _ if by_customer => false,
+            None => !retryable || invoice.retries >= config.retries_max,
+            Some(next) => next.retry_in.is_none(),
+        };
+        if invoice.has_entries() {
+            self.decide_by_balance(invoice, Cause::Other);
+        }
+        if is_outdated {
+            // The balance has decided.
+        } else if invoice.phase == Phase::Ready && is_cancelled {
+            let what = What::InvoiceCancelled { reason: None };
+            self.close_invoice(invoice, Phase::Cancelled, what);
+        } else if invoice.phase == Phase::Ready && give_up {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+        self.after_attempt(invoice);
+    }
+
+    /// The provider cancelled the recorded object, so it can never succeed. That ends the attempt
+    /// that uses it.
+    fn object_cancelled(
+        &mut self,
+        invoice: &mut Taken,
+        settle: &SettleCharge,
+        object: &ObjectId,
+    ) -> Result<Reply, Rejection> {
+        let id = &settle.invoice;
+        let recorded = invoice.object.as_ref();
+        let Some(known) = recorded.filter(|recorded| recorded.id == *object) else {
+            let recorded = recorded.map(|recorded| recorded.id.clone());
+            return Err(Rejection::OtherObject {
+                invoice: id.clone(),
+                presented: object.clone(),
+                recorded,
+            });
+        };
+        if known.cancelled {
+            return invoice.status_reply();
+        }
+        // A provider cannot cancel a successful payment, so one of the two reports is wrong. The
+        // charge stays recorded.
+        let mut charges = invoice.charges.iter();
+        if let Some(charge) = charges.find(|charge| charge.reference.as_str() == object.as_str()) {
+            return Err(Rejection::ChargeRecorded {
+                invoice: id.clone(),
+                reference: charge.reference.clone(),
+            });
+        }
+        let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
+        let by_holder = settle.token != FencingToken::NONE && invoice.lease_token() == settle.token;
+        let what = What::ObjectCancelled {
+            object: object.clone(),
+        };
+        self.append_audit(what, Some(id), settle.token, number);
+        invoice.change().cancel_object();
+        if number.is_some() {
+            let proof = Proof::ObjectCancelled {
+                object: object.clone(),
+            };
+            self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
+        }
+        if by_holder {
+            self.end_lease_by_command(invoice);
+        }
+        invoice.status_reply()
+    }
+
+    /// Records a charge for any token and in any status. An unexpected one puts the invoice in
+    /// REVIEW.
+    fn record_charge(
+        &mut self,
+        invoice: &mut Taken,
+        number: AttemptNumber,
+        token: FencingToken,
+        charged: &Charged,
+    ) -> Result<Reply, Rejection> {
+        let keyed = Keyed {
+            number,
+            token,
+            as_outcome: true,
+        };
+        self.record_outcome(invoice, keyed, charged)
+    }
+
+    pub(crate) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
+        let id = &resolve.invoice;
+        self.check_key(id, &resolve.key)?;
+        match &resolve.verdict {
+            Verdict::Charged(charged) => self.with_invoice_or_new(id, |ledger, invoice| {
+                ledger.resolve_charged(invoice, resolve, charged)
+            }),
+            Verdict::NotCharged => self.on_record(id, resolve, Self::resolve_not_charged),
+        }
+    }
+
+    /// An operator found the payment. If it is recorded already, the operator confirms that it pays
+    /// the invoice.
+    fn resolve_charged(
+        &mut self,
+        invoice: &mut Taken,
+        resolve: &ResolveCharge,
+        charged: &Charged,
+    ) -> Result<Reply, Rejection> {
+        let id = &resolve.invoice;
+        invoice.change().unstrike(&charged.reference);
+        let confirmed = invoice.has_charge(&charged.reference);
+        let what = What::Resolved {
+            verdict: resolve.verdict.clone(),
+            evidence: resolve.evidence.clone(),
+        };
+        let early = invoice.entry(&charged.reference);
+        if let Some(entry) =
+            early.filter(|it| it.question == Some(Question::OtherDebt) && !it.struck)
+        {
+            self.confirm_early_entry(invoice, &entry)?;
+            self.append_audit(what, Some(id), FencingToken::NONE, None);
+            return invoice.status_reply();
+        }
+        if !confirmed {
+            let reply =
+                self.record_charge(invoice, resolve.key.number, FencingToken::NONE, charged)?;
+            self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
+            return Ok(reply);
+        }
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
+        let payable = matches!(invoice.phase, Phase::Review(_))
+            && invoice.unresolved_attempt().is_none()
+            && invoice.submission.is_some();
+        if payable {
+            self.accept_payments(invoice);
+        }
+        invoice.status_reply()
+    }
+
+    /// An operator found no payment. Refused while a request may be in flight or the provider needs
+    /// time, because the payment could still appear.
+    fn resolve_not_charged(
+        &mut self,
+        invoice: &mut Taken,
+        resolve: &ResolveCharge,
+    ) -> Result<Reply, Rejection> {
+        let (id, now) = (&resolve.invoice, self.scalars.now);
+        let attempt = invoice.attempt_with_key(&resolve.key)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        if waits_for_object(invoice) {
+            return Err(invalid(
+                "verdict",
+                "`charged`: the customer can still pay, until a worker has cancelled the payment",
+            ));
+        }
+        let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));
+        if in_ms > 0 {
+            return Err(Rejection::TooEarly {
+                invoice: id.clone(),
+                in_ms,
+            });
+        }
+        let charged = !invoice.charges.is_empty();
+        let withdrawn = attempt.state == AttemptState::Withdrawn;
+        let number = attempt.number;
+        let what = What::Resolved {
+            verdict: resolve.verdict.clone(),
+            evidence: resolve.evidence.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        let attempt = invoice.change_attempt();
+        attempt.state = AttemptState::Cancelled;
+        attempt.proof = Some(Proof::Person {
+            at: now,
+            evidence: resolve.evidence.clone(),
+        });
+        if invoice.has_entries() {
+            invoice.change().waiting_until = None;
+            self.decide_by_balance(invoice, Cause::Other);
+            if invoice.phase == Phase::Ready {
+                self.close_invoice(invoice, Phase::Failed, What::Failed);
+            }
+        } else if charged {
+            // Another attempt has a recorded charge. The invoice stays in REVIEW until an operator
+            // decides about it.
+        } else if withdrawn {
+            let what = What::InvoiceCancelled { reason: None };
+            self.close_invoice(invoice, Phase::Cancelled, what);
+        } else {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+        self.after_attempt(invoice);
+        invoice.status_reply()
+    }
+}
+
+/// Whether the customer can still pay in the unresolved attempt, so that nothing else ends it.
+fn waits_for_object(invoice: &Invoice) -> bool {
+    invoice.has_customer_attempt() && invoice.payable_object().is_some()
+}
+
+/// Returns the proof if the decline is final. Otherwise no gate sends the key again. `decline`:
+/// None if the provider did not process the request. Then the next holder may send the same key.
+fn record_decline(
+    invoice: &mut Taken,
+    token: FencingToken,
+    finality: Finality,
+    decline: Option<Decline>,
+) -> Option<Proof> {
+    if waits_for_object(invoice) {
+        return None;
+    }
+    let object = invoice.standing_object().map(|object| object.id.clone());
+    let attempt = invoice.change_attempt();
+    let proven = decline_is_final(attempt, finality, token, object.is_some());
+    if decline.is_some() {
+        attempt.decline = decline;
+        if !proven && attempt.state == AttemptState::Open {
+            attempt.state = AttemptState::Closing;
+        }
+    }
+    proven.then(|| Proof::Declined {
+        finality,
+        object: object.filter(|_| finality == Finality::Object),
+    })
+}
+
+/// Whether the ledger can confirm the gate's claim that the decline is final.
+fn decline_is_final(
+    attempt: &Attempt,
+    finality: Finality,
+    token: FencingToken,
+    object_recorded: bool,
+) -> bool {
+    match finality {
+        Finality::None => false,
+        Finality::Sticky => attempt.keeps_declines(),
+        Finality::SoleSend => {
+            attempt.state != AttemptState::Closing
+                && attempt.opened_by == token
+                && !attempt.taken_over
+        }
+        // The object can be confirmed again by the next attempt, or by a request that is still in
+        // flight. For a withdrawn invoice only its cancellation ends that.
+        Finality::Object => object_recorded && attempt.state != AttemptState::Withdrawn,
+        Finality::NoObject if !rule!(NoObjectComparedWithLedger) => true,
+        Finality::NoObject => !object_recorded && attempt.state != AttemptState::Closing,
+    }
+}
+
+impl Invoice {
+    /// The recorded object can never succeed.
+    ///
+    /// # Panics
+    /// If no object is recorded. The rule must have checked that.
+    pub fn cancel_object(&mut self) {
+        let object = self.object.as_mut();
+        object.expect("the rule has found the object").cancelled = true;
+    }
+
+    /// Whether this payment was reported before. Includes payments that were struck since.
+    pub fn has_charge(&self, reference: &Reference) -> bool {
+        self.charges
+            .iter()
+            .any(|charge| charge.reference == *reference)
+            || self.struck(reference)
+    }
+
+    pub fn struck(&self, reference: &Reference) -> bool {
+        let notes = self.notes.as_ref();
+        notes.is_some_and(|notes| notes.struck.contains(reference))
+    }
+
+    /// Adds an attempt in order of its number. Removes the oldest one that did not charge if there
+    /// are too many.
+    pub fn add_attempt(&mut self, attempt: Attempt) {
+        self.number_last = self.number_last.max(attempt.number.get());
+        let at = self
+            .attempts
+            .partition_point(|known| known.number < attempt.number);
+        self.attempts.insert(at, attempt);
+        if self.attempts.len() > ATTEMPTS_KEPT_MAX {
+            let uncharged = |attempt: &Attempt| {
+                !attempt.is_unresolved() && attempt.state != AttemptState::Settled
+            };
+            if let Some(oldest) = self.attempts.iter().position(uncharged) {
+                self.attempts.remove(oldest);
+            }
+        }
+    }
+
+    /// Marks the attempt as charged, even if it had ended before. Adds it if the ledger does not
+    /// know it.
+    pub fn settle_attempt(&mut self, number: AttemptNumber, reference: &Reference) {
+        let proof = Some(Proof::Charged {
+            reference: reference.clone(),
+        });
+        if let Some(known) = self
+            .attempts
+            .iter_mut()
+            .find(|known| known.number == number)
+        {
+            known.state = AttemptState::Settled;
+            known.proof = proof;
+        } else {
+            self.add_attempt(Attempt {
+                number,
+                state: AttemptState::Settled,
+                opened_by: FencingToken::NONE,
+                token: FencingToken::NONE,
+                taken_over: false,
+                terms: None,
+                not_after: ClusterTime::default(),
+                not_after_wall: WallTime::default(),
+                decline: None,
+                proof,
+                extension: Default::default(),
+            });
+        }
+    }
+}

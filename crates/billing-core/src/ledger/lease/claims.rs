@@ -1,0 +1,134 @@
+//! Claims: leases the next due invoices in one command. At most half of them are in doubt; the
+//! others come by due date, priority and order of submission. A worker gets only invoices that it
+//! can charge.
+
+use crate::command::{ClaimInvoices, ClaimWork};
+use crate::ids::{FencingToken, InvoiceId};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::{Answer, Lane, RequestBody};
+use crate::rejection::Rejection;
+use crate::reply::{Claimed, ClaimedInvoice, Reply};
+use crate::rule;
+
+impl Ledger {
+    /// `work`: None for a worker that says nothing about itself.
+    pub(crate) fn claim(
+        &mut self,
+        claim: &ClaimInvoices,
+        work: Option<&ClaimWork>,
+    ) -> Result<Reply, Rejection> {
+        let body = RequestBody::Claim { max: claim.max };
+        if let Some(answered) =
+            self.answer_if_repeated(claim.session, claim.seq, claim.done_below, &body)
+        {
+            return answered;
+        }
+        if let Err(refused) = self
+            .check_grants_allowed()
+            .and_then(|()| self.check_lease_bound(claim.session))
+            .and_then(
+                |()| match work.is_some() && rule!(WorkerWaitsForAllowCharges) {
+                    true => self.check_charges_allowed(),
+                    false => Ok(()),
+                },
+            )
+        {
+            let kept = Answer::Refused(Box::new(refused.clone()));
+            self.keep_answer(claim.session, claim.seq, body, kept);
+            return Err(refused);
+        }
+        let held = self
+            .session(claim.session)
+            .map_or(0, |session| session.leases.len());
+        let room = self.config.leases_per_session_max.saturating_sub(held);
+        let max = usize::from(claim.max.get()).min(room);
+        let mut leases = Vec::with_capacity(max.min(64));
+        let takes = self.lanes_of(work);
+        for id in self.claimable(max, &takes) {
+            let token = self.grant(&id, claim.session, None);
+            leases.push((id, token));
+        }
+        let reply = self.claimed_for(&leases, &takes);
+        if rule!(RepeatedClaimGetsSameReply) {
+            self.keep_answer(claim.session, claim.seq, body, Answer::Claimed { leases });
+        }
+        Ok(Reply::Claimed(reply))
+    }
+
+    /// Selects the lanes that this worker can serve.
+    fn lanes_of(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
+        let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
+        let own = work.map(|work| &work.account);
+        let account = own.map(|it| Lane::of_account(&it.provider, &it.account, it.live));
+        let may_begin = own.is_none_or(|own| self.allows_mode(&own.provider, own.live));
+        move |lane| {
+            let by_source = lane.source == 0 || lane.source == source || !rule!(ClaimsFollowSource);
+            by_source
+                && match (account, lane.account) {
+                    (None, _) => !lane.newer_worker,
+                    (Some(_), 0) => may_begin,
+                    (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
+                }
+        }
+    }
+
+    /// Up to `max` invoices that can be claimed. A claim of one may take an invoice in doubt;
+    /// otherwise small workers would never continue one.
+    fn claimable(&self, max: usize, takes: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
+        let (now, wall) = (self.scalars.now, self.wall_reached());
+        let doubt_max = (max / 2).max(1).min(max);
+        let doubt = self.index.in_doubt.first(doubt_max, takes).into_iter();
+        let doubt = doubt.take_while(|((due, _), _)| *due <= now);
+        let mut next: Vec<InvoiceId> = doubt.map(|(_, id)| id.clone()).collect();
+        let due = self.index.due.first(max - next.len(), takes).into_iter();
+        let due = due.take_while(|((due_at, _, _), _)| *due_at <= wall);
+        next.extend(due.map(|(_, id)| id.clone()));
+        next
+    }
+
+    /// The claimed invoices that are still leased, for a repeat of the claim.
+    pub(super) fn claimed_view(&self, leases: &[(InvoiceId, FencingToken)]) -> Claimed {
+        self.claimed_for(leases, &|_| true)
+    }
+
+    fn claimed_for(
+        &self,
+        leases: &[(InvoiceId, FencingToken)],
+        takes: &impl Fn(&Lane) -> bool,
+    ) -> Claimed {
+        let still = leases.iter().filter_map(|(id, token)| {
+            let held = self.invoice(id)?;
+            let lease = self
+                .lease_view(held)
+                .filter(|lease| lease.token == *token)?;
+            Some(ClaimedInvoice {
+                lease,
+                bill: self.bill_to_charge(held)?,
+                open_attempt: self.open_attempt_view(held),
+            })
+        });
+        let leased: Vec<ClaimedInvoice> = still.collect();
+        let next_due_in_ms = if leased.is_empty() {
+            self.next_due_in_ms(takes)
+        } else {
+            None
+        };
+        Claimed {
+            leased,
+            next_due_in_ms,
+        }
+    }
+
+    /// When the next claim may find an invoice. May be too early, because some deadlines free
+    /// nothing.
+    fn next_due_in_ms(&self, takes: &impl Fn(&Lane) -> bool) -> Option<u64> {
+        let (now, wall) = (self.scalars.now, self.wall_reached());
+        let due = self.index.due.first(1, takes).pop();
+        let due = due.map(|((due_at, _, _), _)| wall.ms_until(*due_at));
+        let doubt = self.index.in_doubt.first(1, takes).pop();
+        let doubt = doubt.map(|((at, _), _)| now.ms_until(*at));
+        let deadline = self.index.invoice_deadlines.first();
+        let deadline = deadline.map(|((at, _), ())| now.ms_until(*at));
+        [due, doubt, deadline].into_iter().flatten().min()
+    }
+}

@@ -1,0 +1,167 @@
+//! Advances cluster time, ends everything whose deadline has passed, and says how often the leader
+//! must tick. No write is safe because of a clock. See docs/internals/time.md.
+
+use super::leases::LeaseEnd;
+use crate::digest::{Tag, digest};
+use crate::ids::{ClusterTime, FencingToken, Seq, SessionId};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Invoice, Lease, Session};
+use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_IDLE, TICK_MS_MIN};
+use crate::rejection::Rejection;
+use crate::reply::InvoiceStatus;
+use crate::rule;
+
+impl Ledger {
+    /// The time never goes back. The stamp of a new leader may be lower than the time applied so
+    /// far.
+    pub(crate) fn advance(&mut self, proposed: ClusterTime) {
+        self.scalars.now = self.scalars.now.max(proposed);
+    }
+
+    /// Ends everything that is due: waiters, then sessions, then leases with a TTL of their own,
+    /// then the deadlines of invoices. Grants leases only after all of that.
+    pub(crate) fn expire(&mut self) {
+        let now = self.scalars.now;
+        while let Some(((deadline, _), (session, seq))) = self.index.waiter_deadlines.first() {
+            let (session, seq) = (*session, *seq);
+            if *deadline > now {
+                break;
+            }
+            self.time_out_waiter(session, seq);
+        }
+        let due = match rule!(SessionsLastTheirTtl) {
+            true => now,
+            false => now.plus(1_000),
+        };
+        while let Some(((deadline, session), ())) = self.index.session_deadlines.first() {
+            let session = *session;
+            if *deadline > due {
+                break;
+            }
+            if self.is_implicit_waiter(session) {
+                self.mark_absent(session, Seq::FIRST);
+                continue;
+            }
+            self.append_ledger_audit(What::SessionExpired { session });
+            self.end_session(session, &LeaseEnd::SessionExpired);
+        }
+        while let Some(((at, invoice), ())) = self.index.invoice_deadlines.first() {
+            let invoice = invoice.clone();
+            if *at > now {
+                break;
+            }
+            self.with_listed_invoice(&invoice, Self::end_invoice_deadline);
+        }
+        self.serve_freed();
+        self.forget_ended();
+    }
+
+    /// Handles `IndexEntries::deadline`.
+    fn end_invoice_deadline(&mut self, invoice: &mut Taken) {
+        let now = self.scalars.now;
+
+        match invoice.status() {
+            InvoiceStatus::Processing | InvoiceStatus::Charging => {
+                self.end_lease(invoice, &LeaseEnd::OwnTtlExpired)
+            }
+            InvoiceStatus::Waiting => {
+                let changed = invoice.change();
+                changed.waiting_until = None;
+                // No back-off, because the provider has named this time.
+                changed.next_try = now;
+                self.append_audit(
+                    What::WaitingEnded,
+                    Some(&invoice.id),
+                    FencingToken::NONE,
+                    None,
+                );
+                self.review_if_unanswered(invoice);
+            }
+            InvoiceStatus::InDoubt => self.review_if_unanswered(invoice),
+            // Only the index entries change.
+            InvoiceStatus::Pending
+            | InvoiceStatus::Review
+            | InvoiceStatus::Paid
+            | InvoiceStatus::Failed
+            | InvoiceStatus::Cancelled => {}
+        }
+    }
+
+    /// Forgets the ids of ended sessions: of implicit ones after 10 minutes, and the oldest of each
+    /// kind beyond the bound.
+    fn forget_ended(&mut self) {
+        let now = self.scalars.now;
+        while let Some(((at, session), ())) = self.index.ended_implicit.first() {
+            let key = (*at, *session);
+            let over = at.plus(IMPLICIT_REMEMBERED_MS) <= now;
+            if !over && self.index.ended_implicit.len() <= self.config.sessions_ended_max {
+                break;
+            }
+            self.index.ended_implicit.remove(&key);
+            self.forget(key.1);
+        }
+        while self.index.ended_opened.len() > self.config.sessions_ended_max {
+            let Some(((at, session), ())) = self.index.ended_opened.first() else {
+                break;
+            };
+            let key = (*at, *session);
+            self.index.ended_opened.remove(&key);
+            self.forget(key.1);
+        }
+    }
+
+    pub(super) fn forget(&mut self, session: SessionId) {
+        if let Some(ended) = self.ended.remove(&session) {
+            let old = digest(Tag::Ended, &ended, &mut self.context.scratch);
+            self.digests = self.digests.wrapping_sub(old);
+        }
+    }
+
+    /// The time between two ticks of the leader, in milliseconds: a tenth of the shortest TTL, and
+    /// at least 100 ms. Deadlines that are not TTLs need one tick a second. None: no deadline is
+    /// pending.
+    #[must_use]
+    pub fn tick_needed(&self) -> Option<u64> {
+        let deadlines =
+            !self.index.invoice_deadlines.is_empty() || !self.index.waiter_deadlines.is_empty();
+        if let Some((shortest, _)) = self.index.ttls.first_key_value() {
+            let every = (shortest.get() / 10).max(TICK_MS_MIN);
+            return Some(if deadlines {
+                every.min(TICK_MS_IDLE)
+            } else {
+                every
+            });
+        }
+        let pending = deadlines
+            || self.index.count(InvoiceStatus::InDoubt) > 0
+            || self.scalars.grants_from > self.scalars.now;
+        pending.then_some(TICK_MS_IDLE)
+    }
+
+    /// The refusal for other clients while this invoice is leased.
+    pub(crate) fn held_by_other(&self, invoice: &Invoice) -> Rejection {
+        match self.lease_view(invoice) {
+            Some(view) => Rejection::HeldByOther {
+                invoice: view.invoice,
+                holder: view.holder,
+                expires_in_ms: view.expires_in_ms,
+            },
+            None => Rejection::LeaseEnded {
+                invoice: invoice.id.clone(),
+                token: invoice.token_last,
+            },
+        }
+    }
+
+    /// The deadline of the lease or of its session, whichever comes first.
+    pub(super) fn lease_deadline(&self, lease: &Lease, session: &Session) -> ClusterTime {
+        match (session.deadline, lease.own) {
+            (Some(session), Some(own)) => session.min(own.deadline),
+            (Some(session), None) => session,
+            (None, Some(own)) => own.deadline,
+            (None, None) => self.scalars.now,
+        }
+    }
+}

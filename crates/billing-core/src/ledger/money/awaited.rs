@@ -1,0 +1,277 @@
+//! Money, holds and cancellations that come before their debt. The ledger keeps them, and draws no
+//! conclusion until an owner states how much is owed.
+
+use super::rebalance::Cause;
+use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
+use crate::debt::{Awaited, Owner, StopReason};
+use crate::entry::{Entry, EntryKind, Question};
+use crate::ids::{AmountMinor, CustomerId};
+use crate::ledger::Ledger;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+impl Awaited {
+    fn fits(&self, other: &Self) -> bool {
+        let has_customer = self.customer.is_none()
+            || other.customer.is_none()
+            || self.ids().any(|id| other.ids().any(|it| it == id));
+        self.owner.zip(other.owner).is_none_or(|(a, b)| a == b) && has_customer
+    }
+
+    fn ids(&self) -> impl Iterator<Item = &CustomerId> {
+        self.customer.iter().chain(&self.provider_customer)
+    }
+}
+
+impl Ledger {
+    /// The customer transfers 30 before the application states 80. Then 50 is due.
+    pub(super) fn record_early(
+        &mut self,
+        record: &RecordEntry,
+        awaited: &Awaited,
+    ) -> Result<Reply, Rejection> {
+        let known = self.invoice(&record.invoice);
+        if known.is_some_and(|invoice| invoice.submission.is_some())
+            || record.kind.payment().is_some()
+            || !rule!(MoneyWaitsForDebt)
+        {
+            return self.record_entry(record);
+        }
+        self.check_entry(record)?;
+        self.on_invoice_or_new(&record.invoice, record, |ledger, invoice, record| {
+            let before = invoice.extension.awaited.clone();
+            invoice.change().await_debt(awaited);
+            if let Err(refused) = ledger.record_kind(invoice, record) {
+                invoice.change().extension.awaited = before;
+                return Err(refused);
+            }
+            let fits = before.is_none_or(|before| before.fits(awaited));
+            ledger.change_money(invoice, Cause::Other, |_, invoice| {
+                let is_cancelled = invoice.is_given_up();
+                let entries = invoice.change().entries_mut().iter_mut();
+                for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
+                    // A webhook may have reported the payment first, as an unexpected one.
+                    entry.question = (!fits).then_some(Question::OtherDebt);
+                }
+            });
+            invoice.status_reply()
+        })
+    }
+
+    pub(crate) fn hold(
+        &mut self,
+        invoice: &mut Taken,
+        hold: &HoldInvoice,
+    ) -> Result<Reply, Rejection> {
+        self.postpone(invoice, &hold.postpone)?;
+        let changed = invoice.change();
+        changed.extension.stop_reason = Some(hold.stop_reason);
+        changed.await_debt(&hold.awaited);
+        invoice.status_reply()
+    }
+
+    /// A debit of 80 from before a restore is running. A call must not take 80 from a card.
+    pub(super) fn check_no_running_payment(&self, invoice: &Invoice) -> Result<(), Rejection> {
+        let due_in_ms = self.scalars.now.ms_until(invoice.next_try);
+        if invoice.extension.stop_reason == Some(StopReason::PaymentRunning) && due_in_ms > 0 {
+            let invoice = invoice.id.clone();
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn cancel_debt(&mut self, debt: &CancelDebt) -> Result<Reply, Rejection> {
+        let id = &debt.cancel.invoice;
+        if debt.even_if_unknown && self.invoice(id).is_none_or(Invoice::is_lease_only) {
+            let any = Awaited::default();
+            self.with_invoice_or_new(id, |_, invoice| invoice.change().await_debt(&any));
+        }
+        self.on_invoice(id, debt, |ledger, invoice, debt| {
+            // A worker's reason must not replace an operator's decision.
+            let was_open = invoice.phase != Phase::Cancelled && !invoice.is_given_up();
+            let reply = ledger.withdraw_invoice(invoice, debt)?;
+            if was_open {
+                invoice.change().extension.stop_reason = debt.stop_reason;
+            }
+            Ok(reply)
+        })
+    }
+
+    /// Lets the balance decide about the entries that have waited for the first statement.
+    pub(super) fn admit_early_entries(&mut self, invoice: &mut Taken) {
+        match (invoice.extension.awaited.is_some(), invoice.has_entries()) {
+            (true, true) => self.change_money(invoice, Cause::Answer, |_, _| {}),
+            (true, false) => invoice.change().extension.awaited = None,
+            (false, _) => {}
+        }
+    }
+
+    /// Part of the first change of money after the first statement.
+    pub(super) fn meet_debt(&mut self, invoice: &mut Taken) {
+        let changed = invoice.change();
+        let Some(awaited) = changed.extension.awaited.take() else {
+            return;
+        };
+        changed.size_entries_for_the_rest();
+        changed.question_early_entries(&awaited);
+        changed.open_gap();
+        for entry in invoice.entries().iter() {
+            self.note_money_in(invoice, entry);
+        }
+    }
+
+    /// An operator says that an early entry belongs to this debt. A transfer of 30 then leaves 50 of
+    /// 80 due.
+    pub(crate) fn confirm_early_entry(
+        &mut self,
+        invoice: &mut Taken,
+        entry: &Entry,
+    ) -> Result<(), Rejection> {
+        let currency = invoice.submission.as_ref().map(|sum| sum.currency);
+        if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
+            let bound = "that of an entry with an amount in the currency of a stated debt";
+            return Err(invalid("reference", bound));
+        }
+        self.change_money(invoice, Cause::Answer, |_, invoice| {
+            let changed = invoice.change();
+            for known in changed.entries_mut().iter_mut() {
+                known.question.take_if(|_| known.id == entry.id);
+            }
+            if entry.own {
+                changed.open_gap();
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Invoice {
+    /// Whether something waits for the first statement.
+    pub fn awaits_debt(&self) -> bool {
+        self.extension.awaited.is_some()
+    }
+
+    fn await_debt(&mut self, awaited: &Awaited) {
+        if self.submission.is_none() {
+            let known = self.extension.awaited.get_or_insert_default();
+            known.owner = known.owner.or(awaited.owner);
+            if known.customer.is_none() {
+                known.customer.clone_from(&awaited.customer);
+                known
+                    .provider_customer
+                    .clone_from(&awaited.provider_customer);
+            }
+        }
+    }
+
+    /// "The rest was transferred" came after a payment of 30. For a debt of 80 that transfer is 50.
+    fn size_entries_for_the_rest(&mut self) {
+        let is_rest = |it: &Entry| it.amount.is_none() && !it.struck && !it.own;
+        let mut others = self.clone();
+        others.entries_mut().retain(|entry| !is_rest(entry));
+        let mut rest = AmountMinor::new(others.sums().lacking()).ok();
+        for entry in self.entries_mut().iter_mut().filter(|it| is_rest(it)) {
+            entry.amount = rest.take();
+        }
+    }
+
+    /// An application has recorded 30 for its invoice 17, and a table states its own invoice 17. Only
+    /// a person knows whether that is one debt.
+    fn question_early_entries(&mut self, awaited: &Awaited) {
+        let Some(sum) = self.submission.clone() else {
+            return;
+        };
+        let (owner, customer) = (self.owner(), Some(sum.customer));
+        let is_expected = awaited.fits(&Awaited {
+            owner,
+            customer,
+            provider_customer: None,
+        });
+        // A row's amount may count a credit note already.
+        let takes_credit =
+            owner != Some(Owner::Source) && self.balance().credited <= sum.amount.get();
+        let entries = self.entries().into_owned();
+        for (nth, entry) in entries.iter().enumerate() {
+            // No worker charges a row before it is due. A restored table has given the id to a new debt.
+            let is_older = owner == Some(Owner::Source)
+                && self.stated().and_then(|it| it.has_due_date) == Some(true)
+                && entry.own
+                && !self.is_counted(&entry.id)
+                && entry.at.is_some_and(|at| at.plus(1_000) < sum.due_at);
+            let fits = is_expected
+                && !is_older
+                && (entry.amount.is_some() || entry.own)
+                && entry.currency.is_none_or(|it| it == sum.currency)
+                && (entry.kind != EntryKind::CreditNote || takes_credit);
+            if entry.kind.payment().is_none() && !fits {
+                self.entries_mut()[nth].question = Some(Question::OtherDebt);
+            } else if self.is_above_debt(entry) {
+                self.entries_mut()[nth].question = Some(Question::AboveDebt);
+            }
+        }
+    }
+
+    /// We charged 55 after a deposit of 30, and the debt says 80. A restore may have lost its
+    /// correction to 85, so the 5 are not refunded without a question. Nor is a payment of a cancelled
+    /// invoice, whose requeue may be lost.
+    pub(super) fn is_above_debt(&self, entry: &Entry) -> bool {
+        let (Some(stated), Some(sum), true) = (self.extension.stated, &self.submission, entry.own)
+        else {
+            return false;
+        };
+        let amount = self.amount_of(entry);
+        if stated.owner == Owner::Source {
+            return amount > sum.amount.get().max(self.sums().whole);
+        }
+        let mut before = self.clone();
+        before
+            .entries_mut()
+            .retain(|it| it.id != entry.id && it.at <= entry.at);
+        self.is_given_up() || (amount != sum.amount.get() && amount > before.sums().lacking())
+    }
+
+    /// The owner has repeated the debt on purpose, so an excess is to be refunded.
+    pub(super) fn confirm_debt(&mut self) {
+        for entry in self.entries_mut() {
+            entry
+                .question
+                .take_if(|question| *question == Question::AboveDebt);
+        }
+    }
+
+    /// A payment of ours took all that was due then. We charged 6 and the debt is 10, so a restore
+    /// has lost a transfer or credit note of 4. Those 4 are never charged.
+    fn open_gap(&mut self) {
+        let entries = self.entries();
+        let charged = entries.iter().filter(|it| {
+            let is_mistake = it.struck && self.taken_from(&entries, it).1 == 0;
+            it.own && !is_mistake && it.question != Some(Question::OtherDebt)
+        });
+        let Some(last) = charged
+            .max_by_key(|it| it.at)
+            .filter(|_| rule!(GapNeverCharged))
+        else {
+            return;
+        };
+        // That payment has made up for the disputes before it. The others are owed again.
+        let lost_since = entries.iter().filter(|it| match &it.kind {
+            EntryKind::Dispute { payment } => {
+                !it.struck && (*payment == last.id || it.at > last.at)
+            }
+            _ => false,
+        });
+        let lost_since = lost_since.map(|it| self.amount_of(it)).sum();
+        self.extension.gap =
+            AmountMinor::new(self.sums().lacking().saturating_sub(lost_since)).ok();
+    }
+
+    /// A transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
+    pub(super) fn narrow_gap(&mut self) {
+        if let Some(gap) = self.extension.gap {
+            self.extension.gap = AmountMinor::new(gap.get().min(self.sums().lacking())).ok();
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! What a cancelled invoice still owes: the payments that the merchant has kept, less their disputes.
+//!
+//! An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
+//! 33 back, 22 are owed, and all 53 are to be refunded. If the merchant wins, 33 are owed again.
+
+use crate::entry::{Decision, Entry, KeptPayment};
+use crate::ids::AmountMinor;
+use crate::ledger::record::state::Invoice;
+use crate::limits::AMOUNT_MINOR_MAX;
+
+impl Invoice {
+    pub fn is_cancelled(&self) -> bool {
+        matches!(self.decision(), Some(Decision::Cancelled { .. }))
+    }
+
+    /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
+    /// sets the phase or withdraws the attempt instead.
+    pub fn give_up_rest(&mut self, by_row: bool) {
+        if self.has_entries() {
+            let sums = self.sums();
+            let kept = match self.awaits_debt() {
+                true => self
+                    .charges
+                    .iter()
+                    .map(|it| it.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
+                    .sum(),
+                false => sums.kept.min(sums.balance.owed),
+            };
+            if !self.is_cancelled() {
+                self.extension.kept_payments = None;
+            }
+            self.extension.decision = Some(Decision::Cancelled { kept, by_row });
+            // Nothing is charged, whether the row counts a dispute or not.
+            self.count_disputes_in_question();
+        }
+    }
+
+    /// Stores which payments make up the kept sum. Runs before each change of money, so it also
+    /// serves an invoice that release 3 has cancelled. If more than that sum has come already,
+    /// nothing shows which payments were kept, and none are named.
+    pub(super) fn name_kept_payments(&mut self) {
+        let (Some(Decision::Cancelled { kept, .. }), Some(bill)) =
+            (self.decision(), &self.submission)
+        else {
+            self.extension.kept_payments = None;
+            return;
+        };
+        if self.extension.kept_payments.is_some() {
+            return;
+        }
+        // Release 3 has let 11 of a late payment make up for a dispute, and advised a refund of the
+        // other 42. So after a dispute, refunded money has come too.
+        let sums = self.sums();
+        let has_come = match sums.balance.disputed {
+            0 => sums.kept,
+            _ => sums.balance.paid,
+        };
+        if has_come > kept {
+            return;
+        }
+        let entries = self.entries();
+        let as_kept = |payment: &Entry| {
+            let worth = self.worth_of(&entries, payment);
+            let part = worth.saturating_sub(payment.refunded_excess(&entries));
+            (part > 0).then(|| KeptPayment {
+                id: payment.id.clone(),
+                with_disputes: part + self.taken_from(&entries, payment).1,
+            })
+        };
+        let payments = entries
+            .iter()
+            .filter(|it| it.is_money_in(bill.currency) && !it.struck);
+        self.extension.kept_payments = Some(payments.filter_map(as_kept).collect());
+    }
+
+    /// What banks have taken from the kept payments.
+    pub(super) fn kept_and_disputed(&self) -> u64 {
+        let entries = self.entries();
+        let disputed = |kept: &KeptPayment| {
+            let payment = entries.iter().find(|it| it.id == kept.id)?;
+            let (refunded, disputed) = self.taken_from(&entries, payment);
+            // The balance leaves out the refunds of a struck payment. A customer who has got 33
+            // back by a refund and again by a dispute must not get them a third time.
+            let left_out = if payment.struck { refunded } else { 0 };
+            disputed.min(kept.with_disputes).checked_sub(left_out)
+        };
+        let payments = self.extension.kept_payments.iter().flatten();
+        payments.filter_map(disputed).sum()
+    }
+
+    /// Changes the kept sum by the disputes since [`Self::kept_and_disputed`] was `before`.
+    pub(super) fn follow_kept_disputes(&mut self, before: u64) {
+        let now = self.kept_and_disputed();
+        if let Some(Decision::Cancelled { kept, .. }) = &mut self.extension.decision
+            && self.extension.kept_payments.is_some()
+        {
+            *kept = (*kept + before).saturating_sub(now);
+        }
+    }
+}

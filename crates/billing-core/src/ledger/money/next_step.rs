@@ -1,0 +1,93 @@
+//! Says what a person must do next about an invoice. A refund comes last, because each open question
+//! can change its sum. Changes nothing.
+
+use crate::debt::{NextStep, NextStepKind};
+use crate::entry::Question;
+use crate::ids::{InvoiceId, Reference};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::{Invoice, Phase};
+
+impl Ledger {
+    /// None: the invoice needs no decision.
+    pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<NextStep> {
+        let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
+            let (entry, other_invoice) = (entry.cloned(), other.cloned());
+            Some(NextStep {
+                kind,
+                entry,
+                amount,
+                other_invoice,
+            })
+        };
+        let is_in_review = matches!(invoice.phase, Phase::Review(_));
+        let is_awaited = invoice.awaits_debt() && invoice.phase == Phase::Ready;
+        if is_awaited || (is_in_review && invoice.submission.is_none()) {
+            return step(NextStepKind::StateDebt, None, 0, None);
+        }
+        if !is_in_review {
+            let gap = invoice.extension.gap.map(|_| invoice.balance().gap);
+            return step(
+                NextStepKind::RecordLostEntries,
+                None,
+                gap.filter(|gap| *gap > 0)?,
+                None,
+            );
+        }
+        if invoice.unresolved_attempt().is_some() {
+            return step(NextStepKind::ResolveAttempt, None, 0, None);
+        }
+        for offer in invoice.offers() {
+            if let Some(other) = self.asked_about(invoice, &offer.id).next() {
+                let lacking = other.sums().lacking();
+                return step(
+                    NextStepKind::SplitPayment,
+                    Some(&offer.id),
+                    lacking,
+                    Some(&other.id),
+                );
+            }
+        }
+        let (sums, entries) = (invoice.sums(), invoice.entries());
+        if let Some((holder, payment)) = invoice.share_question() {
+            return step(
+                NextStepKind::TakeShare,
+                Some(payment),
+                sums.lacking(),
+                Some(holder),
+            );
+        }
+        let is_void = invoice.has_closed_row() && invoice.closing().is_some_and(|it| it.is_void);
+        let to_refund = sums.balance.to_refund;
+        let standing = entries.iter().filter(|entry| !entry.struck);
+        let asked = standing.filter_map(|entry| Some((entry, entry.question?)));
+        // The answer about a dispute is a requeue, so it comes after all others.
+        if let Some((entry, question)) = asked.min_by_key(|it| it.0.kind.payment().is_some()) {
+            let amount = invoice.amount_of(entry);
+            let (kind, amount) = match question {
+                Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
+                Question::AboveDebt if invoice.is_given_up() || invoice.extension.row.is_some() => {
+                    (NextStepKind::ConfirmOrStrike, amount)
+                }
+                Question::Uncounted if is_void && to_refund > 0 => {
+                    (NextStepKind::Refund, to_refund)
+                }
+                Question::AboveDebt => (NextStepKind::StateDebt, amount),
+                Question::Uncounted if entry.kind.is_money_in() => {
+                    (NextStepKind::ListPayment, amount)
+                }
+                Question::Uncounted => (NextStepKind::CheckDispute, amount),
+                Question::NotSubmitted
+                | Question::OtherSum
+                | Question::AttemptNotOpen
+                | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
+            };
+            return step(kind, Some(&entry.id), amount, None);
+        }
+        let newest = invoice.charges.last().map(|charge| &charge.reference);
+        match (to_refund, newest) {
+            (0, None) => step(NextStepKind::ResolveAttempt, None, 0, None),
+            (0, Some(_)) => step(NextStepKind::ConfirmOrStrike, newest, sums.kept, None),
+            (amount, _) => step(NextStepKind::Refund, newest, amount, None),
+        }
+    }
+}

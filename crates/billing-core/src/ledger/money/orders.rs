@@ -1,0 +1,506 @@
+//! Charges that an application requests, and attempts in which the customer pays. Decides when a
+//! request gets an attempt; the attempt itself follows the usual rules. See docs/internals/orders.md.
+
+use crate::command::{
+    BeginCharge, NotCharged, OpenCustomerAttempt, Outcome, ProviderAccount, RequestCharge,
+    RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
+};
+use crate::debt::Owner;
+use crate::extension::InvoiceExtension;
+use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
+use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::limits::{
+    CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS, DEBIT_REPEATS_MAX,
+    EARLY_ATTEMPTS_MAX, METHOD_DECLINES_MAX, REQUEST_DECLINES_MAX, RETRY_WAITS_MAX,
+};
+use crate::order::{BeforeCustomer, MethodDecline, Order, OrderStage, OrderView};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply};
+use crate::rule;
+
+impl Ledger {
+    pub(crate) fn request_charge(
+        &mut self,
+        request: &RequestCharge,
+        only_amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        let id = &request.submit.invoice;
+        let known = self.invoice(id);
+        if known.is_some_and(|it| it.submission.is_none() && !it.is_lease_only()) {
+            // Entries have waited for this statement. After it the command cannot be refused.
+            self.state_debt(&request.statement())?;
+            return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
+        }
+        let stated = known.filter(|it| it.submission.is_some());
+        let due = stated.map_or(request.submit.amount.get(), |it| it.balance().due);
+        if !self.takes_request(request)? || only_amount.is_some_and(|it| it.get() != due) {
+            return Ok(UNCHANGED);
+        }
+        self.on_invoice_or_new(id, request, |ledger, invoice, request| {
+            if invoice.submission.is_none() {
+                ledger.state(invoice, &request.statement())?;
+                invoice.change().extension.stated_by_request = Some(());
+            }
+            invoice.adopt(Owner::Api);
+            invoice.change().extension.only_amount = only_amount;
+            let is_early = invoice.retries > 0 && invoice.next_try > ledger.scalars.now;
+            let early = invoice
+                .change()
+                .extension
+                .early_attempts
+                .get_or_insert_default();
+            early.is_pending = is_early && rule!(RequestsSpareSchedule);
+            Ok(ledger.place_order(invoice, request))
+        })
+    }
+
+    /// Whether the request gets an attempt.
+    pub(crate) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
+        let id = &request.submit.invoice;
+        if let Some(known) = self.invoice(id)
+            && !self.needs_attempt(known, request)?
+        {
+            return Ok(false);
+        }
+        self.check_may_charge(id, &request.account).map(|()| true)
+    }
+
+    /// False: the invoice has the answer to this request, or an attempt that will bring one.
+    fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
+        let (now, id) = (self.scalars.now, &invoice.id);
+        if let Some(sum) = &invoice.submission
+            && rule!(RequestComparedWithInvoice)
+        {
+            check_same_bill(sum, &request.submit, None)?;
+        }
+        if !matches!(invoice.phase, Phase::Ready | Phase::Failed) {
+            return Ok(false);
+        }
+        invoice.check_owner(Owner::Api)?;
+        self.check_no_running_payment(invoice)?;
+        invoice.check_order_account(&request.account)?;
+        if invoice.lease.is_some()
+            || invoice.unresolved_attempt().is_some()
+            || invoice.is_requested()
+        {
+            return Ok(false);
+        }
+        let order = invoice.extension.order.as_deref();
+        let was_closed = match order {
+            Some(order) => order.stage == OrderStage::Closed,
+            None => invoice.has_lost_money(),
+        };
+        if invoice.phase == Phase::Failed && was_closed && rule!(RequestLeavesLossToOperator) {
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "retried by an operator after its payment has gone back".into(),
+            });
+        }
+        let due_at = invoice.submission.as_ref().map(|sum| sum.due_at);
+        let due_in_ms = due_at.map_or(0, |at| self.wall_reached().ms_until(at));
+        if due_in_ms > 0 && order.is_none() {
+            let invoice = id.clone();
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
+        let declines = order.iter().flat_map(|order| &order.declines);
+        let mut declines = declines.filter(|it| it.method == request.method && it.counted);
+        let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last)
+            && invoice
+                .extension
+                .early_attempts
+                .is_none_or(|it| it.declined < EARLY_ATTEMPTS_MAX);
+        let stands = |it: &MethodDecline| it.retry_at.is_none_or(|at| at > now && !skips_wait);
+        if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
+            return Ok(false);
+        }
+        if invoice.retries >= REQUEST_DECLINES_MAX {
+            let invoice = id.clone();
+            return Err(Rejection::AttemptsUsedUp { invoice });
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn place_order(&mut self, invoice: &mut Taken, request: &RequestCharge) -> Reply {
+        let changed = invoice.change();
+        let earlier = changed.extension.order.take();
+        let (details, declines) = earlier
+            .map(|it| (it.details, it.declines))
+            .unwrap_or_default();
+        // Unless an object has the details, the provider may have rejected them.
+        let details = details
+            .filter(|_| changed.standing_object().is_some())
+            .or_else(|| request.details.clone());
+        changed.extension.order = Some(Box::new(Order {
+            account: request.account.clone(),
+            method: request.method.clone(),
+            is_default: request.is_default,
+            caller_retries: request.caller_retries,
+            details,
+            stage: OrderStage::Requested,
+            declines,
+        }));
+        // Workers of 0.3 read the order only of an invoice with this priority.
+        if let Some(sum) = &mut changed.submission {
+            sum.priority = Priority::MAX;
+        }
+        changed.phase = Phase::Ready;
+        changed.next_try = self.scalars.now;
+        let id = Some(&invoice.id);
+        self.append_audit(What::ChargeRequested, id, FencingToken::NONE, None);
+        Reply::Submitted { unchanged: false }
+    }
+
+    /// Ends a request whose attempt has not begun.
+    pub(crate) fn end_request(&mut self, invoice: &mut Taken) {
+        if invoice.is_requested() && invoice.change().answer_order() {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+    }
+
+    /// A first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`. The record keeps
+    /// its attempt number, because the provider remembers the key.
+    pub(crate) fn take_debt_back(&mut self, invoice: &mut Taken) {
+        let changed = invoice.change();
+        (changed.submission, changed.notes) = (None, None);
+        changed.extension = InvoiceExtension::default();
+        changed.attempts.clear();
+        changed.phase = Phase::Ready;
+        changed.restart_schedule(self.scalars.now);
+        let id = Some(&invoice.id);
+        self.append_audit(What::DebtTakenBack, id, FencingToken::NONE, None);
+    }
+
+    /// A call named a card that has expired, and the customer has a new default. The method changes
+    /// only between attempts: 80 may still come from the old card while an attempt is unresolved.
+    pub(crate) fn retry_with_default_method(
+        &mut self,
+        invoice: &mut Taken,
+        retry: &RetryInvoice,
+    ) -> Result<Reply, Rejection> {
+        Self::check_not_charged(invoice)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        if invoice.extension.order.is_none() || invoice.is_requested() {
+            let bound = "an invoice whose charge call has been answered: for the others, the call, the payers file or the row names the method";
+            return Err(invalid("invoice_id", bound));
+        }
+        let reply = self.retry(invoice, retry)?;
+        if let Some(order) = &mut invoice.change().extension.order
+            && !order.is_default
+        {
+            order.is_default = true;
+            let id = Some(&invoice.id);
+            self.append_audit(What::DefaultMethodChosen, id, FencingToken::NONE, None);
+        }
+        Ok(reply)
+    }
+
+    pub(crate) fn open_customer_attempt(
+        &mut self,
+        invoice: &mut Taken,
+        open: &OpenCustomerAttempt,
+    ) -> Result<Reply, Rejection> {
+        let (now, id) = (self.scalars.now, &open.invoice);
+        let account = ProviderAccount::from(&*open.terms);
+        if !open.terms.are_for_customer() {
+            return Err(invalid("terms.fingerprint", "`customer`"));
+        }
+        let due = AmountMinor::new(invoice.balance().due).ok();
+        let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
+        let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "open for a payment".into(),
+            });
+        };
+        self.check_may_charge(id, &account)?;
+        self.check_no_running_payment(invoice)?;
+        invoice.check_order_account(&account)?;
+        invoice.check_object_account(&open.terms)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        let until = now.plus(CUSTOMER_ATTEMPT_MS);
+        if let Some(attempt) = invoice.unresolved_attempt() {
+            let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
+            if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
+                let (invoice, number) = (id.clone(), attempt.number);
+                return Err(Rejection::AttemptOpen { invoice, number });
+            }
+            // The caller looks at the object next. A debit may have failed.
+            invoice.change_attempt().extension.debit_running = None;
+            let changed = invoice.change();
+            changed.waiting_until = changed.waiting_until.max(Some(until));
+            changed.next_try = now;
+            return invoice.status_reply();
+        }
+        if invoice.object_to_close().is_some() || invoice.is_requested() {
+            let (invoice, due_in_ms) = (id.clone(), CLOSING_OBJECT_MS);
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
+        let today = invoice
+            .attempts
+            .iter()
+            .filter(|it| it.cancelled_a_form_today(now));
+        if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
+            let invoice = id.clone();
+            return Err(Rejection::AttemptsUsedUp { invoice });
+        }
+        let begin = BeginCharge {
+            invoice: id.clone(),
+            token: FencingToken::NONE,
+            terms: open.terms.clone(),
+        };
+        let number = self.add_open_attempt(invoice, &begin, due)?;
+        invoice.change_attempt().extension.by_customer = Some(());
+        let changed = invoice.change();
+        changed.extension.before_customer = Some(BeforeCustomer {
+            was_failed: changed.phase == Phase::Failed,
+            next_try: changed.next_try,
+        });
+        changed.phase = Phase::Ready;
+        changed.next_try = now;
+        changed.waiting_until = Some(until);
+        let what = What::CustomerAttemptOpened;
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        invoice.status_reply()
+    }
+
+    /// Must follow every rule that can end an attempt and leave the invoice open. After a customer
+    /// attempt the earlier state returns. An application that retries by itself expects no later
+    /// charge, so its invoice fails.
+    pub(crate) fn after_attempt(&mut self, invoice: &mut Taken) {
+        if invoice.unresolved_attempt().is_some() {
+            return;
+        }
+        let mut fails = false;
+        if let Some(before) = invoice.extension.before_customer {
+            let changed = invoice.change();
+            changed.extension.before_customer = None;
+            changed.next_try = before.next_try;
+            fails = before.was_failed && rule!(EarlierStateReturnsAfterCustomer);
+        }
+        let is_begun = |it: &Order| matches!(it.stage, OrderStage::Charging | OrderStage::Retrying);
+        if invoice.extension.order.as_deref().is_some_and(is_begun) {
+            fails |= invoice.change().answer_order();
+        }
+        if fails && invoice.phase == Phase::Ready {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+    }
+
+    /// Remembers why the attempt that ends now did not charge the order's method.
+    pub(crate) fn note_decline(
+        &self,
+        invoice: &mut Taken,
+        ended: &NotCharged,
+        retry_in: Option<RetryInMs>,
+        counted: bool,
+    ) {
+        let attempt = invoice.unresolved_attempt();
+        let Some(attempt) = attempt.filter(|it| it.follows_order()).map(|it| it.number) else {
+            return;
+        };
+        let order = invoice.change().extension.order.as_mut();
+        let Some(order) = order.filter(|order| order.charges_its_method()) else {
+            return;
+        };
+        if order.declines.len() >= METHOD_DECLINES_MAX {
+            let oldest = order.declines.iter().position(|it| !it.counted);
+            order.declines.remove(oldest.unwrap_or(0));
+        }
+        order.declines.push(MethodDecline {
+            method: order.method.clone(),
+            attempt,
+            code: ended.code.clone(),
+            reason: ended.reason.clone(),
+            counted,
+            retry_at: retry_in.map(|wait| self.scalars.now.plus(wait.get())),
+        });
+    }
+
+    pub(crate) fn order_view(&self, invoice: &Invoice) -> Option<OrderView> {
+        let (order, now) = (invoice.extension.order.as_deref()?, self.scalars.now);
+        let requested = invoice.is_requested() || order.stage == OrderStage::Charging;
+        let with_wait = |it: &MethodDecline| (it.clone(), it.retry_at.map(|at| now.ms_until(at)));
+        Some(OrderView {
+            account: order.account.clone(),
+            method: (requested || !order.is_default).then(|| order.method.clone()),
+            caller_retries: order.caller_retries,
+            details: order.details.clone(),
+            requested,
+            declines: order.declines.iter().map(with_wait).collect(),
+        })
+    }
+}
+
+impl RequestCharge {
+    /// The debt that the request states, if it is the first one.
+    pub(crate) fn statement(&self) -> StateDebt {
+        let submit = SubmitInvoice {
+            due_at: None,
+            ..self.submit.clone()
+        };
+        StateDebt::new(submit, Owner::Api)
+    }
+}
+
+impl Invoice {
+    /// The wait after the decline of the unresolved attempt. None: no further attempt.
+    ///
+    /// A card lacks 80, and its owner clicks "try again" seven times in a minute. Each click repeats
+    /// the first wait, so all scheduled retries remain. Every attempt counts for the limits of the
+    /// networks: 15 repeats, and the two of a debit's schedule.
+    pub(crate) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
+        let early = self.extension.early_attempts.unwrap_or_default();
+        let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
+            || self.retries as usize >= RETRY_WAITS_MAX;
+        let spared = if is_limit {
+            0
+        } else {
+            early.declined + u32::from(early.is_pending)
+        };
+        waits.after(self.retries.saturating_sub(spared))
+    }
+
+    /// Counts an attempt that has ended without a charge. `counted`: a bank was asked.
+    pub(crate) fn count_failure(&mut self, counted: bool) {
+        self.retries += u32::from(counted);
+        if let Some(early) = &mut self.extension.early_attempts {
+            early.declined += u32::from(std::mem::take(&mut early.is_pending) && counted);
+        }
+    }
+
+    /// Gives the invoice all of its attempts again.
+    pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
+        (self.retries, self.next_try) = (0, now);
+        self.extension.early_attempts = None;
+        if let Some(order) = &mut self.extension.order {
+            order.declines.clear();
+        }
+    }
+
+    /// Whether only a charge call knows of this debt, and its outcome is that the customer is unknown.
+    pub(crate) fn is_refuted_by(&self, outcome: &Outcome) -> bool {
+        let Self {
+            extension, object, ..
+        } = self;
+        matches!(outcome, Outcome::NotCharged(it) if it.code.as_str() == UNKNOWN_CUSTOMER)
+            && extension.stated_by_request.is_some()
+            && extension
+                .order
+                .iter()
+                .any(|it| it.stage == OrderStage::Charging)
+            && object.is_none()
+            && !self.has_entries()
+            && !self.has_withdrawn_attempt()
+    }
+
+    /// Whether a request waits for its attempt to begin.
+    pub fn is_requested(&self) -> bool {
+        let order = self.extension.order.as_ref();
+        self.phase == Phase::Ready && order.is_some_and(|it| it.stage == OrderStage::Requested)
+    }
+
+    /// Whether it is FAILED, or will be again after its customer attempt.
+    pub fn has_failed(&self) -> bool {
+        let before = self.extension.before_customer;
+        self.phase == Phase::Failed || before.is_some_and(|it| it.was_failed)
+    }
+
+    pub fn has_customer_attempt(&self) -> bool {
+        self.unresolved_attempt()
+            .is_some_and(Attempt::is_by_customer)
+    }
+
+    /// A test worker's order must never be charged with a live key.
+    pub(crate) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
+        let order = self.extension.order.as_deref();
+        order.map_or(Ok(()), |it| it.account.check_same(&self.id, presented))
+    }
+
+    /// A worker begins an attempt with the order's method.
+    pub(crate) fn begin_order(&mut self) {
+        let is_requested = self.is_requested();
+        if let Some(order) = &mut self.extension.order {
+            order.stage = match is_requested {
+                true => OrderStage::Charging,
+                false => OrderStage::Retrying,
+            };
+            if order.charges_its_method() {
+                order.declines.retain(|it| it.method != order.method);
+            }
+        }
+    }
+
+    /// Ends the request. Returns whether the invoice must fail, because only its application retries.
+    pub(super) fn answer_order(&mut self) -> bool {
+        self.extension.order.as_mut().is_some_and(|order| {
+            order.stage = OrderStage::Answered;
+            order.caller_retries && rule!(CallerRetriesAlone)
+        })
+    }
+
+    /// After a review in which no money went back, the application may ask again.
+    pub(super) fn reopen_order(&mut self) {
+        if matches!(self.phase, Phase::Ready | Phase::Failed)
+            && !self.has_lost_money()
+            && let Some(order) = &mut self.extension.order
+            && order.stage == OrderStage::Closed
+        {
+            order.stage = OrderStage::Answered;
+        }
+    }
+
+    /// Once the money is settled, the ledger forgets the order's personal data.
+    pub(crate) fn set_phase(&mut self, phase: Phase) {
+        self.phase = phase;
+        let Some(order) = &mut self.extension.order else {
+            return;
+        };
+        match phase {
+            Phase::Paid | Phase::Cancelled => {
+                (order.stage, order.details) = (OrderStage::Closed, None);
+                order.declines = Vec::new();
+            }
+            Phase::Review(_) => order.stage = OrderStage::Closed,
+            Phase::Failed if order.stage == OrderStage::Requested => {
+                order.stage = OrderStage::Answered;
+            }
+            Phase::Ready | Phase::Failed => {}
+        }
+    }
+}
+
+impl Order {
+    /// False for a retry with the customer's default, which may have changed since the request.
+    fn charges_its_method(&self) -> bool {
+        !(self.is_default && self.stage == OrderStage::Retrying)
+    }
+}
+
+impl Attempt {
+    pub fn is_by_customer(&self) -> bool {
+        self.extension.by_customer.is_some()
+    }
+
+    fn follows_order(&self) -> bool {
+        self.terms.as_ref().is_some_and(|it| it.follows_order())
+    }
+
+    /// Whether it is a customer attempt that had an object, and was opened in the last 24 hours.
+    fn cancelled_a_form_today(&self, now: ClusterTime) -> bool {
+        let valid_for_ms = self.terms.as_ref().map_or(0, |it| it.valid_for.get());
+        self.is_by_customer()
+            && matches!(self.proof, Some(Proof::ObjectCancelled { .. }))
+            && self.not_after.plus(DAY_MS) > now.plus(valid_for_ms)
+    }
+}

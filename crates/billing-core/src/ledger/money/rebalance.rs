@@ -1,0 +1,375 @@
+//! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn, its
+//! provider object is marked for cancellation, and the balance decides the status.
+
+use crate::debt::StopReason;
+use crate::entry::{Closing, Decision, Entry, EntryKind, Question};
+use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::reply::{Alarm, AttemptState, ReviewReason};
+use crate::rule;
+
+/// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
+/// it never changes. Newer ones read [`StopReason`].
+pub const ROW_CLOSED: &str = "its row in the database is not open and due";
+
+/// What has changed the money of an invoice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Payment,
+    /// A payment that contradicts the ledger's evidence. Its review does not wait for an attempt.
+    Contradiction,
+    /// A row, a statement or an operator has answered a question. After the review, workers go on.
+    Answer,
+    Other,
+}
+
+impl Invoice {
+    /// The stored entries. The first call stores what followed from the fields of release 2, so a
+    /// rule must make it before it changes a payment, the phase or an attempt.
+    pub fn entries_mut(&mut self) -> &mut Vec<Entry> {
+        if !self.has_entries() {
+            self.extension.decision = self.decision();
+            self.extension.entries = Some(self.entries().into_owned());
+        }
+        self.extension.entries.get_or_insert_default()
+    }
+
+    /// Ends each question about a dispute with the answer that the row's amount includes it.
+    pub(crate) fn count_disputes_in_question(&mut self) {
+        let entries = self.extension.entries.iter_mut().flatten();
+        for entry in entries.filter(|it| !it.kind.is_money_in()) {
+            entry.loss_counted |= entry.question.take().is_some();
+        }
+    }
+
+    /// The whole amount is owed again, after a cancellation or a closed row.
+    pub fn owe_again(&mut self) {
+        // A worker must see that an operator has overruled its suspicion of a repeat.
+        self.extension
+            .stop_reason
+            .take_if(|it| *it != StopReason::RowRepeated);
+        if matches!(self.extension.decision, Some(Decision::Cancelled { .. })) {
+            self.extension.decision = None;
+        }
+        if let Some(row) = &mut self.extension.row {
+            (row.closed_by, row.closing) = (None, None);
+        }
+    }
+
+    /// Why a worker has cancelled or postponed the invoice.
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        match self.decision() {
+            Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
+            _ => self.extension.stop_reason,
+        }
+    }
+
+    /// Forgets that a payment from before a restore was running.
+    pub fn end_hold(&mut self) {
+        self.extension
+            .stop_reason
+            .take_if(|it| *it == StopReason::PaymentRunning);
+    }
+
+    /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
+    pub fn cancel_rest(&mut self, reason: Option<StopReason>, at: WallTime) {
+        let had_failed = self.has_failed();
+        let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
+        self.extension.stop_reason = None;
+        self.give_up_rest(by_row);
+        // The row may be closed because the customer has paid its 80 in the shop. Until a report
+        // says so or not, that payment is no sum to refund.
+        let may_be_paid = !self.is_of_release_3();
+        if let Some(row) = self.extension.row.as_mut().filter(|_| by_row) {
+            row.remainder |= may_be_paid;
+            row.closed_by.get_or_insert_with(|| row.counted.clone());
+            row.closing = Some(Closing {
+                at,
+                is_void: true,
+                had_failed,
+            });
+        }
+    }
+
+    /// An invoice whose row is open again stays CANCELLED until a worker requeues it. It is owed at
+    /// once if money has come for it, or if only an operator may charge it again.
+    fn follow_reopened_row(&mut self) {
+        let decision = self.decision();
+        if self.closed_by().is_none()
+            && matches!(decision, Some(Decision::Cancelled { by_row: true, .. }))
+            && (self.phase != Phase::Cancelled
+                || self.needs_operator()
+                || self.review_reason(&self.balance()).is_some())
+        {
+            (self.extension.decision, self.extension.stop_reason) = (None, None);
+        }
+    }
+
+    /// Makes the change unless something would be due or to review afterwards.
+    fn if_it_stays_settled(&mut self, change: impl FnOnce(&mut Invoice)) {
+        let before = self.extension.clone();
+        change(self);
+        let balance = self.balance();
+        if balance.due > 0 || self.review_reason(&balance).is_some() {
+            self.extension = before;
+        }
+    }
+
+    /// Ends the questions that make no difference, because nothing is due either way.
+    fn end_idle_entry_questions(&mut self) {
+        let (sums, entries) = (self.sums(), self.entries().into_owned());
+        let currency = self.submission.as_ref().map(|sum| sum.currency);
+        // A question must not end by the help of another payment in question.
+        let is_unsure = |it: &&Entry| {
+            let has_currency = it.currency.or(currency) == currency;
+            it.question.is_some() && it.kind.is_money_in() && !it.struck && has_currency
+        };
+        let unsure: u64 = entries
+            .iter()
+            .filter(is_unsure)
+            .map(|it| self.amount_of(it))
+            .sum();
+        let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
+        for (nth, entry) in entries.iter().enumerate() {
+            let amount = self.amount_of(entry);
+            let is_refunded = amount > 0 && self.taken_from(&entries, entry).0 == amount;
+
+            let is_idle = match entry.question {
+                Some(Question::Short) => sums.balance.due == 0,
+                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
+                // We charged 80, and the row asks for 30 again. That is owed only if the bank took 30
+                // back, or if all 80 were refunded as too much.
+                Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
+                    sums.balance.due == 0
+                        || (entry.refunded_excess(&entries) == amount && !self.is_of_release_3())
+                }
+                // If the row counts it, less of the others is to be refunded.
+                Some(Question::Uncounted) if is_overpaid => false,
+                Some(_) => is_refunded && sums.kept >= sums.balance.owed + unsure,
+                None => false,
+            };
+            if is_idle && currency.is_some() {
+                self.entries_mut()[nth].question = None;
+            }
+        }
+    }
+
+    /// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
+    /// the invoice PAID by money that the customer has got back.
+    pub(super) fn assign_refunds(&mut self) {
+        let sums = self.sums();
+        let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
+        let entries = self.entries().into_owned();
+        if overpaid == 0 || entries.iter().any(|it| it.question.is_some() && !it.struck) {
+            return;
+        }
+        for (nth, refund) in entries.iter().enumerate() {
+            if let EntryKind::Refund { payment } = &refund.kind
+                && !refund.struck
+                && self.charges.iter().any(|it| it.reference == *payment)
+            {
+                let excess = overpaid.min(self.amount_of(refund).saturating_sub(refund.excess));
+                self.entries_mut()[nth].excess += excess;
+                overpaid -= excess;
+            }
+        }
+    }
+
+    /// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
+    /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
+    fn is_paid_by_row(&self) -> bool {
+        let is_ours = |it: &Entry| it.own && !it.struck && self.is_counted(&it.id);
+        !self.is_of_release_3()
+            && self.closed_by().is_some()
+            && self.closing().is_some_and(|closing| !closing.is_void)
+            && self.entries().iter().any(is_ours)
+    }
+
+    /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
+    fn had_failed(&self) -> bool {
+        self.closing().is_some_and(|closing| closing.had_failed)
+    }
+
+    /// Whether the last attempt or a dispute has left the next charge to an operator. So has a
+    /// payment of ours, because it was for all that was due.
+    fn needs_operator(&self) -> bool {
+        let mut newest_first = self.attempts.iter().rev();
+        let decline = newest_first.find_map(|attempt| attempt.decline.as_ref());
+        let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
+        decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
+            || self.had_failed()
+            || self
+                .entries()
+                .iter()
+                .any(|it| it.own || it.struck || is_dispute(it))
+    }
+}
+
+impl Ledger {
+    /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
+    pub(crate) fn close_object(&self, invoice: &mut Taken) {
+        if self.has(Addition::ClosingObjects)
+            && rule!(ClosedInvoiceClosesObject)
+            && let Some(object) = invoice.payable_object()
+        {
+            invoice.change().extension.object_to_close = Some(object.id.clone());
+        }
+    }
+
+    /// Runs `change` on the invoice's money, and then everything that follows from it.
+    pub(crate) fn change_money(
+        &mut self,
+        invoice: &mut Taken,
+        cause: Cause,
+        change: impl FnOnce(&mut Self, &mut Taken),
+    ) {
+        invoice.change().entries_mut();
+        if self.has(Addition::KeptPayments) {
+            invoice.change().name_kept_payments();
+        }
+        let due_before = invoice.balance().due;
+        let disputed_before = invoice.kept_and_disputed();
+        change(self, invoice);
+        invoice.change().follow_kept_disputes(disputed_before);
+        let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+        if is_first_statement {
+            self.meet_debt(invoice);
+        }
+        invoice.change().narrow_gap();
+        invoice.change().follow_reopened_row();
+        invoice.change().question_disputes_of_paid_row();
+        invoice.change().end_idle_entry_questions();
+        self.note_shared_change(invoice);
+        invoice.change().end_idle_share_questions();
+        invoice.change().assign_refunds();
+        let balance = invoice.balance();
+        let is_outdated = balance.due != due_before
+            || invoice.has_closed_row()
+            || invoice.review_reason(&balance).is_some();
+        if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
+            self.withdraw_outdated(invoice);
+            self.close_object(invoice);
+        }
+        self.decide_by_balance(invoice, cause);
+        // The bank took our 80 back before the debt was stated again. Only an operator charges anew.
+        if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+        self.after_attempt(invoice);
+        // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+        if invoice
+            .extension
+            .only_amount
+            .is_some_and(|it| it.get() != balance.due)
+        {
+            self.end_request(invoice);
+        }
+    }
+
+    pub(super) fn withdraw_outdated(&mut self, invoice: &mut Taken) {
+        let attempt = invoice.unresolved_attempt();
+        let Some(attempt) = attempt.filter(|attempt| attempt.state == AttemptState::Open) else {
+            return;
+        };
+        let number = Some(attempt.number);
+        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().end_waits(self.scalars.now);
+        let id = Some(&invoice.id);
+        self.append_audit(What::AttemptOutdated, id, FencingToken::NONE, number);
+    }
+
+    /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
+    /// decision waits for its end.
+    pub(crate) fn decide_by_balance(&mut self, invoice: &mut Taken, cause: Cause) {
+        let sums = invoice.sums();
+        let (balance, phase) = (sums.balance, invoice.phase);
+        let is_unresolved = invoice.unresolved_attempt().is_some();
+        match invoice.review_reason(&balance) {
+            Some(reason) if !is_unresolved || cause == Cause::Contradiction => {
+                return self.review_money(invoice, reason, cause);
+            }
+            None if invoice.has_withdrawn_attempt()
+                && phase != Phase::Review(ReviewReason::Unanswered) =>
+            {
+                // A worker can end the attempt only outside of a review.
+                if phase != Phase::Ready {
+                    self.close_invoice(invoice, Phase::Ready, What::Requeued { reason: None });
+                }
+                return self.review_if_unanswered(invoice);
+            }
+            Some(_) | None if is_unresolved => return self.review_if_unanswered(invoice),
+            Some(_) | None => {}
+        }
+        let is_covered = match invoice.decision() {
+            Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
+            Some(Decision::Cancelled { .. }) | None => {
+                let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
+                balance.owed > 0 && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row())
+            }
+        };
+        let is_closed = balance.due == 0 && invoice.submission.is_some();
+        let (next, what) = match phase {
+            _ if invoice.awaits_debt() && invoice.is_given_up() => {
+                (Phase::Cancelled, What::InvoiceCancelled { reason: None })
+            }
+            _ if invoice.awaits_debt() => (Phase::Ready, What::Requeued { reason: None }),
+            _ if is_closed && is_covered && !invoice.charges.is_empty() => {
+                invoice.change().if_it_stays_settled(Invoice::owe_again);
+                (Phase::Paid, What::Paid)
+            }
+            _ if is_closed => {
+                let by_row = match invoice.decision() {
+                    Some(Decision::Cancelled { by_row, .. }) => by_row,
+                    Some(Decision::Accepted { .. }) | None => invoice.is_given_up(),
+                };
+                let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
+                invoice
+                    .change()
+                    .if_it_stays_settled(|it| it.give_up_rest(by_row));
+                (Phase::Cancelled, What::InvoiceCancelled { reason })
+            }
+            // No worker charges a row that says it is paid, or an invoice that had failed.
+            Phase::Ready if invoice.has_closed_row() || invoice.had_failed() => {
+                (Phase::Failed, What::Failed)
+            }
+            Phase::Ready | Phase::Failed => return,
+            Phase::Review(_) if cause == Cause::Answer && !invoice.needs_operator() => {
+                (Phase::Ready, What::Requeued { reason: None })
+            }
+            // Money that was there is gone. Only an operator starts another charge.
+            Phase::Review(_) | Phase::Paid | Phase::Cancelled => (Phase::Failed, What::Failed),
+        };
+        if next != phase {
+            self.close_invoice(invoice, next, what);
+        }
+    }
+
+    fn review_money(&mut self, invoice: &mut Taken, reason: ReviewReason, cause: Cause) {
+        let is_news = matches!(cause, Cause::Payment | Cause::Contradiction)
+            || !matches!(invoice.phase, Phase::Review(_));
+        if is_news && let Some(charge) = invoice.charges.last() {
+            self.raise_alarm(&invoice.id, &charge.reference, reason);
+        }
+        if is_news || invoice.phase != Phase::Review(reason) {
+            self.put_in_review(invoice, reason);
+        }
+    }
+
+    pub(crate) fn raise_alarm(
+        &mut self,
+        id: &InvoiceId,
+        payment: &Reference,
+        reason: ReviewReason,
+    ) {
+        self.scalars.charge_alarms += 1;
+        self.context.alarms.push(Alarm {
+            invoice: id.clone(),
+            reference: payment.clone(),
+            reason,
+        });
+    }
+}

@@ -1,0 +1,323 @@
+//! Invoices that come from a user's table. The row says what is open, and which payments that amount
+//! counts. The ledger never guesses whether it counts another one.
+
+use super::rebalance::Cause;
+use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
+use crate::debt::{Owner, RegisteredSource};
+use crate::entry::{Closing, Decision, Entry, EntryKind, Question, Row};
+use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::limits::{ENTRIES_MAX, SOURCES_MAX};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+    if report.counted.len() > ENTRIES_MAX {
+        return Err(invalid("counted_payment_ids", "at most 64 ids"));
+    }
+    Ok(())
+}
+
+impl Ledger {
+    /// The names of sources that are tied to a table.
+    #[must_use]
+    pub fn sources(&self) -> &[RegisteredSource] {
+        self.extension.sources.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn register_source(
+        &mut self,
+        register: &RegisterSource,
+    ) -> Result<Reply, Rejection> {
+        let new = &register.source;
+        let is_named =
+            |it: &Reference| *it == new.identity || Some(it) == register.replaces_identity.as_ref();
+        match self.sources().iter().find(|known| known.name == new.name) {
+            Some(known) if known == new => return Ok(Reply::Done),
+            Some(known) if !is_named(&known.identity) => {
+                let bound = format!("{}, to which this name belongs", known.identity);
+                return Err(invalid("identity", bound));
+            }
+            None if self.sources().len() >= SOURCES_MAX => {
+                return Err(invalid("source", "one of at most 256 names"));
+            }
+            Some(_) | None => {}
+        }
+        let sources = self.extension.sources.get_or_insert_default();
+        sources.retain(|known| known.name != new.name);
+        sources.push(new.clone());
+        let (source, identity) = (new.name.clone(), new.identity.clone());
+        self.append_ledger_audit(What::SourceRegistered { source, identity });
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
+        check_bounds(report)?;
+        self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
+            invoice.check_owner(Owner::Source)?;
+            // Two databases have an invoice 17 of 80. The payment of one must not pay the other.
+            if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+                invoice.check_source(&report.source)?;
+            }
+            let follows_row = invoice.follows_row(report)?;
+            let reply = match follows_row {
+                true => UNCHANGED,
+                false => ledger.state(
+                    invoice,
+                    &StateDebt::new(report.submit.clone(), Owner::Source),
+                )?,
+            };
+            let reply = ledger.follow_row(invoice, report, reply);
+            ledger.admit_early_entries(invoice);
+            if invoice.extension.row.is_some() {
+                invoice.adopt(Owner::Source);
+            }
+            Ok(reply)
+        })
+    }
+
+    /// Whether the invoice was reported under the former name of this source.
+    fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
+        let reported = invoice.extension.row.as_ref().map(|row| &row.source);
+        self.sources()
+            .iter()
+            .any(|it| it.name == *source && it.former_name.as_ref() == reported)
+    }
+
+    /// Stores what the row of a stated debt shows. `reply`: the answer to the statement.
+    pub(crate) fn follow_row(
+        &mut self,
+        invoice: &mut Taken,
+        report: &ReportRow,
+        reply: Reply,
+    ) -> Reply {
+        let submit = &report.submit;
+        let is_fixed = !invoice.is_untouched() || report.closed;
+        let row = invoice.row_after(report, self.wall_perhaps());
+        let known = invoice.extension.row.as_deref();
+        if known == Some(&row) || invoice.ignores(&row) {
+            return reply;
+        }
+        let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
+            (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
+        });
+        let has_payments = invoice.entries().iter().any(|it| it.kind.is_money_in());
+        if (is_same_debt || !is_fixed) && !has_payments {
+            invoice.change().extension.row = Some(Box::new(row));
+            return reply;
+        }
+        let has_new_amount = known.and_then(|known| known.open) != row.open;
+        let has_new_sums = has_new_amount
+            || invoice.has_closed_row()
+            || known.is_none_or(|known| known.counted != row.counted);
+        self.change_money(invoice, Cause::Answer, |ledger, invoice| {
+            let changed = invoice.change();
+            let whole_before = changed.sums().whole;
+            changed.extension.row = Some(Box::new(row));
+            if !report.closed {
+                changed.note_counted_losses(report, has_new_sums, whole_before);
+            }
+            let is_short = |it: &Entry| {
+                it.question == Some(Question::Short) && report.counted.contains(&it.id)
+            };
+            if report.closed && !report.void && changed.entries().iter().any(is_short) {
+                // A restore has lost why less was due. The row shows that our payment was the rest.
+                let owed = changed.balance().owed;
+                changed
+                    .extension
+                    .decision
+                    .get_or_insert(Decision::Accepted { owed });
+            }
+            for entry in changed.entries_mut() {
+                entry.compare_with(report, has_new_amount);
+            }
+            let open = if report.closed {
+                0
+            } else {
+                submit.amount.get()
+            };
+            let what = What::RowChanged { open };
+            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        });
+        match reply {
+            Reply::Submitted { unchanged: true } => Reply::Corrected,
+            reply => reply,
+        }
+    }
+}
+
+impl Entry {
+    /// Begins or ends the question whether the row counts this entry.
+    fn compare_with(&mut self, report: &ReportRow, has_new_amount: bool) {
+        match &self.kind {
+            EntryKind::Dispute { .. } => {
+                if self.loss_counted || report.closed {
+                    self.question = None;
+                }
+            }
+            EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
+                self.question.take_if(|question| {
+                    !matches!(
+                        question,
+                        Question::OtherSum | Question::OtherDebt | Question::AboveDebt
+                    )
+                });
+            }
+            EntryKind::Payment | EntryKind::Transfer => {
+                if (!self.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
+                    self.question.get_or_insert(Question::Uncounted);
+                }
+            }
+            EntryKind::CreditNote | EntryKind::Refund { .. } => {}
+        }
+    }
+}
+
+impl Invoice {
+    /// The last open amount of its row.
+    pub fn row_open(&self) -> Option<AmountMinor> {
+        let submitted = self.submission.as_ref().map(|sum| sum.amount);
+        self.extension.row.as_ref()?.open.or(submitted)
+    }
+
+    /// Refuses the report of another table than the invoice's.
+    pub(crate) fn check_source(&self, source: &SourceId) -> Result<(), Rejection> {
+        match self.extension.row.as_ref().map(|row| &row.source) {
+            Some(own) if own != source => Err(invalid(
+                "source",
+                format!("{own}, the table of this invoice"),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether the report's amount is a remainder beside the stated debt, and no statement. After an
+    /// attempt for 80, a row of 50 may count a payment of 30. Refuses another customer or currency.
+    pub(crate) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
+        let is_fixed = !self.is_untouched() || report.closed;
+        let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
+            return Ok(false);
+        };
+        let amount = known.amount;
+        let submit = SubmitInvoice {
+            amount,
+            ..report.submit.clone()
+        };
+        check_same_bill(known, &submit, None)?;
+        if amount != report.submit.amount && self.balance().credited > 0 {
+            let bound = "the submitted one until the invoice's credit notes are struck, because the row may count them";
+            return Err(invalid("amount_minor", bound));
+        }
+        Ok(true)
+    }
+
+    /// Notes which disputes and struck payments the amount of an open row includes. Any change of the
+    /// row says so, except for a part of our own payment: a worker may have failed to book that.
+    fn note_counted_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
+        let entries = self.entries_mut();
+        let own = entries.iter().filter(|it| it.own && !it.struck);
+        let own: Vec<_> = own.map(|it| it.id.clone()).collect();
+        let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
+        let is_listed = |id: &Reference| report.counted.contains(id);
+        for entry in entries {
+            entry.loss_counted = match own_payment(entry) {
+                Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
+                None => entry.loss_counted || has_new_sums,
+            };
+        }
+        // The application has booked it by itself.
+        if self.sums().whole > whole_before {
+            for entry in self.entries_mut() {
+                entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
+            }
+        }
+    }
+
+    /// The payment of which this entry is a dispute, if billingd has not made that payment.
+    fn outside_payment_disputed_by<'a>(&self, entry: &'a Entry) -> Option<&'a Reference> {
+        let EntryKind::Dispute { payment } = &entry.kind else {
+            return None;
+        };
+        let is_outside = self.entries().iter().any(|it| it.id == *payment && !it.own);
+        (is_outside && !entry.struck).then_some(payment)
+    }
+
+    /// A row of 80 is paid, and then asks for 50 again, which a transfer pays. Only now does the
+    /// ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they may include it.
+    pub(super) fn question_disputes_of_paid_row(&mut self) {
+        if !self.has_closed_row() || self.is_of_release_3() {
+            return;
+        }
+        let (sums, stated) = (self.sums(), self.submission.as_ref());
+        let is_unclear =
+            sums.balance.due > 0 && stated.is_some_and(|it| it.amount.get() < sums.whole);
+        for (nth, entry) in self.entries().into_owned().iter().enumerate() {
+            if let Some(payment) = self.outside_payment_disputed_by(entry) {
+                let mut row = self.extension.row.iter();
+                let is_asked = is_unclear
+                    && !entry.loss_counted
+                    && row.any(|row| row.counted.contains(payment));
+                self.entries_mut()[nth].question = is_asked.then_some(Question::Uncounted);
+            }
+        }
+    }
+
+    /// A closed row keeps its last open amount, which says whether its payments cover it.
+    fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
+        let known = self.extension.row.as_deref();
+        let submitted = self.submission.as_ref().map(|sum| sum.amount);
+        let mut counted = report.counted.clone();
+        counted.sort_unstable();
+        counted.dedup();
+        let (source, remainder) = (report.source.clone(), report.remainder);
+        let earlier = self.closing().filter(|_| self.has_closed_row());
+        let closing = Closing {
+            at: earlier.map_or(now, |it| it.at),
+            is_void: report.void,
+            had_failed: earlier.map_or(self.has_failed(), |it| it.had_failed),
+        };
+        match report.closed {
+            true => Row {
+                source,
+                open: known.and_then(|row| row.open),
+                remainder,
+                counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
+                closed_by: Some(counted),
+                closing: Some(closing),
+            },
+            false => Row {
+                source,
+                open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
+                remainder,
+                counted,
+                closed_by: None,
+                closing: self.closing(),
+            },
+        }
+    }
+
+    /// A row shows payments and disputes only some time after the ledger. So it changes a
+    /// PAID invoice only if it says that a payment was not owed, or that it had counted a lost one.
+    fn ignores(&self, row: &Row) -> bool {
+        if self.phase != Phase::Paid {
+            return false;
+        }
+        let mut after = self.clone();
+        after.entries_mut();
+        after.extension.row = Some(Box::new(row.clone()));
+        let is_uncounted =
+            |it: &Entry| it.kind.is_money_in() && !it.struck && !after.is_counted(&it.id);
+        let balance = after.balance();
+        let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_uncounted);
+        let is_outside_loss = |it: &Entry| self.outside_payment_disputed_by(it).is_some();
+        let asks_for_loss = row.closed_by.is_none()
+            && balance.due > 0
+            && self.entries().iter().any(is_outside_loss);
+        !(is_overpaid || asks_for_loss)
+    }
+}

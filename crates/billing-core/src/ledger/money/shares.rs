@@ -1,0 +1,514 @@
+//! One payment for several invoices. The ledger stops the invoices that it could be meant for, and
+//! only an operator splits it. These rules change several invoices, so they run after the command.
+
+use super::rebalance::Cause;
+use crate::command::{RecordEntry, RecordMoney, SplitPayment};
+use crate::debt::{SharedPayment, Sharing};
+use crate::entry::{Entry, EntryKind};
+use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
+use crate::ledger::Ledger;
+use crate::ledger::query::listing::SearchKey;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::state::Invoice;
+use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+/// A payment, and the invoice on which it is recorded.
+type Recorded = (InvoiceId, Reference);
+
+impl Ledger {
+    pub(crate) fn record_money(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
+        let (record, others) = (&money.record, &money.other_invoices);
+        if others.len() > LISTED_INVOICES_MAX {
+            return Err(invalid("other_invoice_ids", "at most 16 ids"));
+        }
+        // 130 lists two invoices, and was recorded when only the second was known. It counts once.
+        let has_it = |id: &&InvoiceId| self.offer(id, &record.id).is_some();
+        let mut record = record.clone();
+        record.invoice = others
+            .iter()
+            .find(has_it)
+            .unwrap_or(&record.invoice)
+            .clone();
+        let reply = match &money.awaited {
+            Some(awaited) => self.record_early(&record, awaited)?,
+            None => self.record_entry(&record)?,
+        };
+        if others.is_empty() || !record.kind.is_money_in() || !rule!(SharedPaymentReviewed) {
+            return Ok(reply);
+        }
+        let listed = others.iter().chain([&money.record.invoice]);
+        self.ask_listed(&(record.invoice, record.id), listed);
+        let status = self.invoice(&money.record.invoice).map(Invoice::status);
+        Ok(status.map_or(reply, |status| Reply::Status { status }))
+    }
+
+    /// A payment of 50 lists invoices of 80 and 50. Neither is charged until an operator has decided.
+    fn ask_listed<'a>(&mut self, payment: &Recorded, listed: impl Iterator<Item = &'a InvoiceId>) {
+        let (holder, id) = payment;
+        let asked = self.offer(holder, id).and_then(|it| it.listed.clone());
+        let mut asked = asked.unwrap_or_default();
+        let is_left = self.invoice(holder).is_some_and(|it| it.left_of(id) > 0);
+        for other in listed.filter(|other| *other != holder && is_left) {
+            let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
+            if is_new && self.ask(other, payment) {
+                asked.push(other.clone());
+                self.ask(holder, payment);
+            }
+        }
+        self.with_listed_invoice(holder, |_, invoice| {
+            invoice.change().offer_mut(id).listed = Some(asked);
+        });
+    }
+
+    /// Remembers money from outside, which may overpay its invoice.
+    pub(super) fn note_money_in(&mut self, invoice: &Invoice, entry: &Entry) {
+        if entry.is_from_outside() {
+            let payment = (invoice.id.clone(), entry.id.clone());
+            self.context.money_in.push(payment);
+        }
+    }
+
+    /// Remembers a change of money that can concern other invoices.
+    pub(super) fn note_shared_change(&mut self, invoice: &Invoice) {
+        if let Some(sharing) = &invoice.extension.sharing {
+            let payments = sharing.received.iter().chain(&sharing.questions);
+            let holders = payments.map(|it| &it.0).chain([&invoice.id]);
+            self.context.sharing.extend(holders.cloned());
+        }
+    }
+
+    /// Carries the changes of the last command to the other invoices.
+    pub(crate) fn follow_shared_payments(&mut self) {
+        for payment in std::mem::take(&mut self.context.money_in) {
+            self.ask_covered(&payment);
+        }
+        for id in std::mem::take(&mut self.context.stated) {
+            for payment in self.earlier_excesses(&id) {
+                self.ask_if_covered(&id, &payment);
+            }
+        }
+        // An invoice returns to this set only after a question or a part of a share has ended.
+        while let Some(holder) = self.context.sharing.pop_first() {
+            let sharing = self
+                .invoice(&holder)
+                .and_then(|it| it.extension.sharing.clone());
+            for offer in sharing.into_iter().flat_map(|it| it.offered) {
+                let payment = (holder.clone(), offer.id.clone());
+                self.follow_losses(&payment, &offer.shares);
+                self.end_idle_questions(&payment, offer.listed.is_some());
+            }
+        }
+    }
+
+    /// A payment of 130 names an invoice of 80. The customer's open invoices of up to 50 stop.
+    fn ask_covered(&mut self, payment: &Recorded) {
+        let overpaid = self.invoice(&payment.0).filter(|it| it.excess() > 0);
+        let others = overpaid.into_iter().flat_map(|it| self.neighbours(it));
+        for other in others.map(|it| it.id.clone()).collect::<Vec<_>>() {
+            self.ask_if_covered(&other, payment);
+        }
+    }
+
+    fn ask_if_covered(&mut self, other: &InvoiceId, payment: &Recorded) {
+        let (holder, id) = payment;
+        let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
+            return;
+        };
+        let excess = paid.excess().min(paid.left_of(id));
+        let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
+        if is_covered && rule!(SharedPaymentReviewed) && self.ask(other, payment) {
+            self.with_listed_invoice(holder, |_, invoice| {
+                invoice.change().offer_mut(id);
+            });
+        }
+    }
+
+    /// The customer's undecided overpayments that may be meant for a debt which is stated only now.
+    ///
+    /// The customer pays 130 on an invoice of 80, and a job then states one of 50: that one stops.
+    /// If January's 80 were just paid twice, February's 80 go on, unless they were due by then.
+    fn earlier_excesses(&self, id: &InvoiceId) -> Vec<Recorded> {
+        let Some((new, bill)) = self
+            .invoice(id)
+            .and_then(|it| Some((it, it.submission.as_ref()?)))
+        else {
+            return Vec::new();
+        };
+        let has_due_date = new.stated().and_then(|it| it.has_due_date) == Some(true);
+        let start = (bill.customer.clone(), None);
+        let overpaid = self.index.listings.overpaid.iter_after(Some(&start));
+        let overpaid = overpaid
+            .take_while(|((customer, _), ())| *customer == bill.customer)
+            .filter_map(|((_, holder), ())| self.invoice(holder.as_ref()?));
+        let mut payments = Vec::new();
+        for paid in overpaid.filter(|it| it.id != *id) {
+            let invoiced = paid.submission.as_ref().map(|it| it.amount.get());
+            for entry in paid.entries().iter().filter(|it| it.is_from_outside()) {
+                let fits_its_invoice = Some(paid.amount_of(entry)) == invoiced;
+                let was_due = has_due_date && Some(bill.due_at) <= entry.at;
+                if (was_due || !fits_its_invoice) && new.entry(&entry.id).is_none() {
+                    payments.push((paid.id.clone(), entry.id.clone()));
+                }
+            }
+        }
+        payments
+    }
+
+    /// The other invoices of the same customer, and the invoices that its payments list. Every
+    /// node has the same ones in memory, and finds them in the same order.
+    fn neighbours<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
+        let customer = invoice.submission.as_ref().map(|sum| sum.customer.clone());
+        let ids = customer.and_then(|it| self.index.listings.by_key.get(&SearchKey::Customer(it)));
+        let ids = ids
+            .into_iter()
+            .flat_map(|ids| ids.iter().map(|(id, ())| id));
+        let listed = invoice.offers().flat_map(|it| it.listed.iter().flatten());
+        let others = listed.chain(ids).filter(|id| **id != invoice.id);
+        others.filter_map(|id| self.invoice(id))
+    }
+
+    /// The other invoices that wait for a decision about this payment.
+    pub(super) fn asked_about<'a>(
+        &'a self,
+        holder: &'a Invoice,
+        id: &Reference,
+    ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
+        let payment = (holder.id.clone(), id.clone());
+        self.neighbours(holder)
+            .filter(move |it| it.is_asked(&payment))
+    }
+
+    fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
+        self.invoice(holder)?.offers().find(|offer| offer.id == *id)
+    }
+
+    /// Puts an open invoice into REVIEW. False: it is unknown, or nothing is due.
+    fn ask(&mut self, id: &InvoiceId, payment: &Recorded) -> bool {
+        if self.invoice(id).is_none_or(|it| it.balance().due == 0) {
+            return false;
+        }
+        self.with_listed_invoice(id, |ledger, invoice| {
+            ledger.change_money(invoice, Cause::Other, |_, invoice| {
+                let has_failed = invoice.has_failed();
+                let sharing = invoice.change().extension.sharing.get_or_insert_default();
+                sharing.was_failed |= has_failed;
+                if !sharing.questions.contains(payment) && sharing.questions.len() < ENTRIES_MAX {
+                    sharing.questions.push(payment.clone());
+                }
+            });
+        });
+        true
+    }
+
+    /// Ends a question. An invoice that is still open goes on as before it.
+    fn answer(&mut self, invoice: &mut Taken, payment: &Recorded) {
+        if !invoice.is_asked(payment) {
+            return;
+        }
+        let extension = &invoice.extension;
+        let stays_failed = extension.sharing.iter().any(|it| it.was_failed)
+            || extension.order.iter().any(|order| order.caller_retries);
+        let cause = if stays_failed {
+            Cause::Other
+        } else {
+            Cause::Answer
+        };
+        self.change_money(invoice, cause, |_, invoice| {
+            invoice
+                .change()
+                .change_sharing(|sharing| sharing.questions.retain(|it| it != payment));
+        });
+        invoice.change().reopen_order();
+    }
+
+    /// The 50 too much were refunded, kept or given away, so no other invoice can get them.
+    fn end_idle_questions(&mut self, payment: &Recorded, lists_others: bool) {
+        let (holder, id) = payment;
+        let Some(paid) = self.invoice(holder) else {
+            return;
+        };
+        let asked: Vec<_> = self.asked_about(paid, id).map(|it| it.id.clone()).collect();
+        if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || paid.excess() > 0) {
+            return;
+        }
+        for other in asked.iter().chain([holder]) {
+            self.with_listed_invoice(other, |ledger, invoice| ledger.answer(invoice, payment));
+        }
+        self.with_listed_invoice(holder, |_, invoice| {
+            let is_needed =
+                |it: &SharedPayment| it.id != *id || lists_others || !it.shares.is_empty();
+            invoice
+                .change()
+                .change_sharing(|it| it.offered.retain(is_needed));
+        });
+    }
+
+    /// 50 of a payment of 130 go to another invoice, as a transfer with the payment's id.
+    pub(crate) fn split_payment(&mut self, split: &SplitPayment) -> Result<Reply, Rejection> {
+        let payment = (split.invoice.clone(), split.payment.clone());
+        let share = self.share_to_record(split)?;
+        let amount = split.amount.map_or(0, AmountMinor::get);
+        if share.is_some()
+            || self
+                .invoice(&split.to)
+                .is_some_and(|it| it.is_asked(&payment))
+        {
+            let (payment, to) = (split.payment.clone(), split.to.clone());
+            let what = What::PaymentSplit {
+                payment,
+                to,
+                amount,
+            };
+            self.append_audit(what, Some(&split.invoice), FencingToken::NONE, None);
+        }
+        if share.is_some() {
+            self.with_listed_invoice(&split.invoice, |ledger, invoice| {
+                ledger.change_money(invoice, Cause::Answer, |_, invoice| {
+                    let offer = invoice.change().offer_mut(&split.payment);
+                    offer.shares.push((split.to.clone(), amount));
+                });
+            });
+        }
+        self.context.sharing.insert(split.invoice.clone());
+        self.with_listed_invoice(&split.to, |ledger, invoice| {
+            ledger.answer(invoice, &payment);
+            if let Some(share) = &share {
+                ledger.record_kind(invoice, share)?;
+
+                invoice
+                    .change()
+                    .change_sharing(|it| it.received.push(payment.clone()));
+            }
+            invoice.status_reply()
+        })
+    }
+
+    /// Makes every check of a split. None: it moves no money, or is a repeat.
+    fn share_to_record(&self, split: &SplitPayment) -> Result<Option<RecordEntry>, Rejection> {
+        let (invoice, id) = (split.invoice.clone(), &split.payment);
+        let from = self
+            .invoice(&split.invoice)
+            .ok_or(Rejection::NotFound { invoice })?;
+        let entry = from.entry(id).filter(Entry::is_from_outside);
+        let entry = entry.ok_or_else(|| {
+            invalid(
+                "entry_id",
+                "that of a transfer, or of a payment that billingd has not made",
+            )
+        })?;
+        let to = self
+            .invoice(&split.to)
+            .filter(|to| to.id != from.id && to.submission.is_some());
+        let to = to.ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
+        let mut shares = self
+            .offer(&from.id, id)
+            .into_iter()
+            .flat_map(|it| &it.shares);
+        let given = shares.find(|it| it.0 == to.id).map_or(0, |it| it.1);
+        let amount = split.amount.map_or(0, AmountMinor::get);
+        if amount == given {
+            return Ok(None);
+        }
+        if given > 0 || to.has_charge(id) || to.entry(id).is_some() {
+            return Err(invalid(
+                "to_invoice_id",
+                "that of an invoice that never had this payment",
+            ));
+        }
+        if entry.currency.or(from.currency()) != to.currency() {
+            return Err(invalid(
+                "to_invoice_id",
+                "that of an invoice in the payment's currency",
+            ));
+        }
+        let most = from.left_of(id).min(to.sums().lacking());
+        if amount > most {
+            let bound = format!("at most {most}, by the payment's rest and the other invoice's");
+            return Err(invalid("amount_minor", bound));
+        }
+        to.check_room()?;
+        to.next_number()?;
+        let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
+        (share.amount, share.at, share.test) = (split.amount, entry.at, entry.test);
+        Ok(Some(share))
+    }
+
+    /// The bank takes 100 of 130 back, of which 50 went to another invoice. The first invoice loses
+    /// its 80, and the other one 20. A share that an operator strikes returns to the first invoice.
+    fn follow_losses(&mut self, (holder, id): &Recorded, shares: &[(InvoiceId, u64)]) {
+        let Some(paid) = self.invoice(holder) else {
+            return;
+        };
+        let (entries, entry) = (paid.entries(), paid.entry(id).filter(|it| !it.struck));
+        let mut left = entry.map_or(0, |it| {
+            paid.amount_of(&it) - paid.taken_from(&entries, &it).1
+        });
+        let kind = EntryKind::Dispute {
+            payment: id.clone(),
+        };
+        let disputes: Vec<_> = entries
+            .iter()
+            .filter(|it| it.kind == kind)
+            .cloned()
+            .collect();
+        for (to, amount) in shares {
+            let lost = amount.saturating_sub(left);
+            left = left.saturating_sub(*amount);
+            let has_share = self.with_listed_invoice(to, |ledger, invoice| {
+                ledger.lower_share(invoice, id, lost, &disputes)
+            });
+            if !has_share && lost == 0 {
+                self.with_listed_invoice(holder, |ledger, invoice| {
+                    ledger.change_money(invoice, Cause::Other, |_, invoice| {
+                        invoice
+                            .change()
+                            .offer_mut(id)
+                            .shares
+                            .retain(|it| it.0 != *to);
+                    });
+                });
+            }
+        }
+    }
+
+    /// Takes `lost` from a share, in all. False: the share was struck before.
+    fn lower_share(
+        &mut self,
+        invoice: &mut Taken,
+        id: &Reference,
+        lost: u64,
+        disputes: &[Entry],
+    ) -> bool {
+        let Some(share) = invoice.entry(id).filter(|it| !it.struck) else {
+            return false;
+        };
+        for won in disputes.iter().filter(|it| it.struck) {
+            self.strike_with_payment(invoice, &won.id);
+        }
+        let dispute = disputes.iter().rfind(|it| !it.struck);
+        let recorded = invoice.taken_from(&invoice.entries(), &share).1;
+        let Ok(more) = AmountMinor::new(lost.saturating_sub(recorded)) else {
+            return true;
+        };
+        let is_recorded = dispute
+            .filter(|it| invoice.entry(&it.id).is_none())
+            .is_some_and(|it| {
+                let mut record = RecordEntry::new(&invoice.id, &it.id, it.kind.clone());
+                (record.amount, record.at) = (Some(more), it.at);
+                self.record_kind(invoice, &record).is_ok()
+            });
+        if !is_recorded {
+            self.strike_with_payment(invoice, id);
+        }
+        true
+    }
+
+    fn strike_with_payment(&mut self, invoice: &mut Taken, id: &Reference) {
+        if invoice.entry(id).is_some_and(|it| !it.struck)
+            && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
+        {
+            self.change_money(invoice, Cause::Other, |ledger, invoice| {
+                ledger.remove_entry(invoice, id, &evidence);
+            });
+        }
+    }
+}
+
+impl Entry {
+    /// Whether it is a transfer, or a payment that billingd has not made.
+    fn is_from_outside(&self) -> bool {
+        self.kind.is_money_in() && !self.own
+    }
+}
+
+impl Invoice {
+    /// The first payment about which an operator must decide before this invoice is charged.
+    pub fn share_question(&self) -> Option<&Recorded> {
+        self.extension.sharing.as_ref()?.questions.first()
+    }
+
+    /// A transfer of 50 has paid this invoice of 50 meanwhile, so it can take no share.
+    pub(super) fn end_idle_share_questions(&mut self) {
+        if self.share_question().is_some() && self.sums().lacking() == 0 {
+            let id = self.id.clone();
+            self.change_sharing(|it| it.questions.retain(|(holder, _)| *holder == id));
+        }
+    }
+
+    /// How much of this payment an operator has given to other invoices.
+    pub fn moved_from(&self, id: &Reference) -> u64 {
+        let offers = self.offers().filter(|offer| offer.id == *id);
+        offers.flat_map(|it| &it.shares).map(|share| share.1).sum()
+    }
+
+    /// The invoice with the payment of which this entry is a share.
+    pub fn split_from(&self, id: &Reference) -> Option<InvoiceId> {
+        let mut received = self.extension.sharing.iter().flat_map(|it| &it.received);
+        received.find(|it| it.1 == *id).map(|it| it.0.clone())
+    }
+
+    pub(super) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
+        self.extension.sharing.iter().flat_map(|it| &it.offered)
+    }
+
+    fn is_asked(&self, payment: &Recorded) -> bool {
+        self.extension
+            .sharing
+            .iter()
+            .any(|it| it.questions.contains(payment))
+    }
+
+    fn currency(&self) -> Option<crate::Currency> {
+        self.submission.as_ref().map(|sum| sum.currency)
+    }
+
+    /// Whether money above the debt is neither refunded, kept nor given to another invoice.
+    pub(crate) fn has_undecided_excess(&self) -> bool {
+        !self.charges.is_empty() && !self.is_settled() && self.excess() > 0
+    }
+
+    /// The money above the debt. Unlike the sum to refund, it includes payments in question.
+    fn excess(&self) -> u64 {
+        let balance = self.balance();
+        balance.paid.saturating_sub(balance.refunded + balance.owed)
+    }
+
+    /// How much of this payment has gone neither back nor to another invoice.
+    fn left_of(&self, id: &Reference) -> u64 {
+        self.entry(id).filter(|it| !it.struck).map_or(0, |entry| {
+            let (refunded, disputed) = self.taken_from(&self.entries(), &entry);
+            self.amount_of(&entry)
+                .saturating_sub(refunded + disputed + self.moved_from(id))
+        })
+    }
+
+    fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
+        let offered = &mut self.extension.sharing.get_or_insert_default().offered;
+        let at = offered
+            .iter()
+            .position(|it| it.id == *id)
+            .unwrap_or(offered.len());
+        if at == offered.len() {
+            offered.push(SharedPayment {
+                id: id.clone(),
+                listed: None,
+                shares: Vec::new(),
+            });
+        }
+        &mut offered[at]
+    }
+
+    /// Removes an empty value, which would keep the invoice out of the archive.
+    fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
+        let sharing = self.extension.sharing.get_or_insert_default();
+        change(sharing);
+        sharing.was_failed &= !sharing.questions.is_empty();
+        self.extension
+            .sharing
+            .take_if(|it| **it == Sharing::default());
+    }
+}

@@ -1,0 +1,61 @@
+//! Finds out how long unfinished invoices have waited, for monitoring. Changes nothing.
+
+use crate::ids::{FencingToken, InvoiceId, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::Invoice;
+use crate::limits::PAGE_MAX;
+use crate::reply::{InvoiceStatus, Looked};
+
+impl Ledger {
+    /// Since when the invoices with this status have waited. The earliest time on all pages belongs
+    /// to the oldest invoice.
+    ///
+    /// The ledger does not store when a status began. A PENDING invoice counts from its due date,
+    /// unless it waits for a retry. A PROCESSING one counts from the grant of its lease. The others
+    /// count from the begin of their last attempt, or from their due date if they have none. PAID
+    /// and CANCELLED invoices do not wait.
+    #[must_use]
+    pub fn waiting_since(
+        &self,
+        status: InvoiceStatus,
+        after: Option<&InvoiceId>,
+    ) -> Looked<WallTime> {
+        let only = |time: Option<WallTime>| Looked {
+            rows: time.into_iter().collect(),
+            more_after: None,
+        };
+        let page = |since: fn(&Invoice) -> Option<WallTime>| {
+            self.scan(self.index.listed(status).iter_after(after), PAGE_MAX, since)
+        };
+        match status {
+            InvoiceStatus::Paid | InvoiceStatus::Cancelled => only(None),
+            InvoiceStatus::Pending => only(
+                self.index
+                    .due
+                    .first(1, |_| true)
+                    .pop()
+                    .map(|(key, _)| key.0),
+            ),
+            InvoiceStatus::Processing => page(|invoice| Some(invoice.lease.as_ref()?.granted_wall)),
+            InvoiceStatus::Charging
+            | InvoiceStatus::InDoubt
+            | InvoiceStatus::Waiting
+            | InvoiceStatus::Review
+            | InvoiceStatus::Failed => page(attempted_or_due_at),
+        }
+    }
+}
+
+fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
+    let begun = invoice.attempts.iter().rev().find_map(|attempt| {
+        let valid_for_ms = match attempt.opened_by {
+            // An operator opened it to withdraw a payment. Its key was never valid.
+            FencingToken::NONE => attempt.terms.as_ref().map(|_| 0)?,
+            _ => attempt.terms.as_ref()?.valid_for.get(),
+        };
+        Some(WallTime(
+            attempt.not_after_wall.0.saturating_sub(valid_for_ms),
+        ))
+    });
+    begun.or(invoice.submission.as_ref().map(|bill| bill.due_at))
+}

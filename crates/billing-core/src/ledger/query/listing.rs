@@ -1,0 +1,301 @@
+//! What lists and sums know of an invoice: its customer, its payments and its amounts. A node
+//! derives the same from each archived record. Nothing here is part of the replicated state.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cow::CowMap;
+use crate::currency::Currency;
+use crate::ids::{CustomerId, InvoiceId, Reference};
+use crate::ledger::record::state::Invoice;
+use crate::reply::InvoiceStatus;
+
+/// The invoices behind one sum. An amount that is due is in exactly one of `Open`, `Declined` and
+/// `InDoubt`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Group {
+    /// Payments and transfers, less refunds and disputes.
+    Collected,
+    /// The part of `Collected` that was paid in test mode.
+    CollectedInTest,
+    Open,
+    /// FAILED, or PENDING after a decline.
+    Declined,
+    /// IN_DOUBT or REVIEW.
+    InDoubt,
+    ToRefund,
+    /// See [`crate::Balance::gap`].
+    Gap,
+    /// Entries that wait for their debt, in the currency of the first one that names any.
+    Awaiting,
+}
+
+impl Group {
+    pub const ALL: [Self; 8] = [
+        Self::Collected,
+        Self::CollectedInTest,
+        Self::Open,
+        Self::Declined,
+        Self::InDoubt,
+        Self::ToRefund,
+        Self::Gap,
+        Self::Awaiting,
+    ];
+}
+
+/// A value by which invoices are found without a scan.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SearchKey {
+    Customer(CustomerId),
+    /// Of a recorded payment.
+    Reference(Reference),
+    Group(Currency, Group),
+}
+
+/// The number of invoices in a group, and their amount in minor units.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Total {
+    pub count: u64,
+    pub amount: u128,
+}
+
+/// A [`Total`] for each currency and group. The arithmetic wraps, so a value can also be the
+/// difference of two others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sums(BTreeMap<(Currency, Group), Total>);
+
+impl Sums {
+    #[must_use]
+    pub fn get(&self, currency: Currency, group: Group) -> Total {
+        self.0.get(&(currency, group)).copied().unwrap_or_default()
+    }
+
+    /// The currencies with a total above zero, in alphabetical order.
+    #[must_use]
+    pub fn currencies(&self) -> Vec<Currency> {
+        let mut currencies: Vec<_> = self.0.keys().map(|(currency, _)| *currency).collect();
+        currencies.dedup();
+        currencies
+    }
+
+    pub fn add(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
+        for (key, added) in totals {
+            let total = self.0.entry(key).or_default();
+            total.count = total.count.wrapping_add(added.count);
+            total.amount = total.amount.wrapping_add(added.amount);
+            if *total == Total::default() {
+                self.0.remove(&key);
+            }
+        }
+    }
+
+    pub fn subtract(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
+        self.add(totals.into_iter().map(|(key, total)| {
+            let (count, amount) = (total.count.wrapping_neg(), total.amount.wrapping_neg());
+            (key, Total { count, amount })
+        }));
+    }
+
+    pub(crate) fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> {
+        self.0.iter().map(|(key, total)| (*key, *total))
+    }
+}
+
+/// The keys and amounts of one invoice. They follow from its stored fields alone.
+///
+/// Each node builds the index of its archive from these listings. If a release gives an archived
+/// record another listing, the nodes must build that index again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    customer: Option<CustomerId>,
+    references: Vec<Reference>,
+    has_undecided_excess: bool,
+    /// In the order of [`Group::ALL`]. None: the invoice was never submitted.
+    amounts: Option<(Currency, [u64; Group::ALL.len()])>,
+}
+
+impl Listing {
+    pub(crate) fn of(invoice: &Invoice) -> Self {
+        let references = invoice.charges.iter().map(|charge| &charge.reference);
+        Self {
+            customer: invoice.submission.as_ref().map(|it| it.customer.clone()),
+            references: references.cloned().collect(),
+            has_undecided_excess: invoice.has_undecided_excess(),
+            amounts: amounts(invoice).or_else(|| awaiting(invoice)),
+        }
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = SearchKey> {
+        let customer = self.customer.iter().cloned().map(SearchKey::Customer);
+        let references = self.references.iter().cloned().map(SearchKey::Reference);
+        let groups = self.totals();
+        let groups = groups.map(|((currency, group), _)| SearchKey::Group(currency, group));
+        customer.chain(references).chain(groups)
+    }
+
+    /// What the invoice adds to each of its groups.
+    pub fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> + use<> {
+        self.amounts.into_iter().flat_map(|(currency, amounts)| {
+            let amounts = Group::ALL.into_iter().zip(amounts.map(u128::from));
+            amounts
+                .filter(|(_, amount)| *amount > 0)
+                .map(move |(group, amount)| ((currency, group), Total { count: 1, amount }))
+        })
+    }
+
+    pub(crate) fn has(&self, key: &SearchKey) -> bool {
+        match key {
+            SearchKey::Customer(customer) => self.customer.as_ref() == Some(customer),
+            SearchKey::Reference(reference) => self.references.contains(reference),
+            SearchKey::Group(currency, group) => self
+                .amounts
+                .is_some_and(|(own, amounts)| own == *currency && amounts[*group as usize] > 0),
+        }
+    }
+
+    fn overpaid_by(&self) -> Option<CustomerId> {
+        self.customer
+            .as_ref()
+            .filter(|_| self.has_undecided_excess)
+            .cloned()
+    }
+
+    fn declined(&self) -> Option<(Currency, Reverse<u64>)> {
+        let (currency, amounts) = self.amounts?;
+        let due = amounts[Group::Declined as usize];
+        (due > 0).then_some((currency, Reverse(due)))
+    }
+}
+
+fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
+    let currency = invoice.submission.as_ref()?.currency;
+    let balance = invoice.balance();
+    let collected = balance.paid.saturating_sub(balance.refunded);
+    // An outside payment has an attempt number, and no terms.
+    let newest = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+    let was_declined = newest.is_some_and(|attempt| attempt.decline.is_some());
+    let due_in = match invoice.status() {
+        InvoiceStatus::Pending if was_declined => Some(Group::Declined),
+        InvoiceStatus::Failed => Some(Group::Declined),
+        InvoiceStatus::Pending
+        | InvoiceStatus::Processing
+        | InvoiceStatus::Charging
+        | InvoiceStatus::Waiting => Some(Group::Open),
+        InvoiceStatus::InDoubt | InvoiceStatus::Review => Some(Group::InDoubt),
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => None,
+    };
+    let amounts = Group::ALL.map(|group| match group {
+        Group::Collected => collected,
+        Group::CollectedInTest if collected > 0 => collected_in_test(invoice, currency),
+        Group::CollectedInTest => 0,
+        Group::Open | Group::Declined | Group::InDoubt if due_in == Some(group) => balance.due,
+        Group::Open | Group::Declined | Group::InDoubt => 0,
+        Group::ToRefund => balance.to_refund,
+        Group::Gap => balance.gap,
+        Group::Awaiting => 0,
+    });
+    Some((currency, amounts))
+}
+
+fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
+    let entries = invoice
+        .extension
+        .entries
+        .as_ref()
+        .filter(|_| invoice.awaits_debt())?;
+    let waiting = entries
+        .iter()
+        .filter(|it| !it.struck && it.kind.payment().is_none());
+    let currency = waiting.clone().find_map(|entry| entry.currency)?;
+    let waiting = waiting.filter(|entry| entry.currency.is_none_or(|it| it == currency));
+    let mut amounts = [0; Group::ALL.len()];
+    amounts[Group::Awaiting as usize] = waiting.map(|entry| invoice.amount_of(entry)).sum();
+    Some((currency, amounts))
+}
+
+fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
+    let entries = invoice.entries();
+    let payments = entries.iter().filter(|entry| {
+        let counts = !entry.struck && entry.currency.is_none_or(|it| it == currency);
+        entry.test && entry.kind.is_money_in() && counts
+    });
+    let kept = payments.map(|payment| {
+        let (refunded, disputed) = invoice.taken_from(&entries, payment);
+        invoice
+            .amount_of(payment)
+            .saturating_sub(refunded + disputed + invoice.moved_from(&payment.id))
+    });
+    kept.sum()
+}
+
+/// The listings of all invoices in memory.
+#[derive(Clone, Default)]
+pub(crate) struct Listings {
+    pub by_key: CowMap<SearchKey, CowMap<InvoiceId, ()>>,
+    /// The largest amount due comes first.
+    pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
+    /// The invoices with an undecided excess.
+    pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
+    pub sums: Sums,
+}
+
+impl Listings {
+    pub fn add(&mut self, id: &InvoiceId, listing: &Listing) {
+        self.update(id, &Listing::default(), listing);
+    }
+
+    pub fn remove(&mut self, id: &InvoiceId, listing: &Listing) {
+        self.update(id, listing, &Listing::default());
+    }
+
+    /// Replaces the invoice's listing `old` by `new`.
+    pub fn update(&mut self, id: &InvoiceId, old: &Listing, new: &Listing) {
+        if old == new {
+            return;
+        }
+        for key in old.keys().filter(|key| !new.has(key)) {
+            let emptied = self.by_key.get_mut(&key).is_some_and(|ids| {
+                ids.remove(id);
+                ids.is_empty()
+            });
+            if emptied {
+                self.by_key.remove(&key);
+            }
+        }
+        for key in new.keys().filter(|key| !old.has(key)) {
+            if let Some(ids) = self.by_key.get_mut(&key) {
+                ids.insert(id.clone(), ());
+            } else {
+                self.by_key.insert(key, CowMap::Few(vec![(id.clone(), ())]));
+            }
+        }
+        if let Some((currency, due)) = old.declined() {
+            self.declined.remove(&(currency, due, Some(id.clone())));
+        }
+        if let Some((currency, due)) = new.declined() {
+            self.declined.insert((currency, due, Some(id.clone())), ());
+        }
+        if let Some(customer) = old.overpaid_by() {
+            self.overpaid.remove(&(customer, Some(id.clone())));
+        }
+        if let Some(customer) = new.overpaid_by() {
+            self.overpaid.insert((customer, Some(id.clone())), ());
+        }
+        self.sums.add(new.totals());
+        self.sums.subtract(old.totals());
+    }
+
+    pub fn is_equal(&self, other: &Self) -> bool {
+        fn pairs(listings: &Listings) -> impl Iterator<Item = (&SearchKey, &InvoiceId)> {
+            let by_key = listings.by_key.iter();
+            by_key.flat_map(|(key, ids)| ids.iter().map(move |(id, ())| (key, id)))
+        }
+        self.sums == other.sums
+            && self.by_key.len() == other.by_key.len()
+            && pairs(self).eq(pairs(other))
+            && self.declined.iter().eq(other.declined.iter())
+            && self.overpaid.iter().eq(other.overpaid.iter())
+    }
+}

@@ -1,0 +1,10 @@
+//! Answers reads. Nothing here changes the replicated state.
+//!
+//! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log.
+//! - `listing.rs` keeps the search keys and the sums, and `report.rs` reads them.
+//! - `ages.rs` says how long invoices have waited, for monitoring.
+
+mod ages;
+pub(super) mod listing;
+pub(super) mod reads;
+mod report;

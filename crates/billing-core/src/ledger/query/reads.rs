@@ -1,0 +1,478 @@
+//! Reads: single records, pages of records, counts and the audit log. Changes nothing.
+
+use super::listing::{Group, Listing, SearchKey};
+use crate::command::ProviderAccount;
+use crate::currency::Currency;
+use crate::ids::{
+    ClusterTime, CustomerId, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, LedgerId,
+    ProviderId, Reference, WallTime,
+};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::{AuditRecord, ChainHash};
+use crate::ledger::record::index::is_listed;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
+use crate::recent::merge_sorted;
+use crate::rejection::Rejection;
+use crate::reply::{
+    Bill, InvoiceStatus, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, Looked, ObjectToClose,
+};
+use crate::rule;
+
+/// Which invoices a list has. An invoice must match every field that is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InvoiceFilter {
+    pub status: Option<InvoiceStatus>,
+    pub customer: Option<CustomerId>,
+    /// Of a recorded payment.
+    pub reference: Option<Reference>,
+    /// Of any attempt.
+    pub provider: Option<ProviderId>,
+    pub group: Option<(Currency, Group)>,
+}
+
+impl InvoiceFilter {
+    /// The key that selects the fewest invoices. None: no index helps with this filter.
+    #[must_use]
+    pub fn key(&self) -> Option<SearchKey> {
+        let reference = self.reference.clone().map(SearchKey::Reference);
+        let customer = self.customer.clone().map(SearchKey::Customer);
+        reference.or(customer).or(self.group_key())
+    }
+
+    fn group_key(&self) -> Option<SearchKey> {
+        let (currency, group) = self.group?;
+        Some(SearchKey::Group(currency, group))
+    }
+
+    /// False: every invoice that matches is in memory.
+    #[must_use]
+    pub fn may_be_archived(&self) -> bool {
+        let settled = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
+        let due = [Group::Open, Group::Declined, Group::InDoubt];
+        self.status.is_none_or(|status| settled.contains(&status))
+            && self.group.is_none_or(|(_, group)| !due.contains(&group))
+    }
+
+    pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
+        let customer = invoice.submission.as_ref().map(|sum| &sum.customer);
+        let mut references = invoice.charges.iter().map(|charge| &charge.reference);
+        let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
+        let mut providers = terms.map(|terms| &terms.provider);
+        !invoice.is_hidden()
+            && self.status.is_none_or(|status| invoice.status() == status)
+            && (self.customer.is_none() || customer == self.customer.as_ref())
+            && (self.reference.as_ref()).is_none_or(|wanted| references.any(|it| it == wanted))
+            && (self.provider.as_ref()).is_none_or(|wanted| providers.any(|it| it == wanted))
+            && (self.group_key()).is_none_or(|key| Listing::of(invoice).has(&key))
+    }
+}
+
+impl Ledger {
+    #[must_use]
+    pub fn now(&self) -> ClusterTime {
+        self.scalars.now
+    }
+
+    /// The wall time of the newest stamp.
+    #[must_use]
+    pub fn wall(&self) -> WallTime {
+        self.scalars.wall
+    }
+
+    /// The earlier of the two wall times that may be right. Decides whether something is due, and
+    /// is the start of every new deadline.
+    pub(crate) fn wall_reached(&self) -> WallTime {
+        let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
+        if !rule!(WallJumpNotTrusted) {
+            return self.scalars.wall;
+        }
+        WallTime(self.scalars.wall.0.saturating_sub(ahead_ms))
+    }
+
+    /// The later of the two wall times that may be right. Decides whether something must stop.
+    pub(crate) fn wall_perhaps(&self) -> WallTime {
+        let behind_ms = self.scalars.wall_jumped_ms.min(0).unsigned_abs();
+        self.scalars.wall.plus(behind_ms)
+    }
+
+    #[must_use]
+    pub fn token_last(&self) -> FencingToken {
+        self.scalars.token_last
+    }
+
+    /// None: not bootstrapped.
+    #[must_use]
+    pub fn ledger_id(&self) -> Option<&LedgerId> {
+        self.scalars.ledger_id.as_ref()
+    }
+
+    /// The release that every node understands. Its commands may be used.
+    #[must_use]
+    pub fn release_in_use(&self) -> u32 {
+        self.release
+    }
+
+    #[must_use]
+    pub fn charges_allowed(&self) -> bool {
+        self.scalars.charges_allowed
+    }
+
+    /// Whether an attempt with real money has begun at a provider. Known from release 3 on.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.extension.live.is_some()
+    }
+
+    /// Whether an attempt in test mode has begun at a provider. Known from release 3 on.
+    #[must_use]
+    pub fn has_test_attempts(&self) -> bool {
+        self.extension.tested.is_some()
+    }
+
+    /// The provider objects that workers must cancel, of one account or of all, ordered by invoice id
+    /// from the first one above `after`.
+    #[must_use]
+    pub fn objects_to_close(
+        &self,
+        account: Option<&ProviderAccount>,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<ObjectToClose> {
+        let ids = self.index.closing.iter_after(after).map(|(id, ())| id);
+        self.scan(ids, limit, |invoice| {
+            let object = invoice.object_to_close()?;
+            let own = ProviderAccount {
+                provider: object.provider.clone(),
+                account: object.account.clone(),
+                live: object.live,
+            };
+            let last = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+            let key = IdempotencyKey {
+                ledger: self.scalars.ledger_id.clone()?,
+                number: last.or(invoice.attempts.last())?.number,
+                invoice: invoice.id.clone(),
+            };
+            account.is_none_or(|it| *it == own).then(|| ObjectToClose {
+                invoice: invoice.id.clone(),
+                object: object.id.clone(),
+                key,
+                account: own,
+            })
+        })
+    }
+
+    /// How long no lease is granted after a bootstrap or restore. 0: leases are granted.
+    #[must_use]
+    pub fn grants_in_ms(&self) -> u64 {
+        self.scalars.now.ms_until(self.scalars.grants_from)
+    }
+
+    /// Number of unexpected charges since the bootstrap.
+    #[must_use]
+    pub fn charge_alarms(&self) -> u64 {
+        self.scalars.charge_alarms
+    }
+
+    /// Paused providers with the reason. [`ALL_PROVIDERS`] if all charges are paused.
+    pub fn paused_providers(&self) -> impl Iterator<Item = (&ProviderId, &Evidence)> {
+        let all = self.charges_paused.iter().map(|(all, why)| (all, why));
+        let named = self.paused.iter();
+        all.chain(named.filter(|(provider, _)| provider.as_str() != ALL_PROVIDERS))
+    }
+
+    /// None: unknown. An id that is only leased has a view without a bill.
+    #[must_use]
+    pub fn invoice_view(&self, id: &InvoiceId) -> Option<InvoiceView> {
+        self.invoice_if(&InvoiceFilter::default(), id)
+    }
+
+    /// Like [`Ledger::invoice_view`], and None if the invoice does not match the filter.
+    #[must_use]
+    pub fn invoice_if(&self, filter: &InvoiceFilter, id: &InvoiceId) -> Option<InvoiceView> {
+        let invoice = self.invoice(id).filter(|invoice| filter.matches(invoice))?;
+        Some(self.view(invoice))
+    }
+
+    /// The current lease; None: free.
+    #[must_use]
+    pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
+        self.invoice(id)
+            .and_then(|invoice| self.lease_view(invoice))
+    }
+
+    /// Current leases, of one holder or of all, ordered by invoice id from the first one above
+    /// `after`.
+    #[must_use]
+    pub fn leases(
+        &self,
+        holder: Option<&HolderId>,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<LeaseView> {
+        let listed = |status| self.index.listed(status).iter_after(after);
+        let leased = merge_sorted(
+            listed(InvoiceStatus::Processing),
+            listed(InvoiceStatus::Charging),
+        );
+        self.scan(leased, limit, |invoice| {
+            let lease = self.lease_view(invoice)?;
+            holder
+                .is_none_or(|holder| lease.holder == *holder)
+                .then_some(lease)
+        })
+    }
+
+    #[must_use]
+    pub fn leases_count(&self) -> u64 {
+        self.index.count(InvoiceStatus::Processing) + self.index.count(InvoiceStatus::Charging)
+    }
+
+    #[must_use]
+    pub fn sessions_count(&self) -> u64 {
+        self.sessions.len() as u64
+    }
+
+    /// Requests that wait in queues.
+    #[must_use]
+    pub fn waiters_count(&self) -> u64 {
+        self.index.waiter_deadlines.len() as u64
+    }
+
+    /// Invoices in memory that match the filter, ordered by id from the first one above `after`.
+    #[must_use]
+    pub fn invoices(
+        &self,
+        filter: &InvoiceFilter,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<InvoiceView> {
+        let show = |invoice: &Invoice| filter.matches(invoice).then(|| self.view(invoice));
+        if let Some(key) = filter.key() {
+            let ids = self.index.listings.by_key.get(&key).into_iter();
+            let ids = ids.flat_map(|ids| ids.iter_after(after).map(|(id, ())| id));
+            return self.scan(ids, limit, show);
+        }
+        match filter.status {
+            Some(listed) if is_listed(listed) => {
+                self.scan(self.index.listed(listed).iter_after(after), limit, show)
+            }
+            _ => self.scan(self.ids_after(after), limit, show),
+        }
+    }
+
+    /// Shows the records that `show` selects. Reads at most [`PAGE_MAX`] records, because no entry
+    /// is applied meanwhile.
+    pub(super) fn scan<'a, T>(
+        &self,
+        ids: impl Iterator<Item = &'a InvoiceId>,
+        limit: usize,
+        show: impl Fn(&Invoice) -> Option<T>,
+    ) -> Looked<T> {
+        let mut rows = Vec::new();
+        let mut last: Option<&InvoiceId> = None;
+        for (nth, id) in ids.enumerate() {
+            if rows.len() >= limit || nth == PAGE_MAX {
+                let more_after = last.cloned();
+                return Looked { rows, more_after };
+            }
+            last = Some(id);
+            rows.extend(self.invoice(id).and_then(&show));
+        }
+        Looked {
+            rows,
+            more_after: None,
+        }
+    }
+
+    /// All record ids in order, from the first one above `after`.
+    pub(crate) fn ids_after<'a>(
+        &'a self,
+        after: Option<&InvoiceId>,
+    ) -> impl Iterator<Item = &'a InvoiceId> + use<'a> {
+        let named = self.index.lasting.iter_after(after).map(|(id, ())| id);
+        let leased = self.index.listed(InvoiceStatus::Processing);
+        merge_sorted(named, leased.iter_after(after))
+    }
+
+    /// Number of PENDING invoices whose back-off is not over.
+    #[must_use]
+    pub fn pending_retries(&self) -> u64 {
+        let pending = self.index.count(InvoiceStatus::Pending);
+        pending.saturating_sub(self.index.due.len() as u64)
+    }
+
+    /// Number of records in each status, archived or not, including zeros.
+    #[must_use]
+    pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {
+        let archived = &self.archive.totals.counts;
+        InvoiceStatus::ALL.map(|status| {
+            let count = self.index.count(status) + archived[status as usize];
+            (status, count)
+        })
+    }
+
+    /// Invoices with an unresolved attempt and no lease, ordered by id from the first one above
+    /// `after`.
+    #[must_use]
+    pub fn in_doubt(&self, after: Option<&InvoiceId>, limit: usize) -> Vec<InvoiceView> {
+        let filter = InvoiceFilter {
+            status: Some(InvoiceStatus::InDoubt),
+            ..InvoiceFilter::default()
+        };
+        self.invoices(&filter, after, limit).rows
+    }
+
+    /// The audit records of an invoice, oldest first, as far as they are kept.
+    #[must_use]
+    pub fn history(&self, id: &InvoiceId) -> Vec<AuditRecord> {
+        self.audit.of_invoice(id, u64::MAX).collect()
+    }
+
+    /// The newest `limit` audit records of an invoice below the index `before`, newest first.
+    #[must_use]
+    pub fn history_before(&self, id: &InvoiceId, before: u64, limit: usize) -> Vec<AuditRecord> {
+        let records = self.audit.of_invoice(id, before).rev();
+        records.take(limit).collect()
+    }
+
+    /// Audit records from `index` on (0: from the oldest one), and the hash of the record before
+    /// them.
+    #[must_use]
+    pub fn audit(&self, index: u64, limit: usize) -> (Vec<AuditRecord>, ChainHash) {
+        let records: Vec<AuditRecord> = self.audit.from(index).take(limit.min(PAGE_MAX)).collect();
+        let anchor = records
+            .first()
+            .and_then(|first| self.audit_hash_before(first.index));
+        (records, anchor.unwrap_or(self.audit.head()))
+    }
+
+    /// The hash of the record before `index`; None: not kept.
+    #[must_use]
+    pub fn audit_hash_before(&self, index: u64) -> Option<ChainHash> {
+        if index == self.audit.first_index() {
+            return Some(self.audit.anchor());
+        }
+        self.audit.hash_of(index.checked_sub(1)?)
+    }
+
+    /// The index of the newest record; 0: there is none.
+    #[must_use]
+    pub fn audit_last_index(&self) -> u64 {
+        self.audit.last_index()
+    }
+
+    /// The index of the oldest kept record.
+    #[must_use]
+    pub fn audit_first_index(&self) -> u64 {
+        self.audit.first_index()
+    }
+
+    /// Grants and ends of leases among the next `max` audit records, from index `from` on. If
+    /// `from` is above the newest record, there are none and `next_index` is `from`.
+    ///
+    /// # Errors
+    /// [`Rejection::IndexPurged`] if the record at `from` is no longer kept, since events would be
+    /// missing.
+    pub fn lease_events(&self, from: u64, max: usize) -> Result<LeaseEvents, Rejection> {
+        let oldest_index = self.audit.first_index();
+        if from < oldest_index {
+            return Err(Rejection::IndexPurged {
+                requested: from,
+                oldest: oldest_index,
+            });
+        }
+        let mut next_index = from;
+        let mut events = Vec::new();
+        for record in self.audit.from(from).take(max) {
+            next_index = record.index + 1;
+            if let (Some((kind, holder)), Some(invoice)) = (record.what.lease(), &record.invoice) {
+                events.push(LeaseEvent {
+                    index: record.index,
+                    kind,
+                    invoice: invoice.clone(),
+                    token: record.token,
+                    holder: holder.clone(),
+                    at: record.at,
+                    what: record.what.word(),
+                });
+            }
+        }
+        Ok(LeaseEvents {
+            events,
+            next_index,
+            oldest_index,
+        })
+    }
+
+    pub(super) fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
+        let sum = invoice.submission.as_ref()?;
+        Some(Bill {
+            invoice: invoice.id.clone(),
+            customer: sum.customer.clone(),
+            amount: sum.amount,
+            currency: sum.currency,
+            due_at: sum.due_at,
+            priority: sum.priority,
+        })
+    }
+
+    /// Like [`Ledger::bill_view`], with the amount that the next charge takes. None: there is
+    /// nothing to charge.
+    pub(crate) fn bill_to_charge(&self, invoice: &Invoice) -> Option<Bill> {
+        Some(Bill {
+            amount: invoice.amount_to_charge()?,
+            ..self.bill_view(invoice)?
+        })
+    }
+
+    pub(crate) fn view(&self, invoice: &Invoice) -> InvoiceView {
+        let review = match invoice.phase {
+            Phase::Review(reason) => Some(reason),
+            Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
+        };
+        let mut newest_first = invoice.attempts.iter().rev();
+        let declined = newest_first.find_map(|attempt| attempt.decline.as_ref());
+        let references = invoice.charges.iter().map(|charge| &charge.reference);
+        let notes = invoice.notes.as_deref();
+        InvoiceView {
+            invoice: invoice.id.clone(),
+            bill: self.bill_view(invoice),
+            status: invoice.status(),
+            lease: self.lease_view(invoice),
+            open_attempt: self.open_attempt_view(invoice),
+            last_terms: invoice.last_terms(),
+            charge_reference: references.clone().next().cloned(),
+            charge_references: references.cloned().collect(),
+            struck_references: notes.map_or_else(Vec::new, |notes| notes.struck.clone()),
+            attempts: invoice.number_last,
+            waiters: invoice.queue.len() as u64,
+            next_try_in_ms: self.scalars.now.ms_until(invoice.next_try),
+            review,
+            declined: declined.map(|decline| decline.code.clone()),
+            reason: notes.and_then(|notes| notes.reason.clone()),
+            extension: invoice.extension.clone(),
+            attempt_extension: invoice
+                .unresolved_attempt()
+                .map(|attempt| attempt.extension.clone())
+                .unwrap_or_default(),
+            balance: invoice.balance(),
+            entries: invoice.entry_views(),
+            source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
+            row_closed: invoice.has_closed_row(),
+            object: invoice.payable_object().map(|object| object.id.clone()),
+            closing_object: invoice.object_to_close().is_some(),
+            attempt_outdated: invoice.has_withdrawn_attempt() && !invoice.is_cancelled(),
+            order: self.order_view(invoice),
+            stated: invoice.stated(),
+            awaits_debt: invoice.awaits_debt(),
+            stop_reason: invoice.stop_reason(),
+            row_open: invoice.row_open(),
+            next_step: self.next_step(invoice),
+            customer_wait_ms: invoice.has_customer_attempt().then(|| {
+                let until = invoice.waiting_until;
+                until.map_or(0, |until| self.scalars.now.ms_until(until))
+            }),
+        }
+    }
+}

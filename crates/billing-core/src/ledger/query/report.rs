@@ -1,0 +1,57 @@
+//! Reads the sums and the customers of the ledger, without a scan. Changes nothing.
+
+use std::cmp::Reverse;
+
+use super::listing::{SearchKey, Sums};
+use crate::currency::Currency;
+use crate::ids::CustomerId;
+use crate::ledger::Ledger;
+use crate::reply::InvoiceView;
+
+impl Ledger {
+    /// The sums of all invoices, archived or not. None: the ledger was read from a snapshot, and
+    /// needs [`Ledger::sums_with`] once.
+    #[must_use]
+    pub fn sums(&self) -> Option<Sums> {
+        Some(self.plus_sums_in_memory(self.archive.sums()?))
+    }
+
+    /// Like [`Ledger::sums`], given the sums of the invoices that are archived now. Afterwards all
+    /// copies of this ledger know their sums, also earlier and later ones.
+    #[must_use]
+    pub fn sums_with(&self, archived: Sums) -> Sums {
+        self.archive.learn_sums(&archived);
+        self.plus_sums_in_memory(archived)
+    }
+
+    fn plus_sums_in_memory(&self, mut archived: Sums) -> Sums {
+        archived.add(self.index.listings.sums.totals());
+        archived
+    }
+
+    /// Up to `max` declined invoices of a currency, the one with the largest amount due first.
+    #[must_use]
+    pub fn largest_declined(&self, currency: Currency, max: usize) -> Vec<InvoiceView> {
+        let before_first = (currency, Reverse(u64::MAX), None);
+        let declined = self.index.listings.declined.iter_after(Some(&before_first));
+        declined
+            .take_while(|((own, ..), ())| *own == currency)
+            .take(max)
+            .filter_map(|((.., id), ())| self.invoice_view(id.as_ref()?))
+            .collect()
+    }
+
+    /// Up to `max` customers of invoices in memory whose id begins with `prefix`, in order.
+    #[must_use]
+    pub fn customers(&self, prefix: &CustomerId, max: usize) -> Vec<CustomerId> {
+        let by_key = &self.index.listings.by_key;
+        let first = SearchKey::Customer(prefix.clone());
+        let longer = by_key.iter_after(Some(&first)).map(|(key, _)| key);
+        let keys = by_key.contains(&first).then_some(&first).into_iter();
+        let customers = keys.chain(longer).map_while(|key| match key {
+            SearchKey::Customer(id) => id.as_str().starts_with(prefix.as_str()).then_some(id),
+            SearchKey::Reference(_) | SearchKey::Group(..) => None,
+        });
+        customers.take(max).cloned().collect()
+    }
+}

@@ -1,0 +1,340 @@
+//! Invoices that were settled long ago. Each node keeps their records on disk. The ledger keeps only
+//! a short key for each, so that it never takes a paid invoice for a new one.
+//!
+//! The ledger reads no disk. A command on an archived invoice is answered with
+//! [`Reply::RecordNeeded`], and the leader repeats it together with the record, as
+//! [`Command::WithRecords`]. So every replica puts back the same record at the same log entry.
+
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
+
+use super::state::{IndexEntries, Invoice, Notes};
+use crate::command::{ArchivedRecord, Command, WithRecords};
+use crate::ids::{ClusterTime, InvoiceId};
+use crate::key_set::KeySet;
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::query::listing::{Listing, Sums};
+use crate::ledger::query::reads::InvoiceFilter;
+use crate::rejection::Rejection;
+use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
+use crate::rule;
+
+/// More would delay the log entry. The next one continues.
+const ARCHIVED_PER_ENTRY_MAX: usize = 256;
+
+/// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million
+/// invoices, two have the same 88 bits with a probability of 1 in 10^10.
+const NUMBER_BITS: u32 = 40;
+const NUMBER_MASK: u128 = (1 << NUMBER_BITS) - 1;
+
+/// The archived invoices.
+#[derive(Clone, Default)]
+pub(crate) struct Archive {
+    keys: KeySet,
+    pub totals: Totals,
+    /// Derived: the sums of the invoices that were archived in the snapshot from which this ledger
+    /// was read. Only the node's disk has them. None: there were no such invoices.
+    sums_at_load: Option<Arc<OnceLock<Sums>>>,
+    /// Derived: how the sums have changed since.
+    sums_since: Sums,
+}
+
+/// Values of the archive as a whole. Part of the state hash.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Totals {
+    /// How many settled invoices stay in memory.
+    pub kept: u32,
+    /// The number of the newest record.
+    pub last: u64,
+    pub counts: [u64; InvoiceStatus::ALL.len()],
+    /// A checksum over the keys.
+    sum: u128,
+}
+
+// `Totals::counts` is stored and hashed with this length. A new status needs its count elsewhere.
+const _: () = assert!(InvoiceStatus::ALL.len() == 9);
+
+fn id_bits(id: &InvoiceId) -> u128 {
+    let hash = blake3::hash(id.as_str().as_bytes());
+    let mut first = [0; 16];
+    first.copy_from_slice(&hash.as_bytes()[..16]);
+    u128::from_le_bytes(first) & !NUMBER_MASK
+}
+
+/// Mixes both halves, so that two keys with exchanged numbers have another sum.
+fn mixed(key: u128) -> u128 {
+    let (high, low) = ((key >> 64) as u64, key as u64);
+    (u128::from(high | 1) * u128::from(low | 1)) ^ key
+}
+
+impl Archive {
+    pub fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// The number of the invoice's record. None: the invoice is not archived.
+    pub fn number(&self, id: &InvoiceId) -> Option<u64> {
+        if self.keys.is_empty() {
+            return None;
+        }
+        let bits = id_bits(id);
+        let key = self.keys.iter_from(bits).next()?;
+        (key & !NUMBER_MASK == bits).then_some((key & NUMBER_MASK) as u64)
+    }
+
+    pub fn contains(&self, id: &InvoiceId, number: u64) -> bool {
+        self.keys.contains(id_bits(id) | u128::from(number))
+    }
+
+    fn insert(&mut self, id: &InvoiceId, number: u64, status: InvoiceStatus) {
+        let key = id_bits(id) | u128::from(number);
+        if self.keys.insert(key) {
+            self.totals.sum = self.totals.sum.wrapping_add(mixed(key));
+            self.totals.counts[status as usize] += 1;
+        }
+    }
+
+    /// False: there is no such key.
+    fn remove(&mut self, id: &InvoiceId, number: u64, status: InvoiceStatus) -> bool {
+        let key = id_bits(id) | u128::from(number);
+        let removed = self.keys.remove(key);
+        if removed {
+            self.totals.sum = self.totals.sum.wrapping_sub(mixed(key));
+            self.totals.counts[status as usize] -= 1;
+        }
+        removed
+    }
+
+    /// None: not known until [`Archive::learn_sums`] is called.
+    pub fn sums(&self) -> Option<Sums> {
+        let mut sums = self.sums_since.clone();
+        if let Some(at_load) = &self.sums_at_load {
+            sums.add(at_load.get()?.totals());
+        }
+        Some(sums)
+    }
+
+    pub fn learn_sums(&self, now: &Sums) {
+        if let Some(at_load) = &self.sums_at_load {
+            let mut sums = now.clone();
+            sums.subtract(self.sums_since.totals());
+            at_load.get_or_init(|| sums);
+        }
+    }
+
+    /// All keys in order, for a snapshot.
+    pub fn keys(&self) -> impl Iterator<Item = u128> {
+        self.keys.iter_from(0)
+    }
+
+    /// Builds the archive from [`Archive::keys`]. None: the keys do not match the totals.
+    pub fn load(totals: Totals, keys: &[u128]) -> Option<Self> {
+        let sum = keys.iter().map(|key| mixed(*key));
+        let sum = sum.fold(0, u128::wrapping_add);
+        let numbered = keys.iter().all(|key| {
+            let number = (key & NUMBER_MASK) as u64;
+            number > 0 && number <= totals.last
+        });
+        let sorted = keys.is_sorted_by(|one, next| one & !NUMBER_MASK < next & !NUMBER_MASK);
+        let counted = totals.counts.iter().sum::<u64>() == keys.len() as u64;
+        let whole = sum == totals.sum && numbered && sorted && counted;
+        whole.then(|| Self {
+            sums_at_load: (!keys.is_empty()).then(Arc::default),
+            sums_since: Sums::default(),
+            keys: KeySet::from_sorted(keys),
+            totals,
+        })
+    }
+}
+
+/// A record as it is stored: the invoice, its notes, and its extensions if it has any.
+fn pack(invoice: &Invoice) -> Vec<u8> {
+    let packed = match invoice.extensions() {
+        None => postcard::to_allocvec(&(invoice, &invoice.notes)),
+        Some(extensions) => postcard::to_allocvec(&(invoice, &invoice.notes, extensions)),
+    };
+    // Fails only for a sequence of unknown length, which no record has.
+    packed.expect("a record is packed into memory")
+}
+
+fn unpack(record: &[u8]) -> Option<Invoice> {
+    let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
+        postcard::take_from_bytes(record).ok()?;
+    invoice.notes = notes;
+    let whole = rest.is_empty() || {
+        let (extensions, rest) = postcard::take_from_bytes(rest).ok()?;
+        rest.is_empty() && invoice.extend(&extensions)
+    };
+    (whole && invoice.index_entries(ClusterTime(0)).settled.is_some()).then_some(invoice)
+}
+
+impl ArchivedInvoice {
+    /// Reads a record that was stored. None: these bytes are no archived record.
+    #[must_use]
+    pub fn read(number: u64, record: Vec<u8>) -> Option<Self> {
+        let invoice = unpack(&record)?;
+        Some(Self {
+            number,
+            status: invoice.status(),
+            invoice: invoice.id,
+            record,
+        })
+    }
+
+    /// What the index of the archive has of a record. None: these bytes are no archived record.
+    #[must_use]
+    pub fn listing(record: &[u8]) -> Option<(InvoiceId, InvoiceStatus, Listing)> {
+        let invoice = unpack(record)?;
+        Some((invoice.id.clone(), invoice.status(), Listing::of(&invoice)))
+    }
+}
+
+impl ArchivedRecord {
+    /// Whether the command names this invoice.
+    #[must_use]
+    pub fn is_read_by(&self, command: &Command) -> bool {
+        let invoice = unpack(&self.record).map(|invoice| invoice.id);
+        invoice.is_some_and(|id| command.invoices_read().any(|read| *read == id))
+    }
+}
+
+impl Ledger {
+    /// Whether the command names an archived invoice.
+    pub(crate) fn needs_record(&self, command: &Command) -> bool {
+        !self.archive.keys.is_empty()
+            && rule!(ArchivedInvoicesKnown)
+            && self.records_needed(command).next().is_some()
+    }
+
+    /// The numbers of the archived records that this command needs.
+    pub fn records_needed<'a>(&'a self, command: &'a Command) -> impl Iterator<Item = u64> + 'a {
+        let archived = |id: &InvoiceId| match self.invoices.contains(id) {
+            true => None,
+            false => self.archive.number(id),
+        };
+        command.invoices_read().filter_map(archived)
+    }
+
+    pub(crate) fn with_records(&mut self, with: &WithRecords) -> Result<Reply, Rejection> {
+        for record in &with.records {
+            self.put_back(record)?;
+        }
+        self.run(&with.command)
+    }
+
+    /// Puts an archived record back into memory. Does nothing if the invoice is there already, or
+    /// was archived again since the record was read.
+    fn put_back(&mut self, archived: &ArchivedRecord) -> Result<(), Rejection> {
+        let refused = || Rejection::InvalidArgument {
+            field: "record".into(),
+            bound: "an archived invoice".into(),
+        };
+        let mut invoice = unpack(&archived.record).ok_or_else(refused)?;
+        let status = invoice.status();
+        if self.archive.remove(&invoice.id, archived.number, status) {
+            invoice.digest = invoice.digest_of(&mut self.context.scratch);
+            self.digests = self.digests.wrapping_add(invoice.digest);
+            self.context
+                .put_back
+                .push((invoice.id.clone(), archived.number));
+            invoice.indexed = invoice.index_entries(self.scalars.now);
+            let nothing = IndexEntries::default();
+            self.index.update(&invoice.id, nothing, invoice.indexed);
+            let listing = Listing::of(&invoice);
+            self.index.listings.add(&invoice.id, &listing);
+            self.archive.sums_since.subtract(listing.totals());
+            self.invoices.insert(Arc::new(invoice));
+        }
+        Ok(())
+    }
+
+    /// Moves the oldest settled invoices out of memory, as far as more than `Totals::kept` are in
+    /// it. Only once every node understands that.
+    pub(crate) fn archive_settled(&mut self) {
+        let put_back = std::mem::take(&mut self.context.put_back);
+        if !self.has(Addition::Archive) {
+            return;
+        }
+        for _ in 0..ARCHIVED_PER_ENTRY_MAX {
+            if self.index.settled.len() <= self.archive.totals.kept as usize {
+                return;
+            }
+            let oldest = self.index.settled.first();
+            let Some(id) = oldest.map(|((_, id), ())| id.clone()) else {
+                return;
+            };
+            let Some(invoice) = self.invoices.remove(&id) else {
+                return;
+            };
+            self.index
+                .update(&id, invoice.indexed, IndexEntries::default());
+            let listing = Listing::of(&invoice);
+            self.index.listings.remove(&id, &listing);
+            self.archive.sums_since.add(listing.totals());
+            self.digests = self.digests.wrapping_sub(invoice.digest);
+            let before = put_back.iter().find(|(before, _)| *before == id);
+            let number = match before {
+                // Nothing has changed it since it was put back, so its record is still right.
+                Some((_, number)) if !invoice.stale => *number,
+                Some(_) | None => {
+                    self.archive.totals.last += 1;
+                    self.context.archived.push(ArchivedInvoice {
+                        number: self.archive.totals.last,
+                        invoice: id.clone(),
+                        status: invoice.status(),
+                        record: pack(&invoice),
+                    });
+                    self.archive.totals.last
+                }
+            };
+            self.archive.insert(&id, number, invoice.status());
+        }
+    }
+
+    /// The number of the newest archived record. 0: there is none.
+    #[must_use]
+    pub fn archive_last(&self) -> u64 {
+        self.archive.totals.last
+    }
+
+    /// The numbers from 1 to `last` that belong to no archived invoice: it was put back into memory
+    /// or has a newer record, or this ledger has not archived it yet. Reads all keys.
+    pub fn records_not_in_use(&self, last: u64) -> impl Iterator<Item = u64> + use<> {
+        // One bit for each number.
+        let mut in_use = vec![0_u64; (last / 64 + 1) as usize];
+        for key in self.archive.keys() {
+            let number = (key & NUMBER_MASK) as u64;
+            if let Some(word) = in_use.get_mut((number / 64) as usize) {
+                *word |= 1 << (number % 64);
+            }
+        }
+        (1..=last).filter(move |number| in_use[(number / 64) as usize] >> (number % 64) & 1 == 0)
+    }
+
+    /// How many invoices are archived.
+    #[must_use]
+    pub fn archived_count(&self) -> u64 {
+        self.archive.len() as u64
+    }
+
+    /// The number of the invoice's archived record. None: the invoice is in memory or unknown.
+    #[must_use]
+    pub fn archived_number(&self, id: &InvoiceId) -> Option<u64> {
+        self.archive.number(id)
+    }
+
+    /// An archived invoice. None: these bytes are no archived record.
+    #[must_use]
+    pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
+        self.archived_if(&InvoiceFilter::default(), record)
+    }
+
+    /// Like [`Ledger::archived_view`], and None if the invoice does not match the filter.
+    #[must_use]
+    pub fn archived_if(&self, filter: &InvoiceFilter, record: &[u8]) -> Option<InvoiceView> {
+        let invoice = unpack(record).filter(|invoice| filter.matches(invoice))?;
+        Some(self.view(&invoice))
+    }
+}

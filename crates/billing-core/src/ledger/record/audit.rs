@@ -1,0 +1,756 @@
+//! Audit records and their hash chain: the hash of each record covers the record before it.
+//! audit_log.rs stores them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::{Finality, Verdict};
+use crate::entry::EntryKind;
+use crate::ids::{
+    Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
+    HolderId, IdempotencyKey, InvoiceId, LedgerId, ObjectId, ProviderId, Reference, RetryInMs,
+    SessionId, SourceId, WallTime,
+};
+use crate::reply::{LeaseEventKind, ReviewReason};
+
+pub type ChainHash = [u8; 32];
+
+/// The hash before the first record of a log.
+pub const CHAIN_START: ChainHash = [0; 32];
+
+/// One change of the ledger. `hash` covers all other fields and the previous record.
+///
+/// Deserialized from the bytes of `RecordFields`, which leave out `index` and `hash`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct AuditRecord {
+    /// Starts at 1 and has no gaps.
+    #[serde(skip)]
+    pub index: u64,
+    pub at: ClusterTime,
+    pub wall: WallTime,
+    pub actor: Actor,
+    pub what: What,
+    pub invoice: Option<InvoiceId>,
+    /// NONE: not about a lease.
+    pub token: FencingToken,
+    pub key: Option<IdempotencyKey>,
+    #[serde(skip)]
+    pub hash: ChainHash,
+}
+
+/// The fields of a record that do not follow from its position in the log. Borrowed, so that none
+/// is copied before it is written.
+#[derive(Serialize)]
+pub(crate) struct RecordFields<'a> {
+    pub at: ClusterTime,
+    pub wall: WallTime,
+    pub actor: &'a Actor,
+    pub what: &'a What,
+    pub invoice: Option<&'a InvoiceId>,
+    pub token: FencingToken,
+    pub key: Option<&'a IdempotencyKey>,
+}
+
+/// Bytes that are not an audit record in canonical form.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotCanonical {
+    #[error("the bytes are not an audit record: {0}")]
+    Unreadable(String),
+    /// If a record had two forms, a node could hash one and show the other.
+    #[error("the bytes are not in canonical form")]
+    OtherForm,
+}
+
+impl AuditRecord {
+    /// The bytes that are hashed together with the previous record: the index and the other fields,
+    /// packed with postcard.
+    #[must_use]
+    pub fn canonical(&self) -> Vec<u8> {
+        // Fails only for a sequence of unknown length, which no record has.
+        postcard::to_allocvec(&(self.index, self.fields())).expect("a record is written to memory")
+    }
+
+    pub(crate) fn fields(&self) -> RecordFields<'_> {
+        RecordFields {
+            at: self.at,
+            wall: self.wall,
+            actor: &self.actor,
+            what: &self.what,
+            invoice: self.invoice.as_ref(),
+            token: self.token,
+            key: self.key.as_ref(),
+        }
+    }
+
+    /// Reads canonical bytes. They do not include the record's hash.
+    pub fn from_canonical(bytes: &[u8], hash: ChainHash) -> Result<AuditRecord, NotCanonical> {
+        let unreadable = |error: postcard::Error| NotCanonical::Unreadable(error.to_string());
+        let (index, fields) = postcard::from_bytes(bytes).map_err(unreadable)?;
+        let record = AuditRecord {
+            index,
+            hash,
+            ..fields
+        };
+        if record.canonical() == bytes {
+            Ok(record)
+        } else {
+            Err(NotCanonical::OtherForm)
+        }
+    }
+}
+
+/// The hash of a record, over the previous hash and the record's canonical bytes.
+#[must_use]
+pub fn chain_hash(previous: &ChainHash, canonical: &[u8]) -> ChainHash {
+    hash_of(&[previous, canonical].concat())
+}
+
+/// Like [`chain_hash`], with both inputs in one slice.
+pub(crate) fn hash_of(previous_and_canonical: &[u8]) -> ChainHash {
+    *blake3::hash(previous_and_canonical).as_bytes()
+}
+
+/// The first record that breaks a chain.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BrokenChain {
+    #[error("the hash of audit record {index} does not match its contents")]
+    Hash { index: u64 },
+    #[error("audit record {index} follows record {previous}: records are missing")]
+    Gap { previous: u64, index: u64 },
+}
+
+/// Checks that each record follows the previous one, and the first one `anchor`. Returns the hash
+/// of the last record.
+pub fn verify_chain(records: &[AuditRecord], anchor: ChainHash) -> Result<ChainHash, BrokenChain> {
+    let mut previous = anchor;
+    for (nth, record) in records.iter().enumerate() {
+        if nth > 0 && records[nth - 1].index.checked_add(1) != Some(record.index) {
+            return Err(BrokenChain::Gap {
+                previous: records[nth - 1].index,
+                index: record.index,
+            });
+        }
+        if chain_hash(&previous, &record.canonical()) != record.hash {
+            return Err(BrokenChain::Hash {
+                index: record.index,
+            });
+        }
+        previous = record.hash;
+    }
+    Ok(previous)
+}
+
+/// What happened, with the details that no other field of the record has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum What {
+    Bootstrapped {
+        ledger_id: LedgerId,
+        no_prior_charges: bool,
+    },
+    Restored {
+        reason: Evidence,
+    },
+    ChargesAllowed {
+        evidence: Evidence,
+    },
+    ProviderPaused {
+        provider: ProviderId,
+        reason: Evidence,
+    },
+    ProviderResumed {
+        provider: ProviderId,
+        reason: Evidence,
+    },
+    SessionOpened {
+        session: SessionId,
+        holder: HolderId,
+    },
+    SessionClosed {
+        session: SessionId,
+    },
+    SessionExpired {
+        session: SessionId,
+    },
+    Acquired {
+        session: SessionId,
+        holder: HolderId,
+    },
+    Released {
+        holder: HolderId,
+    },
+    LeaseExpired {
+        holder: HolderId,
+    },
+    SessionLost {
+        session: SessionId,
+        holder: HolderId,
+    },
+    ForceReleased {
+        reason: Evidence,
+        holder: HolderId,
+    },
+    Submitted {
+        customer: CustomerId,
+        amount: AmountMinor,
+        currency: crate::currency::Currency,
+    },
+    InvoiceCancelled {
+        reason: Option<Evidence>,
+    },
+    Requeued {
+        reason: Option<Evidence>,
+    },
+    Begun,
+    TakenOver,
+    ObjectAttached {
+        object: ObjectId,
+    },
+    Charged {
+        reference: Reference,
+    },
+    /// `proven`: whether the ledger accepted the decline as final. If not, the attempt is closing.
+    Declined {
+        code: DeclineCode,
+        retryable: bool,
+        finality: Finality,
+        proven: bool,
+    },
+    LookedUpNone {
+        counts: bool,
+    },
+    ObjectCancelled {
+        object: ObjectId,
+    },
+    Pending {
+        expected_by: WallTime,
+    },
+    Unknown {
+        detail: Option<Detail>,
+    },
+    Resolved {
+        verdict: Verdict,
+        evidence: Evidence,
+    },
+    WaitingEnded,
+    PutInReview {
+        reason: ReviewReason,
+    },
+    Paid,
+    Failed,
+    /// Follows the record of the settlement, cancellation or decision that ended the lease.
+    LeaseEnded {
+        holder: HolderId,
+    },
+    /// The owner has corrected the debt.
+    Corrected {
+        customer: CustomerId,
+        amount: AmountMinor,
+        currency: crate::currency::Currency,
+    },
+    Postponed {
+        reason: Detail,
+    },
+    /// The wait before the next attempt was ended.
+    RetriedNow {
+        reason: Option<Evidence>,
+    },
+    /// The customer paid another way.
+    MarkedPaid {
+        reference: Reference,
+    },
+    /// A worker must cancel the payment at the provider, then the invoice is cancelled.
+    WithdrawalAsked {
+        reason: Option<Evidence>,
+    },
+    PaymentStruck {
+        reference: Reference,
+        evidence: Evidence,
+    },
+    ObjectForgotten {
+        object: ObjectId,
+        evidence: Evidence,
+    },
+    /// Like [`What::Declined`], with the gate's reason. `retry_in`: None if there is no
+    /// further attempt or `proven` is false.
+    NotCharged {
+        code: DeclineCode,
+        reason: Option<Detail>,
+        finality: Finality,
+        proven: bool,
+        retry_in: Option<RetryInMs>,
+        counted: bool,
+    },
+    /// Every node understands this release.
+    UpgradeFinished {
+        release: u32,
+    },
+    /// An entry of the balance. A payment of the whole invoice by this ledger or by transfer has only
+    /// its own record.
+    EntryRecorded {
+        id: Reference,
+        kind: EntryKind,
+        amount: u64,
+        currency: Option<crate::currency::Currency>,
+    },
+    /// The invoice's row has another open amount, or counts other payments. 0: it is closed.
+    RowChanged {
+        open: u64,
+    },
+    /// The amount due has changed, so a worker must cancel the attempt's payment at the provider.
+    AttemptOutdated,
+    /// An application has asked for an attempt.
+    ChargeRequested,
+    /// An attempt has begun in which the customer confirms the payment.
+    CustomerAttemptOpened,
+    /// An operator has said how much of a payment is for another invoice.
+    PaymentSplit {
+        payment: Reference,
+        to: InvoiceId,
+        amount: u64,
+    },
+    /// The name of a source was tied to a table.
+    SourceRegistered {
+        source: SourceId,
+        identity: Reference,
+    },
+    /// Retries charge the customer's default method, and no longer the one of the order.
+    DefaultMethodChosen,
+    /// The provider does not know the customer of the call that stated the debt.
+    DebtTakenBack,
+}
+
+impl What {
+    /// The holder whose lease was granted or ended. None: this record is not about a lease. Every
+    /// grant and every end has a record of its own.
+    #[must_use]
+    pub fn lease(&self) -> Option<(LeaseEventKind, &HolderId)> {
+        match self {
+            Self::Acquired { holder, .. } => Some((LeaseEventKind::Granted, holder)),
+            Self::Released { holder }
+            | Self::LeaseExpired { holder }
+            | Self::SessionLost { holder, .. }
+            | Self::ForceReleased { holder, .. }
+            | Self::LeaseEnded { holder } => Some((LeaseEventKind::Ended, holder)),
+            Self::Bootstrapped { .. }
+            | Self::Restored { .. }
+            | Self::ChargesAllowed { .. }
+            | Self::ProviderPaused { .. }
+            | Self::ProviderResumed { .. }
+            | Self::SessionOpened { .. }
+            | Self::SessionClosed { .. }
+            | Self::SessionExpired { .. }
+            | Self::Submitted { .. }
+            | Self::InvoiceCancelled { .. }
+            | Self::Requeued { .. }
+            | Self::Begun
+            | Self::TakenOver
+            | Self::ObjectAttached { .. }
+            | Self::Charged { .. }
+            | Self::Declined { .. }
+            | Self::LookedUpNone { .. }
+            | Self::ObjectCancelled { .. }
+            | Self::Pending { .. }
+            | Self::Unknown { .. }
+            | Self::Resolved { .. }
+            | Self::WaitingEnded
+            | Self::PutInReview { .. }
+            | Self::Paid
+            | Self::Failed
+            | Self::Corrected { .. }
+            | Self::Postponed { .. }
+            | Self::RetriedNow { .. }
+            | Self::MarkedPaid { .. }
+            | Self::WithdrawalAsked { .. }
+            | Self::PaymentStruck { .. }
+            | Self::ObjectForgotten { .. }
+            | Self::NotCharged { .. }
+            | Self::UpgradeFinished { .. }
+            | Self::EntryRecorded { .. }
+            | Self::RowChanged { .. }
+            | Self::AttemptOutdated
+            | Self::ChargeRequested
+            | Self::DefaultMethodChosen
+            | Self::DebtTakenBack
+            | Self::PaymentSplit { .. }
+            | Self::SourceRegistered { .. }
+            | Self::CustomerAttemptOpened => None,
+        }
+    }
+
+    /// The kind of record, for programs and people. Never change one.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Bootstrapped { .. } => "bootstrapped",
+            Self::Restored { .. } => "restored",
+            Self::ChargesAllowed { .. } => "charges allowed",
+            Self::ProviderPaused { .. } => "provider paused",
+            Self::ProviderResumed { .. } => "provider resumed",
+            Self::SessionOpened { .. } => "session opened",
+            Self::SessionClosed { .. } => "session closed",
+            Self::SessionExpired { .. } => "session expired",
+            Self::Acquired { .. } => "acquired",
+            Self::Released { .. } => "released",
+            Self::LeaseExpired { .. } => "lease expired",
+            Self::SessionLost { .. } => "lease ended with its session",
+            Self::ForceReleased { .. } => "force-released",
+            Self::Submitted { .. } => "submitted",
+            Self::InvoiceCancelled { .. } => "cancelled",
+            Self::Requeued { .. } => "requeued",
+            Self::Begun => "begun",
+            Self::TakenOver => "taken over",
+            Self::ObjectAttached { .. } => "object attached",
+            Self::Charged { .. } => "charged",
+            Self::Declined { .. } => "declined",
+            Self::LookedUpNone { .. } => "looked up",
+            Self::ObjectCancelled { .. } => "object cancelled",
+            Self::Pending { .. } => "pending",
+            Self::Unknown { .. } => "unknown",
+            Self::Resolved { .. } => "resolved",
+            Self::WaitingEnded => "waiting ended",
+            Self::PutInReview { .. } => "put in review",
+            Self::Paid => "paid",
+            Self::Failed => "failed",
+            Self::LeaseEnded { .. } => "lease ended",
+            Self::Corrected { .. } => "corrected",
+            Self::Postponed { .. } => "postponed",
+            Self::RetriedNow { .. } => "retry asked",
+            Self::MarkedPaid { .. } => "marked paid",
+            Self::WithdrawalAsked { .. } => "withdrawal asked",
+            Self::PaymentStruck { .. } => "payment struck",
+            Self::ObjectForgotten { .. } => "object forgotten",
+            // The same word as for `Declined`, which programs already know.
+            Self::NotCharged { counted: true, .. } => "declined",
+            Self::NotCharged { counted: false, .. } => "not charged",
+            Self::UpgradeFinished { .. } => "upgrade finished",
+            Self::EntryRecorded { .. } => "entry recorded",
+            Self::RowChanged { .. } => "row changed",
+            Self::AttemptOutdated => "attempt outdated",
+            Self::ChargeRequested => "charge requested",
+            Self::CustomerAttemptOpened => "customer attempt opened",
+            Self::PaymentSplit { .. } => "payment split",
+            Self::SourceRegistered { .. } => "source registered",
+            Self::DefaultMethodChosen => "default method chosen",
+            Self::DebtTakenBack => "debt taken back",
+        }
+    }
+
+    /// The details for people. May be empty.
+    #[must_use]
+    pub fn detail(&self) -> String {
+        match self {
+            Self::Bootstrapped {
+                ledger_id,
+                no_prior_charges: true,
+            } => format!("{ledger_id}, no prior charges"),
+            Self::Bootstrapped {
+                ledger_id,
+                no_prior_charges: false,
+            } => ledger_id.to_string(),
+            Self::Restored { reason } => reason.to_string(),
+            Self::ForceReleased { reason, holder } => format!("held by {holder}: {reason}"),
+            Self::ChargesAllowed { evidence } => evidence.to_string(),
+            Self::ProviderPaused { provider, reason }
+            | Self::ProviderResumed { provider, reason } => {
+                format!("{provider}: {reason}")
+            }
+            Self::SessionOpened { session, holder } | Self::SessionLost { session, holder } => {
+                format!("{session} by {holder}")
+            }
+            Self::SessionClosed { session } | Self::SessionExpired { session } => {
+                session.to_string()
+            }
+            Self::Acquired { holder, .. } | Self::Released { holder } => format!("by {holder}"),
+            Self::LeaseExpired { holder } | Self::LeaseEnded { holder } => {
+                format!("held by {holder}")
+            }
+            Self::Submitted {
+                customer,
+                amount,
+                currency,
+            }
+            | Self::Corrected {
+                customer,
+                amount,
+                currency,
+            } => format!("{amount} {currency} owed by {customer}"),
+            Self::InvoiceCancelled { reason }
+            | Self::Requeued { reason }
+            | Self::RetriedNow { reason }
+            | Self::WithdrawalAsked { reason } => {
+                reason.as_ref().map(ToString::to_string).unwrap_or_default()
+            }
+            Self::ObjectAttached { object } | Self::ObjectCancelled { object } => {
+                object.to_string()
+            }
+            Self::Charged { reference } | Self::MarkedPaid { reference } => reference.to_string(),
+            Self::PaymentSplit {
+                payment,
+                to,
+                amount,
+            } => format!("{amount} of {payment} to {to}"),
+            Self::SourceRegistered { source, identity } => format!("{source}: {identity}"),
+            Self::Postponed { reason } => reason.to_string(),
+            Self::PaymentStruck {
+                reference,
+                evidence,
+            } => format!("{reference}: {evidence}"),
+            Self::ObjectForgotten { object, evidence } => format!("{object}: {evidence}"),
+            Self::NotCharged {
+                code,
+                reason,
+                proven,
+                retry_in,
+                counted,
+                ..
+            } => {
+                let words = reason
+                    .as_ref()
+                    .map_or(String::new(), |words| format!(": {words}"));
+                let next = match (proven, retry_in, counted) {
+                    (false, ..) => "proves nothing".to_owned(),
+                    (true, None, _) => "final".to_owned(),
+                    (true, Some(wait), true) => format!("next try in {} s", wait.get() / 1_000),
+                    (true, Some(wait), false) => {
+                        format!("not counted, next try in {} s", wait.get() / 1_000)
+                    }
+                };
+                format!("{code}{words} ({next})")
+            }
+            Self::Declined {
+                code,
+                retryable,
+                finality,
+                proven,
+            } => {
+                let retry = if *retryable { "retryable" } else { "final" };
+                let proof = if *proven { "" } else { ", proves nothing" };
+                format!("{code}, {retry}, {finality:?}{proof}")
+            }
+            Self::LookedUpNone { counts: true } => "found nothing".to_owned(),
+            Self::LookedUpNone { counts: false } => "found nothing, too early to count".to_owned(),
+            Self::Pending { expected_by } => format!("expected by {} ms", expected_by.0),
+            Self::Unknown { detail } => {
+                detail.as_ref().map(ToString::to_string).unwrap_or_default()
+            }
+            Self::Resolved {
+                verdict: Verdict::Charged(charged),
+                evidence,
+            } => {
+                format!("charged {}: {evidence}", charged.reference)
+            }
+            Self::Resolved {
+                verdict: Verdict::NotCharged,
+                evidence,
+            } => format!("not charged: {evidence}"),
+            Self::PutInReview { reason } => reason.to_string(),
+            Self::UpgradeFinished { release } => format!("release {release}"),
+            Self::EntryRecorded {
+                id,
+                kind,
+                amount,
+                currency,
+            } => {
+                let currency = currency.map_or(String::new(), |it| format!(" {it}"));
+                let of = kind
+                    .payment()
+                    .map_or(String::new(), |it| format!(" of {it}"));
+                format!("{} {id}{of}: {amount}{currency}", kind.word())
+            }
+            Self::RowChanged { open: 0 } => "closed".to_owned(),
+            Self::RowChanged { open } => format!("{open} open"),
+            Self::Begun
+            | Self::TakenOver
+            | Self::WaitingEnded
+            | Self::Paid
+            | Self::Failed
+            | Self::AttemptOutdated
+            | Self::ChargeRequested
+            | Self::DefaultMethodChosen
+            | Self::DebtTakenBack
+            | Self::CustomerAttemptOpened => String::new(),
+        }
+    }
+}
+
+impl fmt::Display for What {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let detail = self.detail();
+        if detail.is_empty() {
+            f.write_str(self.word())
+        } else {
+            write!(f, "{}: {detail}", self.word())
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::command::Charged;
+    use crate::ledger::tests::text;
+
+    fn record_of(what: What, invoice: Option<&str>) -> AuditRecord {
+        AuditRecord {
+            index: 7,
+            at: ClusterTime(1_000),
+            wall: WallTime(1_795_366_800_000),
+            actor: text("worker-1"),
+            what,
+            invoice: invoice.map(text),
+            token: FencingToken(u64::MAX),
+            key: invoice.map(|_| text("demo.1.inv-7")),
+            hash: CHAIN_START,
+        }
+    }
+
+    /// Canonical bytes of records with every kind of field.
+    pub(crate) fn every_kind() -> Vec<Vec<u8>> {
+        let records = kinds().into_iter();
+        records
+            .map(|what| record_of(what, Some("inv-7")).canonical())
+            .collect()
+    }
+
+    /// Records without details and with texts, numbers, flags, ids, options and enums.
+    fn kinds() -> Vec<What> {
+        let session = SessionId::new([0xab; 16]);
+        vec![
+            What::Begun,
+            What::Failed,
+            What::Bootstrapped {
+                ledger_id: text("demo"),
+                no_prior_charges: true,
+            },
+            What::Acquired {
+                session,
+                holder: text("ana@desk"),
+            },
+            What::SessionExpired { session },
+            What::Submitted {
+                customer: text("cus-0042"),
+                amount: AmountMinor::new(1_250).expect("a sum"),
+                currency: "EUR".to_owned().try_into().expect("a currency"),
+            },
+            What::Requeued { reason: None },
+            What::Requeued {
+                reason: Some(text("card renewed")),
+            },
+            What::Declined {
+                code: text("card_declined"),
+                retryable: false,
+                finality: Finality::SoleSend,
+                proven: true,
+            },
+            What::Pending {
+                expected_by: WallTime(1),
+            },
+            What::Resolved {
+                verdict: Verdict::NotCharged,
+                evidence: text("dashboard"),
+            },
+            What::Resolved {
+                verdict: Verdict::Charged(Charged {
+                    reference: text("pi_1"),
+                    amount: Some(AmountMinor::new(125).expect("a sum")),
+                    currency: None,
+                }),
+                evidence: text("dashboard"),
+            },
+            What::PutInReview {
+                reason: ReviewReason::OtherSum,
+            },
+            What::NotCharged {
+                code: text("amount_too_small"),
+                reason: Some(text("Amount must be at least $0.50 usd")),
+                finality: Finality::NoObject,
+                proven: true,
+                retry_in: Some(RetryInMs::new(86_400_000).expect("a day")),
+                counted: true,
+            },
+            What::PaymentStruck {
+                reference: text("bank transfer 4711"),
+                evidence: text("paid back"),
+            },
+        ]
+    }
+
+    #[test]
+    fn canonical_bytes_are_read_back_as_the_same_record() {
+        for what in kinds() {
+            for invoice in [None, Some("inv-7")] {
+                let written = record_of(what.clone(), invoice);
+                let read = AuditRecord::from_canonical(&written.canonical(), CHAIN_START)
+                    .expect("it was just written");
+                assert_eq!(read, written);
+            }
+        }
+    }
+
+    fn read(bytes: &[u8]) -> Result<AuditRecord, NotCanonical> {
+        AuditRecord::from_canonical(bytes, CHAIN_START)
+    }
+
+    /// Users may verify stored records years later with their own programs.
+    #[test]
+    fn the_canonical_form_stays_as_it_is() {
+        let written = record_of(What::Begun, Some("inv-7")).canonical();
+        let expected = [
+            &[7][..],                              // index
+            &[0xe8, 0x07],                         // cluster time
+            &[0x80, 0x95, 0xcd, 0xa1, 0xa0, 0x34], // wall time
+            &[8],
+            b"worker-1",
+            &[16], // begun
+            &[1, 5],
+            b"inv-7",
+            &[0xff; 9], // token
+            &[1],
+            &[1, 12],
+            b"demo.1.inv-7",
+        ];
+        assert_eq!(written, expected.concat());
+    }
+
+    #[test]
+    fn the_log_hashes_what_it_keeps() {
+        let mut log = crate::ledger::record::audit_log::AuditLog::starting_at(7, CHAIN_START);
+        let record = record_of(What::Begun, Some("inv-7"));
+        log.push(&record.fields(), usize::MAX);
+        let kept = log.get(7).expect("it was just pushed");
+        assert_eq!(kept.hash, chain_hash(&CHAIN_START, &record.canonical()));
+        assert_eq!(kept.canonical(), record.canonical());
+    }
+
+    /// postcard also reads numbers in longer forms.
+    #[test]
+    fn a_longer_form_of_the_same_record_is_refused() {
+        let bytes = record_of(What::Begun, None).canonical();
+        assert_eq!(bytes[0], 7, "the index");
+        let longer = [&[0x87, 0][..], &bytes[1..]].concat();
+        assert_eq!(read(&longer), Err(NotCanonical::OtherForm));
+    }
+
+    #[test]
+    fn damaged_bytes_are_not_a_record() {
+        for what in kinds() {
+            let record = record_of(what, Some("inv-7"));
+            let bytes = record.canonical();
+            for end in 0..bytes.len() {
+                assert!(read(&bytes[..end]).is_err(), "cut at {end}");
+            }
+            let longer = [bytes.as_slice(), &[0]].concat();
+            assert!(read(&longer).is_err());
+            // A flipped bit gives another record or an error, never the same record and never a
+            // panic.
+            for nth in 0..bytes.len() * 8 {
+                let mut flipped = bytes.clone();
+                flipped[nth / 8] ^= 1 << (nth % 8);
+                if let Ok(other) = read(&flipped) {
+                    assert_ne!(other, record);
+                }
+            }
+        }
+    }
+}

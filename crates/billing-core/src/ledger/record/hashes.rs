@@ -1,0 +1,122 @@
+//! The state hash: computed from the sum of the digests of all records. A changed record is hashed
+//! when the hash is read or when many records have changed, so several changes cost one digest.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::digest::{Tag, digest, write_canonical};
+use crate::ids::{InvoiceId, Seq, SessionId};
+use crate::ledger::Ledger;
+
+/// Hashing this many records takes about a millisecond.
+const STALE_MAX: usize = 4_096;
+
+/// Records that have changed since `Ledger::digests` was updated. Some may be removed by now.
+#[derive(Clone, Default)]
+pub(crate) struct Stale {
+    pub invoices: Vec<InvoiceId>,
+    pub sessions: Vec<SessionId>,
+    /// Number of answers given by these sessions. Some may be dropped by now.
+    pub requests: usize,
+}
+
+impl Ledger {
+    /// Equal on every replica that has applied the same log, even after snapshots and restarts.
+    /// Takes a millisecond at most.
+    #[must_use]
+    pub fn state_hash(&self) -> [u8; 32] {
+        let mut scratch = Vec::new();
+        let mut sum = self.digests;
+        // A record that was removed and created again may be listed twice.
+        for id in self.stale.invoices.iter().collect::<BTreeSet<_>>() {
+            if let Some(invoice) = self.invoice(id).filter(|invoice| invoice.stale) {
+                let fresh = invoice.digest_of(&mut scratch);
+                sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
+            }
+        }
+        for id in self.stale.sessions.iter().collect::<BTreeSet<_>>() {
+            if let Some(session) = self.session(*id).filter(|session| session.stale) {
+                let fresh = digest(Tag::Session, &session.hashed(), &mut scratch);
+                sum = sum.wrapping_sub(session.digest).wrapping_add(fresh);
+                for request in session.unhashed() {
+                    let fresh = digest(Tag::Request, &request.hashed(*id), &mut scratch);
+                    sum = sum.wrapping_add(fresh);
+                }
+            }
+        }
+        self.hash_over(sum)
+    }
+
+    /// Like [`Ledger::state_hash`], but the next call does not hash the same changes again.
+    pub fn state_hash_kept(&mut self) -> [u8; 32] {
+        self.rehash_stale();
+        self.hash_over(self.digests)
+    }
+
+    pub(super) fn hash_over(&self, digests: u128) -> [u8; 32] {
+        let mut bytes = Vec::with_capacity(512);
+        let small = (&self.config, &self.scalars, &self.paused);
+        write_canonical(
+            &(small, self.audit.head(), self.audit.first_index(), digests),
+            &mut bytes,
+        );
+        // Only if it is set, so that the hash stays the same as in the first release.
+        if let Some(paused) = &self.charges_paused {
+            write_canonical(paused, &mut bytes);
+        }
+        if self.release > 1 {
+            write_canonical(&(self.release, &self.archive.totals), &mut bytes);
+        }
+        if self.extension.min_release().is_some() {
+            write_canonical(&self.extension, &mut bytes);
+        }
+        *blake3::hash(&bytes).as_bytes()
+    }
+
+    pub(crate) fn rehash_if_many(&mut self) {
+        let stale = &self.stale;
+        if stale.invoices.len() + stale.sessions.len() + stale.requests >= STALE_MAX {
+            self.rehash_stale();
+        }
+    }
+
+    /// Updates `Ledger::digests` with all changed records.
+    pub(crate) fn rehash_stale(&mut self) {
+        let mut scratch = std::mem::take(&mut self.context.scratch);
+        let stale = std::mem::take(&mut self.stale);
+        let mut sum = self.digests;
+        for id in &stale.invoices {
+            if self.invoice(id).is_some_and(|invoice| invoice.stale)
+                && let Some(shared) = self.invoices.get_mut(id)
+            {
+                let invoice = Arc::make_mut(shared);
+                let fresh = invoice.digest_of(&mut scratch);
+                sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
+                invoice.digest = fresh;
+                invoice.stale = false;
+            }
+        }
+        for id in &stale.sessions {
+            if self.session(*id).is_some_and(|session| session.stale)
+                && let Some(shared) = self.sessions.get_mut(id)
+            {
+                let session = Arc::make_mut(shared);
+                let fresh = digest(Tag::Session, &session.hashed(), &mut scratch);
+                sum = sum.wrapping_sub(session.digest).wrapping_add(fresh);
+                session.digest = fresh;
+                session.stale = false;
+                let unhashed: Vec<Seq> = session.unhashed().map(|request| request.seq).collect();
+                for request in unhashed {
+                    if let Some(request) = session.request_mut(request) {
+                        let fresh = digest(Tag::Request, &request.hashed(*id), &mut scratch);
+                        sum = sum.wrapping_add(fresh);
+                        request.digest = Some(fresh);
+                    }
+                }
+                session.unhashed_from = u64::MAX;
+            }
+        }
+        self.digests = sum;
+        self.context.scratch = scratch;
+    }
+}

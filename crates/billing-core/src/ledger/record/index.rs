@@ -1,0 +1,326 @@
+//! The indexes of the ledger, and the entries that each record has in them. All of it follows from
+//! the records, and none of it is stored.
+
+use std::collections::BTreeMap;
+
+use super::state::{Attempt, DueKey, EndedKind, EndedSession, IndexEntries, Invoice, Lane};
+use crate::cow::CowMap;
+use crate::ids::{
+    AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, Seq, SessionId, SourceId, TtlMs,
+    WallTime,
+};
+use crate::ledger::query::listing::Listings;
+use crate::limits::ARCHIVED_ATTEMPTS_MAX;
+use crate::recent::RecentSet;
+use crate::reply::{AttemptState, InvoiceStatus};
+use crate::table::hash_bytes;
+
+/// Derived from the records, so that no read has to go through all of them.
+#[derive(Clone, Default)]
+pub(crate) struct Index {
+    pub counts: [u64; InvoiceStatus::ALL.len()],
+    /// Ids of all records that are more than a lease. Leased ids without an invoice are only in
+    /// `by_status`.
+    pub lasting: CowMap<InvoiceId, ()>,
+    /// Record ids by status. PENDING and PAID are only counted, because nearly all records have one
+    /// of them.
+    pub by_status: [RecentSet<InvoiceId>; InvoiceStatus::ALL.len()],
+    pub due: Queues<DueKey>,
+    /// PAID and CANCELLED invoices, by the last token that was granted for them. They are archived in
+    /// this order.
+    pub settled: CowMap<(FencingToken, InvoiceId), ()>,
+    pub in_doubt: Queues<(ClusterTime, InvoiceId)>,
+    /// Invoices whose provider object a worker must cancel.
+    pub closing: CowMap<InvoiceId, ()>,
+    pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
+    pub session_deadlines: CowMap<(ClusterTime, SessionId), ()>,
+    pub waiter_deadlines: CowMap<(ClusterTime, u64), (SessionId, Seq)>,
+    pub ended_opened: CowMap<(ClusterTime, SessionId), ()>,
+    pub ended_implicit: CowMap<(ClusterTime, SessionId), ()>,
+    /// How many sessions and leases have each TTL.
+    pub ttls: BTreeMap<TtlMs, usize>,
+    /// Not changed by `update`, because records do not keep a copy of their listing.
+    pub listings: Listings,
+}
+
+/// Whether `Index::by_status` contains the ids with this status.
+pub(crate) fn is_listed(status: InvoiceStatus) -> bool {
+    match status {
+        InvoiceStatus::Pending | InvoiceStatus::Paid => false,
+        InvoiceStatus::Processing
+        | InvoiceStatus::Charging
+        | InvoiceStatus::InDoubt
+        | InvoiceStatus::Waiting
+        | InvoiceStatus::Failed
+        | InvoiceStatus::Review
+        | InvoiceStatus::Cancelled => true,
+    }
+}
+
+impl Index {
+    /// Only for a status with `is_listed`.
+    pub fn listed(&self, status: InvoiceStatus) -> &RecentSet<InvoiceId> {
+        debug_assert!(is_listed(status));
+        &self.by_status[status as usize]
+    }
+
+    pub fn count(&self, status: InvoiceStatus) -> u64 {
+        self.counts[status as usize]
+    }
+
+    /// Replaces the record's entries `old` by `new`.
+    pub fn update(&mut self, id: &InvoiceId, old: IndexEntries, new: IndexEntries) {
+        if old.status != new.status {
+            if let Some(status) = old.status {
+                self.counts[status as usize] -= 1;
+                if is_listed(status) {
+                    self.by_status[status as usize].remove(id);
+                }
+            }
+            if let Some(status) = new.status {
+                self.counts[status as usize] += 1;
+                if is_listed(status) {
+                    self.by_status[status as usize].insert(id.clone());
+                }
+            }
+        }
+        if old.lasting && !new.lasting {
+            self.lasting.remove(id);
+        } else if new.lasting && !old.lasting {
+            self.lasting.insert(id.clone(), ());
+        }
+        if old.closing && !new.closing {
+            self.closing.remove(id);
+        } else if new.closing && !old.closing {
+            self.closing.insert(id.clone(), ());
+        }
+        let due = |entries: IndexEntries| Some((entries.lane, entries.due?));
+        self.due.update(id, due(old), due(new));
+        if old.settled != new.settled {
+            if let Some(token) = old.settled {
+                self.settled.remove(&(token, id.clone()));
+            }
+            if let Some(token) = new.settled {
+                self.settled.insert((token, id.clone()), ());
+            }
+        }
+        let doubt = |entries: IndexEntries| Some((entries.lane, (entries.in_doubt?, id.clone())));
+        self.in_doubt.update(id, doubt(old), doubt(new));
+        move_in_time(&mut self.invoice_deadlines, id, old.deadline, new.deadline);
+    }
+
+    pub fn add_ended(&mut self, ended: &EndedSession) {
+        let index = match ended.how {
+            EndedKind::Opened => &mut self.ended_opened,
+            EndedKind::Leased { .. } | EndedKind::Refused(_) | EndedKind::Absent(_) => {
+                &mut self.ended_implicit
+            }
+        };
+        index.insert((ended.at, ended.id), ());
+    }
+
+    pub fn count_ttl(&mut self, ttl: TtlMs) {
+        *self.ttls.entry(ttl).or_insert(0) += 1;
+    }
+
+    pub fn discount_ttl(&mut self, ttl: TtlMs) {
+        if let Some(count) = self.ttls.get_mut(&ttl) {
+            *count -= 1;
+            if *count == 0 {
+                self.ttls.remove(&ttl);
+            }
+        }
+    }
+}
+
+/// Moves an invoice within an index that is ordered by time. None: the invoice is not in it.
+fn move_in_time(
+    index: &mut CowMap<(ClusterTime, InvoiceId), ()>,
+    id: &InvoiceId,
+    from: Option<ClusterTime>,
+    to: Option<ClusterTime>,
+) {
+    if from == to {
+        return;
+    }
+    if let Some(at) = from {
+        index.remove(&(at, id.clone()));
+    }
+    if let Some(at) = to {
+        index.insert((at, id.clone()), ());
+    }
+}
+
+/// Invoices that wait for a worker: a queue for each lane that has any.
+#[derive(Clone)]
+pub(crate) struct Queues<K>(BTreeMap<Lane, CowMap<K, InvoiceId>>);
+
+impl<K> Default for Queues<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Ord + Clone> Queues<K> {
+    /// From queues that are not empty.
+    pub fn new(lanes: BTreeMap<Lane, CowMap<K, InvoiceId>>) -> Self {
+        Self(lanes)
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.values().map(CowMap::len).sum()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Lane, (&K, &InvoiceId))> {
+        let lanes = self.0.iter();
+        lanes.flat_map(|(lane, queue)| queue.iter().map(move |entry| (lane, entry)))
+    }
+
+    /// The first `max` invoices of the lanes that `takes` selects, in one order.
+    pub fn first(&self, max: usize, takes: impl Fn(&Lane) -> bool) -> Vec<(&K, &InvoiceId)> {
+        let queues = self.0.iter().filter(|(lane, _)| takes(lane));
+        let mut first: Vec<_> = queues.flat_map(|(_, it)| it.iter().take(max)).collect();
+        first.sort_by_key(|(key, _)| *key);
+        first.truncate(max);
+        first
+    }
+
+    fn update(&mut self, id: &InvoiceId, from: Option<(Lane, K)>, to: Option<(Lane, K)>) {
+        if from == to {
+            return;
+        }
+        if let Some((lane, key)) = from
+            && let Some(queue) = self.0.get_mut(&lane)
+        {
+            queue.remove(&key);
+            if queue.is_empty() {
+                self.0.remove(&lane);
+            }
+        }
+        if let Some((lane, key)) = to {
+            self.0.entry(lane).or_default().insert(key, id.clone());
+        }
+    }
+}
+
+impl Lane {
+    pub fn of_source(source: Option<&SourceId>) -> u64 {
+        source.map_or(0, |source| hash_bytes(source.as_str().as_bytes()) | 1)
+    }
+
+    pub fn of_account(provider: &ProviderId, account: &AccountId, live: bool) -> u64 {
+        hash_bytes(format!("{provider} {account} {live}").as_bytes()) | 1
+    }
+}
+
+impl Invoice {
+    /// Whether the record is small enough to travel in one log entry. Nearly all are.
+    fn fits_archive(&self) -> bool {
+        let struck = self.notes.as_ref().map_or(0, |notes| notes.struck.len());
+        let entries = self.extension.entries.as_ref().map_or(0, Vec::len);
+        let row = self.extension.row.as_ref();
+        let counted = row.map_or(0, |row| {
+            row.counted.len() + row.closed_by.iter().flatten().count()
+        });
+        let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
+        let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
+        self.attempts.len() <= ARCHIVED_ATTEMPTS_MAX
+            && entries + counted + payers + kept <= ARCHIVED_ATTEMPTS_MAX
+            && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
+            && self.unresolved_attempt().is_none()
+            // A dispute of a shared payment changes all of its invoices.
+            && self.extension.sharing.is_none()
+    }
+
+    fn lane(&self) -> Lane {
+        let terms = self.unresolved_attempt().and_then(|it| it.terms.as_ref());
+        let order = self.extension.order.as_ref().map(|order| &order.account);
+        let account = match (terms, order) {
+            (Some(it), _) => Lane::of_account(&it.provider, &it.account, it.live),
+            (None, Some(it)) => Lane::of_account(&it.provider, &it.account, it.live),
+            (None, None) => 0,
+        };
+        let is_part = self.has_entries()
+            && self.amount_to_charge() != self.submission.as_ref().map(|sum| sum.amount);
+        Lane {
+            source: Lane::of_source(self.extension.row.as_ref().map(|row| &row.source)),
+            account,
+            newer_worker: is_part || order.is_some() || self.has_customer_attempt(),
+        }
+    }
+
+    /// When a worker may claim this IN_DOUBT invoice. None: only an operator or a webhook can end
+    /// the attempt.
+    fn doubt_due(&self, attempt: &Attempt) -> Option<ClusterTime> {
+        let sendable = attempt.state == AttemptState::Open && self.next_try < attempt.not_after;
+        // A payment can be cancelled at the provider at any time.
+        if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
+            Some(self.next_try)
+        } else if attempt.can_look_up() {
+            // One millisecond later, so that a look-up under the new lease counts.
+            Some(self.next_try.max(attempt.in_flight_until().plus(1)))
+        } else {
+            None
+        }
+    }
+
+    /// The index entries that this record should have now.
+    pub fn index_entries(&self, now: ClusterTime) -> IndexEntries {
+        let status = self.status();
+        let mut entries = IndexEntries {
+            status: Some(status).filter(|_| !self.is_hidden()),
+            lasting: !self.is_lease_only() || self.number_last > 0,
+            closing: self.object_to_close().is_some(),
+            ..IndexEntries::default()
+        };
+        match status {
+            InvoiceStatus::Pending => {
+                if self.next_try > now {
+                    entries.deadline = Some(self.next_try);
+                } else if let Some(sum) = &self.submission
+                    && !entries.closing
+                    && !self.waits_for_order()
+                {
+                    entries.lane = self.lane();
+                    // An application waits for a requested charge, so it goes before all others.
+                    let due_at = if self.is_requested() {
+                        WallTime(0)
+                    } else {
+                        sum.due_at
+                    };
+                    entries.due = Some((due_at, std::cmp::Reverse(sum.priority), sum.sequence));
+                }
+            }
+            InvoiceStatus::Processing | InvoiceStatus::Charging => {
+                entries.deadline = self
+                    .lease
+                    .as_ref()
+                    .and_then(|lease| lease.own)
+                    .map(|own| own.deadline);
+            }
+            InvoiceStatus::InDoubt => {
+                entries.in_doubt = self
+                    .unresolved_attempt()
+                    .and_then(|attempt| self.doubt_due(attempt));
+                entries.lane = self.lane();
+                entries.deadline = self.review_at();
+            }
+            InvoiceStatus::Waiting => entries.deadline = self.waiting_until,
+            // Nothing changes at that time, but an operator waits for it, so the cluster must keep
+            // ticking.
+            InvoiceStatus::Review => {
+                entries.deadline = self
+                    .unresolved_attempt()
+                    .map(Attempt::in_flight_until)
+                    .filter(|in_flight_until| *in_flight_until > now);
+            }
+            InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
+                entries.settled =
+                    (self.fits_archive() && !entries.closing).then_some(self.token_last);
+            }
+            // An operator may retry it.
+            InvoiceStatus::Failed => {}
+        }
+        entries
+    }
+}

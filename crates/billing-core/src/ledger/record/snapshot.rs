@@ -1,0 +1,723 @@
+//! Writes the ledger into a snapshot or backup, and reads it back. Only records are stored;
+//! indexes, queues and digests are computed again. Damaged bytes are an error, never a panic.
+//!
+//! The records of archived invoices are not part of a snapshot, because each node has them on its disk
+//! already. A backup has them.
+//!
+//! Format: the format number (u16), then parts. Each part has a kind (u8), a length (u32) and
+//! packed records. Numbers are little-endian. The parts have a fixed order, and the last one is
+//! `End`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::archive::{Archive, Totals};
+use super::audit::ChainHash;
+use super::audit_log::AuditLog;
+use super::index::Queues;
+use super::invariants::Broken;
+use super::state::{
+    Answer, DueKey, EndedSession, IndexEntries, Invoice, Lane, RequestBody, Session, Waiter,
+};
+use crate::cow::CowMap;
+use crate::digest::{Tag, digest};
+use crate::ids::{Evidence, FencingToken, InvoiceId, ProviderId, SessionId};
+use crate::ledger::query::listing::Listing;
+use crate::ledger::{ApplyContext, Config, Ledger, Scalars};
+use crate::limits::AUDIT_CHUNK_RECORDS;
+use crate::release::Formats;
+use crate::reply::{ArchivedAudit, ArchivedInvoice};
+use crate::rule;
+
+/// A ledger is written in the oldest format that holds its state, so that nodes of two releases can
+/// exchange snapshots until the upgrade is finished. An older binary refuses a newer format.
+pub(super) const FORMAT: u16 = Formats::NEWEST.ledger;
+pub(crate) const FORMAT_OLDEST: u16 = Formats::OLDEST.ledger;
+
+const PAGE_BYTES: usize = 64 * 1_024; // A part ends after the record that reaches this size.
+// No part comes near this size, so a larger length means damage.
+const PART_BYTES_MAX: u32 = 256 << 20;
+
+// A million records per second would reach it after 146,000 years. Above it, indexes could
+// overflow.
+const AUDIT_FIRST_MAX: u64 = 1 << 62;
+
+/// Why a snapshot was refused.
+#[derive(Debug, thiserror::Error)]
+pub enum BadSnapshot {
+    #[error("the snapshot has format {found}, this binary reads up to {known}: use a newer binary")]
+    NewerFormat { found: u16, known: u16 },
+    #[error("the snapshot is damaged: {0}")]
+    Torn(String),
+    #[error("the snapshot contains an impossible state: {0}")]
+    Broken(#[from] Broken),
+    #[error("the snapshot's state hash does not match its contents")]
+    Hash,
+    #[error("the snapshot could not be read: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// The contents of a part, by its number in the snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+enum PartKind {
+    Head = 1,
+    Ended,
+    Invoices,
+    Sessions,
+    Audit,
+    End,
+    Notes,
+    ChargesPaused,
+    Release,
+    /// The totals of the archive.
+    Archive,
+    /// The keys of the archived invoices.
+    ArchiveKeys,
+    ArchivedInvoices,
+    ArchivedAudit,
+    Extensions,
+    LedgerExtension,
+}
+
+impl PartKind {
+    /// All kinds, in the order in which their parts follow each other.
+    const ORDER: [Self; 15] = [
+        Self::Head,
+        Self::Release,
+        Self::LedgerExtension,
+        Self::ChargesPaused,
+        Self::Ended,
+        Self::Invoices,
+        Self::Notes,
+        Self::Extensions,
+        Self::Sessions,
+        Self::Archive,
+        Self::ArchiveKeys,
+        Self::ArchivedInvoices,
+        Self::ArchivedAudit,
+        Self::Audit,
+        Self::End,
+    ];
+
+    fn from_byte(byte: u8) -> Option<Self> {
+        Self::ORDER.into_iter().find(|kind| *kind as u8 == byte)
+    }
+
+    fn position(self) -> Option<usize> {
+        Self::ORDER.iter().position(|kind| *kind == self)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    config: Config,
+    scalars: Scalars,
+    paused: BTreeMap<ProviderId, Evidence>,
+    audit_first: u64,
+    audit_anchor: ChainHash,
+}
+
+fn torn(what: impl Into<String>) -> BadSnapshot {
+    BadSnapshot::Torn(what.into())
+}
+
+/// Packs records into parts.
+struct Parts<'a, W> {
+    to: &'a mut W,
+    body: Vec<u8>,
+}
+
+impl<W: Write> Parts<'_, W> {
+    /// Writes all records of one kind, in as many parts as they need.
+    fn add<T: Serialize>(
+        &mut self,
+        kind: PartKind,
+        records: impl IntoIterator<Item = T>,
+    ) -> io::Result<()> {
+        for record in records {
+            self.push(kind, &record)?;
+        }
+        self.close(kind)
+    }
+
+    /// Adds one record. Call `close` before a record of another kind.
+    fn push<T: Serialize>(&mut self, kind: PartKind, record: &T) -> io::Result<()> {
+        self.body = postcard::to_extend(record, std::mem::take(&mut self.body))
+            .map_err(io::Error::other)?;
+        match self.body.len() >= PAGE_BYTES {
+            true => self.close(kind),
+            false => Ok(()),
+        }
+    }
+
+    fn close(&mut self, kind: PartKind) -> io::Result<()> {
+        if !self.body.is_empty() {
+            write_part(self.to, kind, &self.body)?;
+            self.body.clear();
+        }
+        Ok(())
+    }
+}
+
+fn write_part(to: &mut impl Write, kind: PartKind, body: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+    to.write_all(&[kind as u8])?;
+    to.write_all(&length.to_le_bytes())?;
+    to.write_all(body)
+}
+
+/// Reads one part. Allocates only for bytes that exist, not for a damaged length.
+fn read_part(from: &mut impl Read, body: &mut Vec<u8>) -> Result<PartKind, BadSnapshot> {
+    let mut start = [0; 5];
+    from.read_exact(&mut start)?;
+    let [kind, length @ ..] = start;
+    let length = u32::from_le_bytes(length);
+    let kind =
+        PartKind::from_byte(kind).ok_or_else(|| torn(format!("it has a part of kind {kind}")))?;
+    if length > PART_BYTES_MAX {
+        return Err(torn(format!("it has a part of {length} bytes")));
+    }
+    body.clear();
+    let read = from.take(length.into()).read_to_end(body)?;
+    if read != length as usize {
+        return Err(torn("it ends within a part"));
+    }
+    Ok(kind)
+}
+
+/// Reads the next record of a part.
+fn read_record<T: DeserializeOwned>(body: &mut &[u8]) -> Result<T, BadSnapshot> {
+    let (record, rest) = postcard::take_from_bytes(body)
+        .map_err(|error| torn(format!("a record cannot be read: {error}")))?;
+    *body = rest;
+    Ok(record)
+}
+
+impl Ledger {
+    /// The newest format that [`Ledger::write_to`] writes.
+    pub const FORMAT: u16 = FORMAT;
+
+    /// The format in which [`Ledger::write_to`] writes this ledger.
+    #[must_use]
+    pub fn format(&self) -> u16 {
+        self.format
+    }
+
+    /// Writes the ledger in many small parts, so `to` needs no buffer. Another thread can write a
+    /// clone while this ledger applies new entries.
+    ///
+    /// # Errors
+    /// Errors of `to`.
+    pub fn write_to<W: Write>(&self, to: &mut W) -> io::Result<()> {
+        self.write_with(to, std::iter::empty())
+    }
+
+    /// Writes the ledger together with what it has archived, for a backup. `archived` has first the
+    /// invoices and then the audit records. Leaves out records that are not valid any more.
+    ///
+    /// # Errors
+    /// Errors of `to` and of `archived`.
+    pub fn write_with<W: Write>(
+        &self,
+        to: &mut W,
+        archived: impl IntoIterator<Item = io::Result<Archived>>,
+    ) -> io::Result<()> {
+        if !rule!(SnapshotKeepsWaiters) && !self.index.waiter_deadlines.is_empty() {
+            let mut lossy = self.clone();
+            for (session, seq) in self.index.waiter_deadlines.values() {
+                lossy.withdraw(*session, *seq);
+            }
+            return lossy.write_with(to, archived);
+        }
+        to.write_all(&self.format.to_le_bytes())?;
+        let mut parts = Parts {
+            to,
+            body: Vec::with_capacity(2 * PAGE_BYTES),
+        };
+        let head = Head {
+            config: self.config.clone(),
+            scalars: self.scalars.clone(),
+            paused: self.paused.clone(),
+            audit_first: self.audit.first_index(),
+            audit_anchor: self.audit.anchor(),
+        };
+        parts.add(PartKind::Head, [&head])?;
+        parts.add(
+            PartKind::Release,
+            (self.release > 1).then_some(self.release),
+        )?;
+        let extension = self.extension.min_release().map(|_| &self.extension);
+        parts.add(PartKind::LedgerExtension, extension)?;
+        parts.add(PartKind::ChargesPaused, &self.charges_paused)?;
+        parts.add(PartKind::Ended, self.ended.values())?;
+        // In the order of their ids, so that the reader can append to its index.
+        let invoices = || self.ids_after(None).filter_map(|id| self.invoice(id));
+        debug_assert_eq!(invoices().count(), self.invoices.len());
+        parts.add(PartKind::Invoices, invoices())?;
+        let noted = invoices().filter_map(|invoice| Some((&invoice.id, invoice.notes.as_ref()?)));
+        parts.add(PartKind::Notes, noted)?;
+        let extended = invoices().filter_map(|invoice| Some((&invoice.id, invoice.extensions()?)));
+        parts.add(PartKind::Extensions, extended)?;
+        parts.add(PartKind::Sessions, self.sessions.values().map(Arc::as_ref))?;
+        if self.release > 1 {
+            parts.add(PartKind::Archive, [&self.archive.totals])?;
+            parts.add(PartKind::ArchiveKeys, self.archive.keys().map(fixed_width))?;
+        }
+        for archived in archived {
+            match archived? {
+                Archived::Invoice(one) if self.archive.contains(&one.invoice, one.number) => {
+                    parts.push(PartKind::ArchivedInvoices, &one)?;
+                }
+                Archived::Invoice(_) => {}
+                Archived::Audit(records) => {
+                    parts.close(PartKind::ArchivedInvoices)?;
+                    parts.add(PartKind::ArchivedAudit, [&records])?;
+                }
+            }
+        }
+        parts.close(PartKind::ArchivedInvoices)?;
+        for packed in self.audit.packed() {
+            write_part(parts.to, PartKind::Audit, packed)?;
+        }
+        write_part(parts.to, PartKind::End, &self.state_hash())
+    }
+
+    /// Reads what [`Ledger::write_to`] wrote, and no byte more. Checks every record, the invariants
+    /// and the state hash.
+    ///
+    /// # Errors
+    /// The bytes end early, have a newer format, or are damaged.
+    pub fn read_from<R: Read>(from: &mut R) -> Result<Self, BadSnapshot> {
+        let mut ignored = |_| Ok(());
+        Ok(read_parts(from, &mut ignored)?.0)
+    }
+
+    /// Reads what [`Ledger::write_with`] wrote. Passes the archived records to `archived` as they
+    /// come, and checks that none is missing.
+    ///
+    /// # Errors
+    /// Like [`Ledger::read_from`], and errors of `archived`.
+    pub fn read_with<R: Read>(
+        from: &mut R,
+        archived: &mut dyn FnMut(Archived) -> io::Result<()>,
+    ) -> Result<Self, BadSnapshot> {
+        let (ledger, invoices) = read_parts(from, archived)?;
+        if invoices != ledger.archived_count() {
+            let missing = ledger.archived_count() - invoices;
+            return Err(torn(format!("{missing} archived invoices are missing")));
+        }
+        Ok(ledger)
+    }
+}
+
+/// A record that is not in memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Archived {
+    Invoice(ArchivedInvoice),
+    Audit(ArchivedAudit),
+}
+
+/// postcard would need 19 bytes for most keys.
+fn fixed_width(key: u128) -> [u8; 16] {
+    key.to_le_bytes()
+}
+
+/// Also returns the number of archived invoices whose records were read.
+fn read_parts(
+    from: &mut impl Read,
+    archived: &mut dyn FnMut(Archived) -> io::Result<()>,
+) -> Result<(Ledger, u64), BadSnapshot> {
+    let mut format = [0; 2];
+    from.read_exact(&mut format)?;
+    let format = u16::from_le_bytes(format);
+    check_format(format)?;
+    let mut part = Vec::with_capacity(2 * PAGE_BYTES);
+    if read_part(from, &mut part)? != PartKind::Head {
+        return Err(torn("it does not begin with its head"));
+    }
+    let mut loader = Loader::new(only_record(&part, "head")?)?;
+    loader.ledger.format = format;
+    let mut before = PartKind::Head;
+    loop {
+        let kind = read_part(from, &mut part)?;
+        if kind.position() < before.position() {
+            return Err(torn(format!("part {kind:?} follows part {before:?}")));
+        }
+        let of_archive = |kind| matches!(kind, PartKind::Archive | PartKind::ArchiveKeys);
+        if of_archive(before) && !of_archive(kind) {
+            loader.build_archive()?;
+        }
+        before = kind;
+        let mut body = part.as_slice();
+        match kind {
+            PartKind::Head => return Err(torn("it has two heads")),
+            PartKind::Release => loader.ledger.release = only_record(body, "release")?,
+            PartKind::LedgerExtension => loader.ledger.extension = only_record(body, "extension")?,
+            PartKind::ChargesPaused => {
+                loader.ledger.charges_paused = Some(only_record(body, "pause of charges")?);
+            }
+            PartKind::Ended => {
+                while !body.is_empty() {
+                    loader.ended(read_record(&mut body)?)?;
+                }
+            }
+            PartKind::Invoices => {
+                while !body.is_empty() {
+                    loader.invoice(read_record(&mut body)?)?;
+                }
+            }
+            PartKind::Notes => {
+                while !body.is_empty() {
+                    let (id, notes) = read_record(&mut body)?;
+                    loader.amend(&id, |invoice| invoice.notes.replace(notes).is_none())?;
+                }
+            }
+            PartKind::Extensions => {
+                while !body.is_empty() {
+                    let (id, extensions) = read_record(&mut body)?;
+                    loader.amend(&id, |invoice| invoice.extend(&extensions))?;
+                }
+            }
+            PartKind::Sessions => {
+                while !body.is_empty() {
+                    loader.session(read_record(&mut body)?)?;
+                }
+            }
+            PartKind::Archive => loader.archive = only_record(body, "archive")?,
+            PartKind::ArchiveKeys => {
+                let (keys, []) = body.as_chunks() else {
+                    return Err(torn("a key of its archive is cut short"));
+                };
+                let keys = keys.iter().map(|key| u128::from_le_bytes(*key));
+                loader.archive_keys.extend(keys);
+            }
+            PartKind::ArchivedInvoices => {
+                while !body.is_empty() {
+                    let invoice: ArchivedInvoice = read_record(&mut body)?;
+                    loader.archived_invoice(&invoice)?;
+                    archived(Archived::Invoice(invoice))?;
+                }
+            }
+            PartKind::ArchivedAudit => {
+                archived(Archived::Audit(only_record(
+                    body,
+                    "chunk of audit records",
+                )?))?;
+            }
+            PartKind::Audit => {
+                let pushed = loader.ledger.audit.push_packed(body);
+                pushed.map_err(|error| torn(format!("an audit record cannot be read: {error}")))?;
+            }
+            // No checksum covers the format.
+            PartKind::End if format < Formats::of(loader.ledger.release).ledger => {
+                return Err(torn(format!("format {format} is too old for its release")));
+            }
+            PartKind::End => {
+                let archived_read = loader.archived_read;
+                return Ok((loader.finish(body)?, archived_read));
+            }
+        }
+    }
+}
+
+/// The record of a part that has only one.
+fn only_record<T: DeserializeOwned>(mut body: &[u8], what: &str) -> Result<T, BadSnapshot> {
+    let record = read_record(&mut body)?;
+    match body {
+        [] => Ok(record),
+        _ => Err(torn(format!("its {what} has more than one record"))),
+    }
+}
+
+fn check_format(found: u16) -> Result<(), BadSnapshot> {
+    match found {
+        FORMAT_OLDEST..=FORMAT => Ok(()),
+        0..FORMAT_OLDEST => Err(torn(format!("format {found} was never released"))),
+        _ => Err(BadSnapshot::NewerFormat {
+            found,
+            known: FORMAT,
+        }),
+    }
+}
+
+/// A ledger while it is read. The queues are built at the end, ordered by ticket. The large indexes
+/// are built at the end too, because single insertions in random order take most of the time.
+struct Loader {
+    ledger: Ledger,
+    waiters: BTreeMap<u64, (InvoiceId, Waiter)>,
+    leases: Vec<(SessionId, FencingToken, InvoiceId)>,
+    invoices: Vec<InvoiceId>,
+    scratch: Vec<u8>,
+    archive: Totals,
+    archive_keys: Vec<u128>,
+    /// Archived invoices whose records were read.
+    archived_read: u64,
+}
+
+/// Builds an index from its entries. Refuses two entries with one key.
+fn index_of<K: Ord + Clone, V: Clone>(
+    mut entries: Vec<(K, V)>,
+    what: &str,
+) -> Result<CowMap<K, V>, BadSnapshot> {
+    if !entries.is_sorted_by(|(one, _), (next, _)| one <= next) {
+        entries.sort_unstable_by(|(one, _), (next, _)| one.cmp(next));
+    }
+    match entries.is_sorted_by(|(one, _), (next, _)| one < next) {
+        true => Ok(CowMap::from_sorted(entries)),
+        false => Err(torn(format!("two invoices have the same {what}"))),
+    }
+}
+
+impl Loader {
+    fn new(head: Head) -> Result<Self, BadSnapshot> {
+        let mut ledger = Ledger::new(head.config);
+        ledger.scalars = head.scalars;
+        ledger.paused = head.paused;
+        // The audit log drops whole chunks, so the oldest record must be the first of a chunk.
+        let before = head.audit_first.checked_sub(1);
+        let opens_chunk =
+            before.is_some_and(|before| before.is_multiple_of(AUDIT_CHUNK_RECORDS as u64));
+        if !opens_chunk || head.audit_first > AUDIT_FIRST_MAX {
+            return Err(torn(format!(
+                "its audit log begins at {}",
+                head.audit_first
+            )));
+        }
+        ledger.audit = AuditLog::starting_at(head.audit_first, head.audit_anchor);
+        Ok(Self {
+            ledger,
+            waiters: BTreeMap::new(),
+            leases: Vec::new(),
+            invoices: Vec::new(),
+            scratch: Vec::new(),
+            archive: Totals::default(),
+            archive_keys: Vec::new(),
+            archived_read: 0,
+        })
+    }
+
+    fn build_archive(&mut self) -> Result<(), BadSnapshot> {
+        let keys = std::mem::take(&mut self.archive_keys);
+        let archive = Archive::load(self.archive.clone(), &keys);
+        self.ledger.archive =
+            archive.ok_or_else(|| torn("the keys of its archive do not match their totals"))?;
+        Ok(())
+    }
+
+    fn archived_invoice(&mut self, archived: &ArchivedInvoice) -> Result<(), BadSnapshot> {
+        let (id, number) = (&archived.invoice, archived.number);
+        let named = self.ledger.archive.contains(id, number);
+        if !named
+            || self
+                .ledger
+                .archived_view(&archived.record)
+                .is_none_or(|it| it.invoice != *id)
+        {
+            return Err(torn(format!("the archived record of {id} is another one")));
+        }
+        self.archived_read += 1;
+        Ok(())
+    }
+
+    fn ended(&mut self, ended: EndedSession) -> Result<(), BadSnapshot> {
+        let id = ended.id;
+        self.ledger.index.add_ended(&ended);
+        if self.ledger.ended.insert(ended).is_some() {
+            return Err(torn(format!("session {id} ended twice")));
+        }
+        Ok(())
+    }
+
+    fn invoice(&mut self, mut invoice: Invoice) -> Result<(), BadSnapshot> {
+        let id = invoice.id.clone();
+        let ledger = &mut self.ledger;
+        if invoice.token_last > ledger.scalars.token_last {
+            return Err(torn(format!("the token of {id} is above the newest one")));
+        }
+        if let Some(lease) = &invoice.lease {
+            if let Some(own) = lease.own {
+                ledger.index.count_ttl(own.ttl);
+            }
+            self.leases.push((lease.session, lease.token, id.clone()));
+        }
+        invoice.digest = invoice.digest_of(&mut self.scratch);
+        ledger.digests = ledger.digests.wrapping_add(invoice.digest);
+        if ledger.invoices.insert(Arc::new(invoice)).is_some() {
+            return Err(torn(format!("it contains {id} twice")));
+        }
+        self.invoices.push(id);
+        Ok(())
+    }
+
+    /// Indexes the invoices, whose entries depend on their notes and extensions.
+    fn index_invoices(&mut self) -> Result<(), BadSnapshot> {
+        let ledger = &mut self.ledger;
+        let (mut lasting, mut settled) = (Vec::new(), Vec::new());
+        let mut due = BTreeMap::<Lane, Vec<(DueKey, InvoiceId)>>::new();
+        for id in std::mem::take(&mut self.invoices) {
+            let invoice = ledger.invoices.get_mut(&id).map(Arc::make_mut);
+            let invoice = invoice.ok_or_else(|| torn(format!("it has lost {id}")))?;
+            let entries = invoice.index_entries(ledger.scalars.now);
+            invoice.indexed = entries;
+            let others = IndexEntries {
+                lasting: false,
+                due: None,
+                settled: None,
+                ..entries
+            };
+            ledger.index.update(&id, IndexEntries::default(), others);
+            ledger.index.listings.add(&id, &Listing::of(invoice));
+            settled.extend(entries.settled.map(|token| ((token, id.clone()), ())));
+            if let Some(key) = entries.due {
+                due.entry(entries.lane).or_default().push((key, id.clone()));
+            }
+            lasting.extend(entries.lasting.then_some((id, ())));
+        }
+        let queue = |(lane, due)| Ok((lane, index_of(due, "order of submission")?));
+        let queues: Result<_, BadSnapshot> = due.into_iter().map(queue).collect();
+        ledger.index.due = Queues::new(queues?);
+        ledger.index.lasting = index_of(lasting, "id")?;
+        ledger.index.settled = index_of(settled, "id")?;
+        Ok(())
+    }
+
+    /// Adds an invoice's notes or extensions. `add` returns whether they fit the invoice.
+    fn amend(
+        &mut self,
+        id: &InvoiceId,
+        add: impl FnOnce(&mut Invoice) -> bool,
+    ) -> Result<(), BadSnapshot> {
+        let ledger = &mut self.ledger;
+        let stray = || torn(format!("its notes or extensions of {id} fit no invoice"));
+        let invoice = Arc::make_mut(ledger.invoices.get_mut(id).ok_or_else(stray)?);
+        if !add(invoice) {
+            return Err(stray());
+        }
+        let before = invoice.digest;
+        invoice.digest = invoice.digest_of(&mut self.scratch);
+        ledger.digests = ledger
+            .digests
+            .wrapping_sub(before)
+            .wrapping_add(invoice.digest);
+        Ok(())
+    }
+
+    fn session(&mut self, session: Session) -> Result<(), BadSnapshot> {
+        let id = session.id;
+        let answered = session.answered.iter().map(|entry| (entry, false));
+        let waiting = session.waiting.iter().map(|entry| (entry, true));
+        for ((seq, request), queued) in answered.chain(waiting) {
+            if request.seq.get() != *seq || request.is_queued() != queued {
+                return Err(torn(format!(
+                    "a request of session {id} has another seq than its key"
+                )));
+            }
+            let (Answer::Queued { deadline, ticket }, RequestBody::Acquire { invoice, ttl, .. }) =
+                (&request.answer, &request.body)
+            else {
+                continue;
+            };
+            let waiter = Waiter {
+                session: id,
+                seq: request.seq,
+                ttl: *ttl,
+                deadline: *deadline,
+            };
+            let before = self.waiters.insert(*ticket, (invoice.clone(), waiter));
+            if before.is_some() {
+                return Err(torn(format!(
+                    "two waiting requests have the ticket {ticket}"
+                )));
+            }
+        }
+        let ledger = &mut self.ledger;
+        if let Some(deadline) = session.deadline {
+            ledger.index.session_deadlines.insert((deadline, id), ());
+            ledger.index.count_ttl(session.ttl);
+        }
+        if ledger.sessions.insert(Arc::new(session)).is_some() {
+            return Err(torn(format!("it contains session {id} twice")));
+        }
+        Ok(())
+    }
+
+    /// Builds the derived data and checks the result.
+    fn finish(mut self, state_hash: &[u8]) -> Result<Ledger, BadSnapshot> {
+        self.index_invoices()?;
+        let mut ledger = self.ledger;
+        for (ticket, (id, waiter)) in self.waiters {
+            let key = (waiter.deadline, ticket);
+            ledger
+                .index
+                .waiter_deadlines
+                .insert(key, (waiter.session, waiter.seq));
+            let shared = ledger.invoices.get_mut(&id).ok_or_else(|| {
+                torn(format!(
+                    "a request waits for {id}, which it does not contain"
+                ))
+            })?;
+            Arc::make_mut(shared).queue.insert(ticket, waiter);
+        }
+
+        for (session, token, id) in self.leases {
+            let shared = ledger.sessions.get_mut(&session);
+            let shared = shared
+                .ok_or_else(|| torn(format!("{id} is leased by a session that is not open")))?;
+            Arc::make_mut(shared).leases.insert(token, id);
+        }
+        let ids: Vec<SessionId> = ledger.sessions.values().map(|open| open.id).collect();
+        for id in ids {
+            ledger.session_mut(id);
+            let requests = ledger.session(id).map_or(0, |open| open.requests().count());
+            ledger.stale.requests += requests;
+            ledger.rehash_if_many();
+        }
+        ledger.rehash_stale();
+        let mut scratch = Vec::new();
+        let ended = ledger
+            .ended
+            .values()
+            .map(|ended| digest(Tag::Ended, ended, &mut scratch));
+        ledger.digests = ended.fold(ledger.digests, u128::wrapping_add);
+        ledger.context = ApplyContext::new();
+        ledger.check_read()?;
+        if ledger.state_hash().as_slice() != state_hash {
+            return Err(BadSnapshot::Hash);
+        }
+        Ok(ledger)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The index of the next audit record would overflow.
+    #[test]
+    fn an_audit_log_at_the_end_of_all_indexes_is_refused() {
+        let ledger = Ledger::new(Config::default());
+        let head = Head {
+            config: ledger.config.clone(),
+            scalars: ledger.scalars.clone(),
+            paused: BTreeMap::new(),
+            audit_first: u64::MAX - AUDIT_CHUNK_RECORDS as u64 + 2,
+            audit_anchor: ChainHash::default(),
+        };
+        let one = crate::ledger::tests::founded(Config::default());
+        let record: Vec<u8> = one.audit.packed().flatten().copied().collect();
+        assert!(!record.is_empty());
+        let mut bytes = FORMAT.to_le_bytes().to_vec();
+        let head = postcard::to_stdvec(&head).expect("packed");
+        write_part(&mut bytes, PartKind::Head, &head).expect("written");
+        let records = record.repeat(2 * AUDIT_CHUNK_RECORDS);
+        write_part(&mut bytes, PartKind::Audit, &records).expect("written");
+        write_part(&mut bytes, PartKind::End, &[0; 32]).expect("written");
+        let refused = Ledger::read_from(&mut bytes.as_slice()).map(|_| ());
+        assert!(matches!(refused, Err(BadSnapshot::Torn(_))), "{refused:?}");
+    }
+}

@@ -1,0 +1,717 @@
+//! The records of the ledger, and everything that follows from one record alone, such as its status
+//! or its next deadline. Fields marked "derived" are not stored; they are computed from the others.
+//!
+//! The stored fields are frozen. New ones go into `extension.rs`.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::{Charged, Finality, Terms};
+use crate::cow::CowMap;
+use crate::currency::Currency;
+use crate::digest::{Tag, digest};
+use crate::extension::{AttemptExtension, InvoiceExtension};
+use crate::ids::{
+    AccountId, AmountMinor, AttemptNumber, ClaimMax, ClusterTime, CustomerId, DeclineCode, Detail,
+    Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, ObjectId, Priority, ProviderId,
+    Reference, Seq, SessionId, TtlMs, WaitMs, WallTime,
+};
+use crate::rejection::Rejection;
+use crate::reply::{AttemptState, InvoiceStatus, ReviewReason};
+use crate::rule;
+use crate::table::{Keyed, hash_bytes};
+
+/// A client process that the ledger considers alive.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub id: SessionId,
+    pub holder: HolderId,
+    pub ttl: TtlMs,
+    /// None: an implicit session whose request still waits. The waiter's deadline ends it.
+    pub deadline: Option<ClusterTime>,
+    pub implicit: bool,
+    /// Answers below this seq are no longer kept.
+    pub floor: u64,
+    /// Answered requests by seq. Each has its own digest, so a new one does not cause all to be
+    /// hashed again.
+    pub answered: CowMap<u64, Request>,
+    /// Requests that wait in a queue, by seq.
+    pub waiting: CowMap<u64, Request>,
+    /// Derived.
+    #[serde(skip)]
+    pub leases: CowMap<FencingToken, InvoiceId>,
+    /// Derived: the digest of this session that `Ledger::digests` includes. Requests have their
+    /// own.
+    #[serde(skip)]
+    pub digest: u128,
+    /// Derived: the session has changed since that digest.
+    #[serde(skip)]
+    pub stale: bool,
+    /// Derived: `Ledger::digests` includes every request below this seq.
+    #[serde(skip)]
+    pub unhashed_from: u64,
+    /// The number of the last apply that changed this session.
+    #[serde(skip)]
+    pub touched: u64,
+}
+
+impl Keyed for Session {
+    type Key = SessionId;
+    fn key(&self) -> &SessionId {
+        &self.id
+    }
+    fn hash(key: &SessionId) -> u64 {
+        hash_bytes(key.as_bytes())
+    }
+}
+
+impl Keyed for EndedSession {
+    type Key = SessionId;
+    fn key(&self) -> &SessionId {
+        &self.id
+    }
+    fn hash(key: &SessionId) -> u64 {
+        hash_bytes(key.as_bytes())
+    }
+}
+
+impl Keyed for InvoiceId {
+    type Key = Self;
+    fn key(&self) -> &Self {
+        self
+    }
+    fn hash(key: &Self) -> u64 {
+        hash_bytes(key.as_str().as_bytes())
+    }
+}
+
+impl Keyed for Invoice {
+    type Key = InvoiceId;
+    fn key(&self) -> &InvoiceId {
+        &self.id
+    }
+    fn hash(key: &InvoiceId) -> u64 {
+        <InvoiceId as Keyed>::hash(key)
+    }
+}
+
+impl Session {
+    pub fn request(&self, seq: Seq) -> Option<&Request> {
+        let seq = seq.get();
+        self.answered.get(&seq).or_else(|| self.waiting.get(&seq))
+    }
+
+    pub fn request_mut(&mut self, seq: Seq) -> Option<&mut Request> {
+        let seq = seq.get();
+        match self.answered.get_mut(&seq) {
+            Some(answered) => Some(answered),
+            None => self.waiting.get_mut(&seq),
+        }
+    }
+
+    pub fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.answered.values().chain(self.waiting.values())
+    }
+
+    /// Requests that `Ledger::digests` does not include yet.
+    pub fn unhashed(&self) -> impl Iterator<Item = &Request> {
+        let before = self.unhashed_from.checked_sub(1);
+        let answered = self.answered.iter_after(before.as_ref());
+        let all = answered.chain(self.waiting.iter_after(before.as_ref()));
+        all.map(|(_, request)| request)
+            .filter(|request| request.digest.is_none())
+    }
+
+    /// The part of the session that its own digest covers.
+    pub fn hashed(&self) -> impl Serialize + '_ {
+        (
+            &self.id,
+            &self.holder,
+            self.ttl,
+            self.deadline,
+            self.implicit,
+            self.floor,
+        )
+    }
+}
+
+/// A request of a session, and its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Request {
+    pub seq: Seq,
+    pub body: RequestBody,
+    pub answer: Answer,
+    /// Derived. None: `Ledger::digests` does not include it yet.
+    #[serde(skip)]
+    pub digest: Option<u128>,
+}
+
+impl Request {
+    pub fn is_queued(&self) -> bool {
+        match self.answer {
+            Answer::Queued { .. } => true,
+            Answer::Granted { .. }
+            | Answer::Claimed { .. }
+            | Answer::Refused(_)
+            | Answer::Withdrawn
+            | Answer::Absent(_) => false,
+        }
+    }
+
+    pub fn hashed(&self, session: SessionId) -> impl Serialize + '_ {
+        (session, self.seq, &self.body, &self.answer)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RequestBody {
+    Acquire {
+        invoice: InvoiceId,
+        wait: WaitMs,
+        ttl: Option<TtlMs>,
+    },
+    Claim {
+        max: ClaimMax,
+    },
+    /// Withdrawn before it arrived. It is refused when it does.
+    NeverSeen,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Queued {
+        deadline: ClusterTime,
+        ticket: u64,
+    },
+    Granted {
+        token: FencingToken,
+    },
+    Claimed {
+        leases: Vec<(InvoiceId, FencingToken)>,
+    },
+    Refused(Box<Rejection>),
+    Withdrawn,
+    /// Since release 4: the waiter's caller is gone. A repeat of the request takes this place again.
+    Absent(QueuePlace),
+}
+
+/// Where a request stands in its queue, and until when it waits.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct QueuePlace {
+    pub deadline: ClusterTime,
+    pub ticket: u64,
+}
+
+/// An ended session, remembered so that its id is never used again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct EndedSession {
+    pub id: SessionId,
+    pub at: ClusterTime,
+    pub how: EndedKind,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum EndedKind {
+    /// A session that a client had opened.
+    Opened,
+    /// An implicit session with a lease, or with a withdrawn request if `token` is NONE.
+    Leased { token: FencingToken },
+    /// An implicit session whose request was refused.
+    Refused(Box<Rejection>),
+    /// An implicit session whose request is [`Answer::Absent`].
+    Absent(QueuePlace),
+}
+
+/// An invoice, or an id that is only leased. In the second case the record is removed when the
+/// lease ends, unless a charge was reported for the id.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Invoice {
+    pub id: InvoiceId,
+    pub submission: Option<Submission>,
+    pub phase: Phase,
+    pub lease: Option<Lease>,
+    /// The newest token granted for this invoice.
+    pub token_last: FencingToken,
+    /// True if the last lease ended because its TTL was over.
+    pub last_expired: bool,
+    pub attempts: Vec<Attempt>,
+    /// The highest attempt number so far, including numbers known only from reports. 0: none.
+    pub number_last: u32,
+    /// Attempts that did not charge the customer since the invoice was submitted or requeued.
+    pub retries: u32,
+    /// Leases that ended while the current attempt had no answer. Each one doubles the back-off.
+    pub doubts: u32,
+    pub next_try: ClusterTime,
+    /// The provider needs time until then.
+    pub waiting_until: Option<ClusterTime>,
+    pub object: Option<Box<ProviderObject>>,
+    pub charges: Vec<Charge>,
+    /// The last settlement by a lease holder. A repeat of it is answered, not refused.
+    pub last_settlement: Option<Box<LastSettlement>>,
+    /// Only a few invoices have notes. Snapshots store them separately, so that records of format 5
+    /// stay readable.
+    #[serde(skip)]
+    pub notes: Option<Box<Notes>>,
+    /// Stored in [`Extensions`].
+    #[serde(skip)]
+    pub extension: InvoiceExtension,
+    /// Derived from the requests of the sessions, ordered by ticket.
+    #[serde(skip)]
+    pub queue: CowMap<u64, Waiter>,
+    /// Derived: the index entries of this record.
+    #[serde(skip)]
+    pub indexed: IndexEntries,
+    /// Derived: the digest of this record that `Ledger::digests` includes.
+    #[serde(skip)]
+    pub digest: u128,
+    /// Derived: the record has changed since that digest.
+    #[serde(skip)]
+    pub stale: bool,
+    /// The number of the last apply that changed this record.
+    #[serde(skip)]
+    pub touched: u64,
+}
+
+/// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash have
+/// them beside the invoice, and only if a field is set.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct Extensions {
+    invoice: InvoiceExtension,
+    attempts: Vec<(AttemptNumber, AttemptExtension)>,
+}
+
+/// Remarks of the operator, the worker or the provider.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notes {
+    /// Why the last attempt failed or no attempt was made yet.
+    pub reason: Option<Detail>,
+    /// Payments that an operator has struck. A late report of one of them changes nothing.
+    pub struck: Vec<Reference>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Submission {
+    pub customer: CustomerId,
+    pub amount: AmountMinor,
+    pub currency: Currency,
+    pub due_at: WallTime,
+    pub priority: Priority,
+    /// Counts submissions in the whole ledger.
+    pub sequence: u64,
+}
+
+/// The part of the status that does not follow from leases and attempts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    Ready,
+    Paid,
+    Failed,
+    Review(ReviewReason),
+    Cancelled,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    pub token: FencingToken,
+    pub session: SessionId,
+    pub granted_at: ClusterTime,
+    pub granted_wall: WallTime,
+    pub own: Option<OwnTtl>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct OwnTtl {
+    pub ttl: TtlMs,
+    pub deadline: ClusterTime,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Waiter {
+    pub session: SessionId,
+    pub seq: Seq,
+    pub ttl: Option<TtlMs>,
+    pub deadline: ClusterTime,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ProviderObject {
+    pub id: ObjectId,
+    pub provider: ProviderId,
+    pub account: AccountId,
+    pub live: bool,
+    pub cancelled: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Charge {
+    pub reference: Reference,
+    pub number: AttemptNumber,
+    pub amount: Option<AmountMinor>,
+    pub currency: Option<Currency>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastSettlement {
+    pub token: FencingToken,
+    pub number: AttemptNumber,
+    pub outcome: u128,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Attempt {
+    pub number: AttemptNumber,
+    pub state: AttemptState,
+    pub opened_by: FencingToken,
+    /// The token of the last BeginCharge.
+    pub token: FencingToken,
+    pub taken_over: bool,
+    /// None: known only from a reported charge. Such an attempt is never open.
+    pub terms: Option<Arc<Terms>>,
+    pub not_after: ClusterTime,
+    pub not_after_wall: WallTime,
+    pub decline: Option<Decline>,
+    /// Why the attempt has ended. None while it is unresolved.
+    pub proof: Option<Proof>,
+    /// Stored in [`Extensions`].
+    #[serde(skip)]
+    pub extension: AttemptExtension,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Decline {
+    pub code: DeclineCode,
+    pub retryable: bool,
+}
+
+/// The evidence with which an attempt ended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Proof {
+    Charged {
+        reference: Reference,
+    },
+    Declined {
+        finality: Finality,
+        object: Option<ObjectId>,
+    },
+    LookedUp {
+        granted_at: ClusterTime,
+        granted_wall: WallTime,
+    },
+    ObjectCancelled {
+        object: ObjectId,
+    },
+    Person {
+        at: ClusterTime,
+        evidence: Evidence,
+    },
+    /// An operator has struck the payment of this attempt.
+    Struck {
+        reference: Reference,
+        evidence: Evidence,
+    },
+}
+
+impl Attempt {
+    pub fn is_unresolved(&self) -> bool {
+        match self.state {
+            AttemptState::Open | AttemptState::Closing | AttemptState::Withdrawn => true,
+            AttemptState::Settled | AttemptState::Declined | AttemptState::Cancelled => false,
+        }
+    }
+
+    fn in_flight_ms(&self) -> u64 {
+        self.terms
+            .as_ref()
+            .map_or(0, |terms| terms.in_flight_max.get())
+    }
+
+    /// Whether the provider repeats a decline for every request with this key.
+    pub fn keeps_declines(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.sticky)
+    }
+
+    pub fn can_look_up(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.can_look_up)
+    }
+
+    /// After this time, no request with this key can still take effect.
+    pub fn in_flight_until(&self) -> ClusterTime {
+        self.not_after.plus(self.in_flight_ms())
+    }
+
+    pub fn in_flight_until_wall(&self) -> WallTime {
+        self.not_after_wall.plus(self.in_flight_ms())
+    }
+
+    /// Whether a look-up under a lease granted at this time counts if it finds no payment. Both
+    /// clocks must have passed the limit.
+    pub fn look_up_counts(&self, granted_at: ClusterTime, granted_wall: WallTime) -> bool {
+        self.can_look_up()
+            && granted_at > self.in_flight_until()
+            && granted_wall > self.in_flight_until_wall()
+    }
+
+    /// How long the key may still be sent. Both clocks limit it.
+    pub fn send_within_ms(&self, now: ClusterTime, wall: WallTime) -> u64 {
+        match self.state {
+            AttemptState::Open if !rule!(WallClockLimitsKeyToo) => now.ms_until(self.not_after),
+            AttemptState::Withdrawn if !rule!(WithdrawnAttemptNeverSent) => {
+                now.ms_until(self.not_after)
+            }
+            AttemptState::Open => now
+                .ms_until(self.not_after)
+                .min(wall.ms_until(self.not_after_wall)),
+            AttemptState::Closing
+            | AttemptState::Settled
+            | AttemptState::Declined
+            | AttemptState::Cancelled
+            | AttemptState::Withdrawn => 0,
+        }
+    }
+}
+
+impl Charge {
+    /// Whether the reported amount and currency match the invoice. A report may leave them out.
+    pub fn pays(&self, sum: &Submission) -> bool {
+        self.amount.is_none_or(|amount| amount == sum.amount)
+            && self
+                .currency
+                .is_none_or(|currency| currency == sum.currency)
+    }
+
+    pub fn new(charged: &Charged, number: AttemptNumber) -> Self {
+        Self {
+            reference: charged.reference.clone(),
+            number,
+            amount: charged.amount,
+            currency: charged.currency,
+        }
+    }
+}
+
+/// The order of claims: earlier due date, then higher priority, then earlier submission.
+pub(crate) type DueKey = (WallTime, std::cmp::Reverse<Priority>, u64);
+
+/// The index entries that a record has, or should have. `index.rs` computes them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct IndexEntries {
+    pub status: Option<InvoiceStatus>,
+    /// The record is more than a lease.
+    pub lasting: bool,
+    /// For PENDING invoices whose back-off is over.
+    pub due: Option<DueKey>,
+    /// For PAID and CANCELLED invoices that can be archived: the last token granted.
+    pub settled: Option<FencingToken>,
+    /// For IN_DOUBT: when a worker may claim the invoice.
+    pub in_doubt: Option<ClusterTime>,
+    /// When time alone changes this record next.
+    pub deadline: Option<ClusterTime>,
+    /// For `due` and `in_doubt`.
+    pub lane: Lane,
+    /// A worker must cancel the provider object.
+    pub closing: bool,
+}
+
+/// Which workers can charge an invoice. Names are hashed, and 0 stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Lane {
+    /// The invoice's table.
+    pub source: u64,
+    /// The provider account of the unresolved attempt, or else of the order.
+    pub account: u64,
+    /// A worker of release 2 would charge the wrong amount or payment method.
+    pub newer_worker: bool,
+}
+
+impl Invoice {
+    pub fn new(id: InvoiceId) -> Self {
+        Self {
+            id,
+            submission: None,
+            phase: Phase::Ready,
+            lease: None,
+            token_last: FencingToken::NONE,
+            last_expired: false,
+            attempts: Vec::new(),
+            number_last: 0,
+            retries: 0,
+            doubts: 0,
+            next_try: ClusterTime::default(),
+            waiting_until: None,
+            object: None,
+            charges: Vec::new(),
+            last_settlement: None,
+            notes: None,
+            extension: InvoiceExtension::default(),
+            queue: CowMap::default(),
+            indexed: IndexEntries::default(),
+            digest: 0,
+            stale: false,
+            touched: 0,
+        }
+    }
+
+    /// The digest for the state hash. A record has the same digest in every release that can read it.
+    pub fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
+        match (&self.notes, self.extensions()) {
+            (None, None) => digest(Tag::Invoice, self, scratch),
+            (Some(notes), None) => digest(Tag::Invoice, &(self, notes), scratch),
+            (notes, Some(more)) => digest(Tag::ExtendedInvoice, &(self, notes, more), scratch),
+        }
+    }
+
+    /// The first release that can read the extensions. None: no field is set.
+    pub fn extensions_release(&self) -> Option<u32> {
+        let attempts = self.attempts.iter().map(|it| it.extension.min_release());
+        attempts.fold(self.extension.min_release(), Ord::max)
+    }
+
+    /// None: no field is set.
+    pub fn extensions(&self) -> Option<Extensions> {
+        self.extensions_release()?;
+        let attempts = self.attempts.iter();
+        let extended = attempts.filter(|it| it.extension.min_release().is_some());
+        Some(Extensions {
+            invoice: self.extension.clone(),
+            attempts: extended
+                .map(|it| (it.number, it.extension.clone()))
+                .collect(),
+        })
+    }
+
+    /// Adds what [`Invoice::extensions`] returned. False: `stored` is not of this invoice.
+    #[must_use]
+    pub fn extend(&mut self, stored: &Extensions) -> bool {
+        self.extension = stored.invoice.clone();
+        for attempt in &mut self.attempts {
+            let found = stored.attempts.iter().find(|it| it.0 == attempt.number);
+            attempt.extension = found.map(|it| it.1.clone()).unwrap_or_default();
+        }
+        self.extensions().as_ref() == Some(stored)
+    }
+
+    /// The token of the current lease; NONE: not leased.
+    pub fn lease_token(&self) -> FencingToken {
+        self.lease
+            .as_ref()
+            .map_or(FencingToken::NONE, |lease| lease.token)
+    }
+
+    pub fn notes_mut(&mut self) -> &mut Notes {
+        self.notes.get_or_insert_default()
+    }
+
+    /// The next holder may work on the invoice at once.
+    pub fn end_waits(&mut self, now: ClusterTime) {
+        self.waiting_until = None;
+        self.doubts = 0;
+        self.next_try = now;
+    }
+
+    pub fn attempt(&self, number: AttemptNumber) -> Option<&Attempt> {
+        self.attempts
+            .iter()
+            .find(|attempt| attempt.number == number)
+    }
+
+    pub fn unresolved_attempt(&self) -> Option<&Attempt> {
+        self.attempts
+            .iter()
+            .rev()
+            .find(|attempt| attempt.is_unresolved())
+    }
+
+    pub fn unresolved_attempt_mut(&mut self) -> Option<&mut Attempt> {
+        self.attempts
+            .iter_mut()
+            .rev()
+            .find(|attempt| attempt.is_unresolved())
+    }
+
+    /// The unresolved attempt, for a command that is refused without one.
+    pub fn require_unresolved_attempt(&self) -> Result<&Attempt, Rejection> {
+        self.unresolved_attempt()
+            .ok_or_else(|| Rejection::NoOpenAttempt {
+                invoice: self.id.clone(),
+            })
+    }
+
+    /// The unresolved attempt, which must have this key.
+    pub fn attempt_with_key(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
+        let attempt = self.require_unresolved_attempt()?;
+        if attempt.number != key.number {
+            return Err(Rejection::WrongKey {
+                invoice: self.id.clone(),
+                presented: key.clone(),
+            });
+        }
+        Ok(attempt)
+    }
+
+    pub fn status(&self) -> InvoiceStatus {
+        match self.phase {
+            Phase::Paid => InvoiceStatus::Paid,
+            Phase::Failed => InvoiceStatus::Failed,
+            Phase::Review(_) => InvoiceStatus::Review,
+            Phase::Cancelled => InvoiceStatus::Cancelled,
+            Phase::Ready => match (&self.lease, self.unresolved_attempt()) {
+                (Some(_), Some(_)) => InvoiceStatus::Charging,
+                (Some(_), None) => InvoiceStatus::Processing,
+                (None, Some(_)) if self.waiting_until.is_some() => InvoiceStatus::Waiting,
+                (None, Some(_)) => InvoiceStatus::InDoubt,
+                (None, None) if self.extension.awaited.is_some() => InvoiceStatus::Waiting,
+                (None, None) => InvoiceStatus::Pending,
+            },
+        }
+    }
+
+    /// The record has no debt, money or attempt: its id is leased, or [hidden](Self::is_hidden).
+    pub fn is_lease_only(&self) -> bool {
+        self.submission.is_none()
+            && self.phase == Phase::Ready
+            && self.attempts.is_empty()
+            && self.charges.is_empty()
+            && self.extension.awaited.is_none()
+    }
+
+    /// Nothing needs the record any more.
+    pub fn is_unneeded(&self) -> bool {
+        self.is_vacant() && self.number_last == 0
+    }
+
+    /// The record only keeps the attempt number of a debt that was taken back. No reader sees it.
+    pub fn is_hidden(&self) -> bool {
+        self.number_last > 0 && self.is_vacant()
+    }
+
+    fn is_vacant(&self) -> bool {
+        self.is_lease_only() && self.lease.is_none() && self.queue.is_empty()
+    }
+
+    pub fn last_terms(&self) -> Option<Arc<Terms>> {
+        let mut newest_first = self.attempts.iter().rev();
+        newest_first.find_map(|attempt| attempt.terms.clone())
+    }
+
+    pub fn standing_object(&self) -> Option<&ProviderObject> {
+        self.object.as_deref().filter(|object| !object.cancelled)
+    }
+
+    /// After this time, the unresolved attempt cannot charge the customer any more: no request is
+    /// in flight, and the provider has stopped working on it. None: there is no such attempt.
+    pub fn may_charge_until(&self) -> Option<ClusterTime> {
+        let in_flight_until = self.unresolved_attempt()?.in_flight_until();
+        Some(
+            self.waiting_until
+                .map_or(in_flight_until, |until| until.max(in_flight_until)),
+        )
+    }
+
+    /// When an unanswered attempt goes to REVIEW: it cannot charge any more, and the provider has
+    /// no look-up.
+    pub fn review_at(&self) -> Option<ClusterTime> {
+        self.may_charge_until()
+            .filter(|_| !self.unresolved_attempt().is_some_and(Attempt::can_look_up))
+    }
+}
