@@ -115,7 +115,7 @@ mod tests {
     use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory};
 
     use super::*;
-    use crate::ledger::tests::{busy, busy_commands, bytes, founded, text};
+    use crate::ledger::tests::{bootstrapped, busy, busy_commands, bytes, text};
 
     #[global_allocator]
     static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -124,7 +124,7 @@ mod tests {
     fn a_ledger_is_read_whole_or_refused() {
         let ledgers = [
             Ledger::new(Config::default()),
-            founded(Config::default()),
+            bootstrapped(Config::default()),
             busy(),
         ];
         let decoder = Decoder {

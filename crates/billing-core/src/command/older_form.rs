@@ -134,7 +134,7 @@ impl Finality {
 mod tests {
     use std::sync::Arc;
 
-    use crate::ledger::tests::{founded, text};
+    use crate::ledger::tests::{bootstrapped, text};
     use crate::*;
 
     const FINALITIES: [Finality; 5] = [
@@ -176,7 +176,7 @@ mod tests {
 
     /// A ledger with an open attempt, and the command that settles it with `outcome`.
     fn charging(situation: Situation, outcome: Outcome) -> (Ledger, Command) {
-        let mut ledger = founded(Config::default());
+        let mut ledger = bootstrapped(Config::default());
         let invoice: InvoiceId = text("inv-7");
         let submit = SubmitInvoice {
             invoice: invoice.clone(),

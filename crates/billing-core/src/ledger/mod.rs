@@ -39,7 +39,7 @@ use legacy::Addition;
 use record::archive::Archive;
 use record::audit::{RecordFields, What};
 use record::audit_log::AuditLog;
-use record::hashes::Stale;
+use record::hashes::StaleDigests;
 use record::index::Index;
 use record::snapshot::FORMAT_OLDEST;
 use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
@@ -117,7 +117,7 @@ pub struct Ledger {
     index: Index,
     /// The sum of the digests of all records, except for changes in `stale`.
     digests: u128,
-    stale: Stale,
+    stale: StaleDigests,
     context: ApplyContext,
 }
 
@@ -152,7 +152,7 @@ struct ApplyContext {
     /// Changed records, whose invariants are checked in debug builds.
     invoices: Vec<InvoiceId>,
     sessions: Vec<SessionId>,
-    /// Invoices whose lease has ended, for `serve_freed`.
+    /// Invoices whose lease has ended, for `serve_freed_invoices`.
     freed: Vec<InvoiceId>,
     /// For `follow_shared_payments`: new money from outside, new or corrected debts, and the
     /// invoices of shared payments that a change concerns.
@@ -208,7 +208,7 @@ impl Ledger {
             archive: Archive::default(),
             index: Index::default(),
             digests: 0,
-            stale: Stale::default(),
+            stale: StaleDigests::default(),
             context: ApplyContext::new(),
         }
     }
@@ -234,7 +234,7 @@ impl Ledger {
         for (nth, (_, command)) in batch.iter().enumerate() {
             match session_effect(command) {
                 SessionEffect::KeepAlive(session) if !reordered.contains(&session) => {
-                    match self.keep_alive_refused(session) {
+                    match self.keep_alive_refusal(session) {
                         Some(refused) => results[nth] = Some(Err(refused)),
                         None => kept.push((nth, session)),
                     }
@@ -263,7 +263,7 @@ impl Ledger {
             if results[nth].is_none() {
                 self.context.actor = actor.clone();
                 results[nth] = Some(self.run(command));
-                self.serve_freed();
+                self.serve_freed_invoices();
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
@@ -306,7 +306,7 @@ impl Ledger {
             Command::AcquireLease(acquire) => self.acquire(acquire),
             Command::WithdrawWaiter(withdraw) => Ok(self.withdraw_waiter(withdraw)),
             Command::RenewLease(renew) => self.renew(renew),
-            Command::ReleaseLease(release) => self.release(release),
+            Command::ReleaseLease(release) => self.release_lease(release),
             Command::ClaimInvoices(claim) => self.claim(claim, None),
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work)),
             Command::RecordEntry(record) => self.record_entry(record),
@@ -355,7 +355,7 @@ impl Ledger {
             Command::Tick => Ok(Reply::Done),
             Command::AcquireLeases(items) => Ok(self.run_items(items, Self::acquire)),
             Command::RenewLeases(items) => Ok(self.run_items(items, Self::renew)),
-            Command::ReleaseLeases(items) => Ok(self.run_items(items, Self::release)),
+            Command::ReleaseLeases(items) => Ok(self.run_items(items, Self::release_lease)),
         }
     }
 
@@ -368,7 +368,7 @@ impl Ledger {
     ) -> Reply {
         let results = items.iter().map(|item| {
             let result = run(self, item);
-            self.serve_freed();
+            self.serve_freed_invoices();
             result
         });
         Reply::Each(results.collect())
@@ -378,7 +378,7 @@ impl Ledger {
     fn finish(&mut self, time_before: ClusterTime) {
         debug_assert!(
             self.context.freed.is_empty(),
-            "serve_freed must run after a lease has ended"
+            "serve_freed_invoices must run after a lease has ended"
         );
         self.rehash_if_many();
         if cfg!(debug_assertions) {

@@ -4,7 +4,7 @@
 use super::Ledger;
 use super::lease::leases::LeaseEnd;
 use super::record::audit::What;
-use super::record::invoice_handle::Taken;
+use super::record::invoice_handle::InvoiceHandle;
 use crate::command::{
     AllowCharges, Bootstrap, BootstrapWithin, Command, FinishUpgrade, ForceRelease, PauseProvider,
     Restore,
@@ -136,7 +136,7 @@ impl Ledger {
     fn jump_tokens(&mut self) {
         let beyond_log = self.scalars.token_last.0.saturating_add(TOKEN_JUMP);
         let beyond_time =
-            self.wall_perhaps().0.min(u64::MAX >> (TOKEN_MS_SHIFT + 1)) << TOKEN_MS_SHIFT;
+            self.wall_latest().0.min(u64::MAX >> (TOKEN_MS_SHIFT + 1)) << TOKEN_MS_SHIFT;
         self.scalars.token_last = FencingToken(beyond_log.max(beyond_time));
     }
 
@@ -203,7 +203,7 @@ impl Ledger {
 
     pub(super) fn force_release(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         force: &ForceRelease,
     ) -> Result<Reply, Rejection> {
         let was_leased = invoice.lease.is_some();

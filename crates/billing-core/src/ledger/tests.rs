@@ -88,7 +88,7 @@ fn with_status(status: InvoiceStatus) -> InvoiceFilter {
     }
 }
 
-pub(crate) fn founded(config: Config) -> Ledger {
+pub(crate) fn bootstrapped(config: Config) -> Ledger {
     let mut ledger = Ledger::new(config);
     let bootstrap = Bootstrap {
         ledger_id: text("L"),
@@ -100,7 +100,7 @@ pub(crate) fn founded(config: Config) -> Ledger {
 
 /// The commands that make the ledger [`busy`].
 pub(crate) fn busy_commands() -> Vec<Command> {
-    let first_token = founded(Config::default()).token_last().0;
+    let first_token = bootstrapped(Config::default()).token_last().0;
     let implicit = |request, invoice, wait_ms| {
         Command::AcquireLease(AcquireLease {
             invoice: id(invoice),
@@ -185,7 +185,7 @@ pub(crate) fn busy_commands() -> Vec<Command> {
 
 /// A ledger with most kinds of invoices, open and ended sessions, answers and waiters.
 pub(crate) fn busy() -> Ledger {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     for command in busy_commands() {
         let told = apply_one(&mut ledger, 5, command);
         assert!(
@@ -365,7 +365,7 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
         |invoice| invoice.attempts[0].extension.test_number = Some(7),
     ];
     for change in changes {
-        ledger.with_listed_invoice(&paid, |_, invoice| change(invoice.change()));
+        ledger.with_existing_invoice(&paid, |_, invoice| change(invoice.change()));
         assert!(hashes.insert(ledger.state_hash()));
     }
     let check = |ledger: &Ledger| {
@@ -500,7 +500,7 @@ fn a_snapshot_of_a_newer_format_says_what_to_do() {
 
 #[test]
 fn a_snapshot_of_the_first_release_can_be_read() {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     apply_one(&mut ledger, 1, submit("pending")).unwrap();
     let mut released = bytes(&ledger);
     // Without notes, the formats 5 and 6 differ only in their number.
@@ -539,7 +539,7 @@ fn the_audit_log_drops_whole_chunks_and_keeps_the_chain() {
         audit_records_max: 2 * AUDIT_CHUNK_RECORDS,
         ..Config::default()
     };
-    let mut ledger = founded(config);
+    let mut ledger = bootstrapped(config);
     for n in 0..2 * AUDIT_CHUNK_RECORDS + 10 {
         apply_one(&mut ledger, 1, submit(&format!("inv-{n}"))).unwrap();
     }
@@ -602,7 +602,7 @@ fn pages_contain_every_record_once_and_match_the_counts() {
 
 #[test]
 fn a_search_without_results_reads_one_page_at_a_time() {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     let all = 2 * PAGE_MAX + 10;
     for n in 0..all {
         apply_one(&mut ledger, 1, submit(&format!("inv-{n:05}"))).unwrap();

@@ -9,7 +9,7 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, Invoi
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
 use crate::rejection::Rejection;
 use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
@@ -71,19 +71,19 @@ impl Ledger {
 
     fn begin_attempt(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
         amount: Option<AmountMinor>,
     ) -> Result<Reply, Rejection> {
         self.check_holder(invoice, begin.token)?;
-        let sum = invoice
+        let submission = invoice
             .submission
             .as_ref()
             .ok_or_else(|| Rejection::NotSubmitted {
                 invoice: begin.invoice.clone(),
             })?;
         self.check_charges_allowed()?;
-        let (amount, due) = (amount.unwrap_or(sum.amount), invoice.balance().due);
+        let (amount, due) = (amount.unwrap_or(submission.amount), invoice.balance().due);
         let check_amount = || match amount.get() == due || !rule!(ChargeIsWhatIsDue) {
             true => Ok(()),
             false => Err(wrong_terms(
@@ -142,12 +142,13 @@ impl Ledger {
                 }
                 // If the two clocks differ, the later due time counts. A wrong clock can delay a
                 // charge, never allow one early.
-                let due_in_ms = next_try_in_ms.max(self.wall_reached().ms_until(sum.due_at));
+                let due_in_ms =
+                    next_try_in_ms.max(self.wall_earliest().ms_until(submission.due_at));
                 if due_in_ms > 0 {
                     return Err(not_due(due_in_ms));
                 }
                 // By one of the clocks, the key would expire before it could be sent.
-                let apart_ms = self.wall_reached().ms_until(self.wall_perhaps());
+                let apart_ms = self.wall_earliest().ms_until(self.wall_latest());
                 if apart_ms >= begin.terms.valid_for.get() {
                     return Err(Rejection::ClocksDisagree { apart_ms });
                 }
@@ -192,7 +193,11 @@ impl Ledger {
 
     /// Continues the same attempt under the same key. Another gate may have sent requests already,
     /// even under this token: the gate may have restarted.
-    fn take_over(&mut self, invoice: &mut Taken, begin: &BeginCharge) -> Result<Reply, Rejection> {
+    fn take_over(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginCharge,
+    ) -> Result<Reply, Rejection> {
         let attempt = invoice.change_attempt();
         attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
         attempt.token = begin.token;
@@ -203,7 +208,7 @@ impl Ledger {
 
     pub(crate) fn open_attempt(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
         amount: AmountMinor,
     ) -> Result<Reply, Rejection> {
@@ -221,11 +226,11 @@ impl Ledger {
     /// The invoice must have no unresolved attempt.
     pub(crate) fn add_open_attempt(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
         amount: AmountMinor,
     ) -> Result<AttemptNumber, Rejection> {
-        let (now, wall) = (self.scalars.now, self.wall_reached());
+        let (now, wall) = (self.scalars.now, self.wall_earliest());
         let number = invoice.next_number()?;
         let valid_for_ms = begin.terms.valid_for.get();
         let mut attempt = Attempt {
@@ -241,11 +246,14 @@ impl Ledger {
             proof: None,
             extension: Default::default(),
         };
-        let submitted = invoice.submission.as_ref().map(|sum| sum.amount);
+        let submitted = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.amount);
         attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
         self.extension.note_mode(&begin.terms);
         let changed = invoice.change();
-        if changed.standing_object().is_some() && changed.payable_object().is_none() {
+        if changed.uncancelled_object().is_some() && changed.payable_object().is_none() {
             // It has succeeded, so the rest needs a new one.
             changed.cancel_object();
         }
@@ -279,13 +287,13 @@ impl Ledger {
 
     pub(crate) fn attach(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         attach: &AttachProviderObject,
     ) -> Result<Reply, Rejection> {
         self.check_holder(invoice, attach.token)?;
         let attempt = invoice.require_unresolved_attempt()?;
         if rule!(FirstObjectStays)
-            && let Some(object) = invoice.standing_object()
+            && let Some(object) = invoice.uncancelled_object()
         {
             return Ok(Reply::Attached {
                 object: object.id.clone(),
@@ -333,7 +341,7 @@ impl Ledger {
     pub(super) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
         let cluster = self.scalars.now.ms_until(attempt.in_flight_until().plus(1));
         cluster.max(
-            self.wall_reached()
+            self.wall_earliest()
                 .ms_until(attempt.in_flight_until_wall().plus(1)),
         )
     }
@@ -349,8 +357,8 @@ impl Ledger {
             },
             token: attempt.token,
             state: attempt.state,
-            send_within_ms: attempt.send_within_ms(self.scalars.now, self.wall_perhaps()),
-            provider_object: invoice.standing_object().map(|object| object.id.clone()),
+            send_within_ms: attempt.send_within_ms(self.scalars.now, self.wall_latest()),
+            provider_object: invoice.uncancelled_object().map(|object| object.id.clone()),
             taken_over: attempt.taken_over,
             terms: attempt.terms.clone(),
             look_up_in_ms: self.look_up_in_ms(attempt),
@@ -386,7 +394,7 @@ fn wrong_terms(
 impl Invoice {
     /// Only the account that has the recorded object can confirm or cancel it.
     pub(crate) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
-        let Some(object) = self.standing_object() else {
+        let Some(object) = self.uncancelled_object() else {
             return Ok(());
         };
         let recorded = ProviderAccount {

@@ -9,9 +9,9 @@ use crate::command::{
 use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::money::rebalance::Cause;
+use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::limits::STRUCK_KEPT_MAX;
 use crate::order::BeforeCustomer;
@@ -21,7 +21,7 @@ use crate::reply::{AttemptState, Reply};
 impl Ledger {
     pub(crate) fn postpone(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         postpone: &PostponeInvoice,
     ) -> Result<Reply, Rejection> {
         let id = &postpone.invoice;
@@ -43,7 +43,7 @@ impl Ledger {
 
     pub(crate) fn retry(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         retry: &RetryInvoice,
     ) -> Result<Reply, Rejection> {
         let id = &retry.invoice;
@@ -97,7 +97,7 @@ impl Ledger {
     /// Records the payment under the next attempt number, without a charge attempt.
     pub(crate) fn mark_paid(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         mark: &MarkInvoicePaid,
     ) -> Result<Reply, Rejection> {
         let (id, reference) = (&mark.invoice, &mark.reference);
@@ -119,7 +119,7 @@ impl Ledger {
     /// charge came first, it is in REVIEW, or PAID before release 3.
     pub(crate) fn withdraw_invoice(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         withdraw: &CancelDebt,
     ) -> Result<Reply, Rejection> {
         let id = &withdraw.cancel.invoice;
@@ -166,7 +166,7 @@ impl Ledger {
         let terms = invoice.last_terms();
         let unpaid =
             matches!(invoice.phase, Phase::Ready | Phase::Failed) && invoice.charges.is_empty();
-        if terms.is_none() || !unpaid || invoice.standing_object().is_none() {
+        if terms.is_none() || !unpaid || invoice.uncancelled_object().is_none() {
             return Ok(None);
         }
         let mut extension = last.map(|it| it.extension.clone()).unwrap_or_default();
@@ -179,7 +179,7 @@ impl Ledger {
             taken_over: true,
             terms,
             not_after: self.scalars.now,
-            not_after_wall: self.wall_reached(),
+            not_after_wall: self.wall_earliest(),
             decline: None,
             proof: None,
             extension,
@@ -188,13 +188,13 @@ impl Ledger {
 
     fn request_withdrawal(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         withdraw: &CancelDebt,
         number: AttemptNumber,
     ) -> Result<Reply, Rejection> {
         let (id, now) = (&withdraw.cancel.invoice, self.scalars.now);
         let changed = invoice.change();
-        changed.cancel_rest(withdraw.stop_reason, self.wall_perhaps());
+        changed.cancel_rest(withdraw.stop_reason, self.wall_latest());
         changed.phase = Phase::Ready;
         changed.end_waits(now);
         let what = What::WithdrawalAsked {
@@ -208,7 +208,7 @@ impl Ledger {
     /// Refused while a request may still succeed: a wrong API key could hide an existing object.
     pub(crate) fn forget_object(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         forget: &ForgetObject,
     ) -> Result<Reply, Rejection> {
         let (id, now) = (&forget.invoice, self.scalars.now);
@@ -259,7 +259,7 @@ impl Ledger {
         };
         self.append_audit(what, Some(id), FencingToken::NONE, number);
         if invoice.has_entries() {
-            self.decide_by_balance(invoice, Cause::Other);
+            self.decide_by_balance(invoice, MoneyChangeCause::Other);
         } else if withdrawn {
             // The payment that was to be cancelled does not exist any more.
             let what = What::InvoiceCancelled { reason: None };

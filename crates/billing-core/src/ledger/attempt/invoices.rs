@@ -4,9 +4,9 @@ use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::money::rebalance::Cause;
+use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{InvoiceStatus, Reply, ReviewReason};
@@ -43,7 +43,7 @@ impl Ledger {
     /// Stores a first statement or a correction, without a check.
     pub(crate) fn store_submission(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         submit: &SubmitInvoice,
     ) -> Reply {
         let changed = invoice.change();
@@ -52,7 +52,8 @@ impl Ledger {
             .as_ref()
             .map(|it| (it.due_at, it.sequence));
         self.scalars.sequence_last += u64::from(known.is_none());
-        let (due_at, sequence) = known.unwrap_or((self.wall_reached(), self.scalars.sequence_last));
+        let (due_at, sequence) =
+            known.unwrap_or((self.wall_earliest(), self.scalars.sequence_last));
         let (customer, amount, currency) =
             (submit.customer.clone(), submit.amount, submit.currency);
         changed.submission = Some(Submission {
@@ -86,7 +87,7 @@ impl Ledger {
 
     pub(crate) fn cancel(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
         let cancel = &debt.cancel;
@@ -97,7 +98,7 @@ impl Ledger {
         }
         Self::check_not_charged(invoice)?;
         let changed = invoice.change();
-        changed.cancel_rest(debt.stop_reason, self.wall_perhaps());
+        changed.cancel_rest(debt.stop_reason, self.wall_latest());
         changed.set_phase(Phase::Cancelled);
         self.close_object(invoice);
         let what = What::InvoiceCancelled {
@@ -112,7 +113,7 @@ impl Ledger {
 
     pub(crate) fn requeue(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         requeue: &RequeueInvoice,
     ) -> Result<Reply, Rejection> {
         let now = self.scalars.now;
@@ -151,7 +152,7 @@ impl Ledger {
         let is_answer = invoice.questions_only_disputes() && !invoice.is_of_release_3();
         if is_answer && (is_settled || invoice.has_closed_row()) {
             self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
-            self.change_money(invoice, Cause::Answer, |_, invoice| {
+            self.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
                 invoice.change().count_disputes_in_question();
             });
             return invoice.status_reply();
@@ -210,7 +211,7 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn put_in_review(&mut self, invoice: &mut Taken, reason: ReviewReason) {
+    pub(crate) fn put_in_review(&mut self, invoice: &mut InvoiceHandle, reason: ReviewReason) {
         let changed = invoice.change();
         changed.set_phase(Phase::Review(reason));
         changed.waiting_until = None;
@@ -223,7 +224,7 @@ impl Ledger {
     }
 
     /// Sets a final status and ends the lease.
-    pub(crate) fn close_invoice(&mut self, invoice: &mut Taken, phase: Phase, what: What) {
+    pub(crate) fn close_invoice(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: What) {
         let changed = invoice.change();
         changed.set_phase(phase);
         changed.waiting_until = None;

@@ -14,10 +14,10 @@ use crate::ids::{
 use crate::ledger::Ledger;
 use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::entries::Keyed;
-use crate::ledger::money::rebalance::Cause;
+use crate::ledger::money::entries::ReportedAttempt;
+use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
 use crate::limits::{ATTEMPTS_KEPT_MAX, PENDING_MS_MAX};
 use crate::rejection::{Rejection, invalid};
@@ -90,7 +90,7 @@ impl Ledger {
     /// attempt.
     fn settle_as_holder(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         settle: &SettleCharge,
     ) -> Result<Reply, Rejection> {
         let (id, now) = (&settle.invoice, self.scalars.now);
@@ -123,7 +123,7 @@ impl Ledger {
         }
         let attempt = invoice.attempt_with_key(&settle.key)?;
         let number = attempt.number;
-        let is_refuted = invoice.is_refuted_by(&settle.outcome);
+        let is_refuted = invoice.is_for_unknown_customer(&settle.outcome);
         match &settle.outcome {
             Outcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
             Outcome::Declined {
@@ -154,7 +154,7 @@ impl Ledger {
                         .as_ref()
                         .map(|lease| match rule!(LookUpDatedByLeaseGrant) {
                             true => (lease.granted_at, lease.granted_wall),
-                            false => (now, self.wall_reached()),
+                            false => (now, self.wall_earliest()),
                         });
                 let counts =
                     lease
@@ -178,7 +178,7 @@ impl Ledger {
             Outcome::Pending { expected_by } => {
                 // If the wall clock is wrong, the next holder just asks the provider too early. So
                 // a late date is never refused.
-                let wait_ms = self.wall_perhaps().ms_until(*expected_by);
+                let wait_ms = self.wall_latest().ms_until(*expected_by);
                 if wait_ms > PENDING_MS_MAX {
                     return Err(Rejection::InvalidArgument {
                         field: "pending.expected_by".into(),
@@ -245,7 +245,7 @@ impl Ledger {
     /// Needs no lease, because it ends no attempt and can only delay the next one.
     fn decline_withdrawn(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         settle: &SettleCharge,
         ended: &NotCharged,
     ) -> Result<Reply, Rejection> {
@@ -265,7 +265,12 @@ impl Ledger {
     }
 
     /// A decline with the gate's reason and the gate's schedule.
-    fn not_charged(&mut self, invoice: &mut Taken, settle: &SettleCharge, ended: &NotCharged) {
+    fn not_charged(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        settle: &SettleCharge,
+        ended: &NotCharged,
+    ) {
         let id = &settle.invoice;
         invoice.change().notes_mut().reason = ended.reason.clone();
         let (retry_in, counted) = match &ended.retry {
@@ -309,7 +314,7 @@ impl Ledger {
     /// back-off.
     pub(super) fn end_without_charge(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         state: AttemptState,
         proof: Proof,
         next: Option<NextAttempt>,
@@ -353,7 +358,7 @@ impl Ledger {
             Some(next) => next.retry_in.is_none(),
         };
         if invoice.has_entries() {
-            self.decide_by_balance(invoice, Cause::Other);
+            self.decide_by_balance(invoice, MoneyChangeCause::Other);
         }
         if is_outdated {
             // The balance has decided.
@@ -370,7 +375,7 @@ impl Ledger {
     /// that uses it.
     fn object_cancelled(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         settle: &SettleCharge,
         object: &ObjectId,
     ) -> Result<Reply, Rejection> {
@@ -419,12 +424,12 @@ impl Ledger {
     /// REVIEW.
     fn record_charge(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         number: AttemptNumber,
         token: FencingToken,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
-        let keyed = Keyed {
+        let keyed = ReportedAttempt {
             number,
             token,
             as_outcome: true,
@@ -447,7 +452,7 @@ impl Ledger {
     /// the invoice.
     fn resolve_charged(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
@@ -486,7 +491,7 @@ impl Ledger {
     /// time, because the payment could still appear.
     fn resolve_not_charged(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
     ) -> Result<Reply, Rejection> {
         let (id, now) = (&resolve.invoice, self.scalars.now);
@@ -523,7 +528,7 @@ impl Ledger {
         });
         if invoice.has_entries() {
             invoice.change().waiting_until = None;
-            self.decide_by_balance(invoice, Cause::Other);
+            self.decide_by_balance(invoice, MoneyChangeCause::Other);
             if invoice.phase == Phase::Ready {
                 self.close_invoice(invoice, Phase::Failed, What::Failed);
             }
@@ -549,7 +554,7 @@ fn waits_for_object(invoice: &Invoice) -> bool {
 /// Returns the proof if the decline is final. Otherwise no gate sends the key again. `decline`:
 /// None if the provider did not process the request. Then the next holder may send the same key.
 fn record_decline(
-    invoice: &mut Taken,
+    invoice: &mut InvoiceHandle,
     token: FencingToken,
     finality: Finality,
     decline: Option<Decline>,
@@ -557,7 +562,7 @@ fn record_decline(
     if waits_for_object(invoice) {
         return None;
     }
-    let object = invoice.standing_object().map(|object| object.id.clone());
+    let object = invoice.uncancelled_object().map(|object| object.id.clone());
     let attempt = invoice.change_attempt();
     let proven = decline_is_final(attempt, finality, token, object.is_some());
     if decline.is_some() {

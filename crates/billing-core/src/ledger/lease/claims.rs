@@ -40,15 +40,15 @@ impl Ledger {
         let held = self
             .session(claim.session)
             .map_or(0, |session| session.leases.len());
-        let room = self.config.leases_per_session_max.saturating_sub(held);
-        let max = usize::from(claim.max.get()).min(room);
+        let leases_left = self.config.leases_per_session_max.saturating_sub(held);
+        let max = usize::from(claim.max.get()).min(leases_left);
         let mut leases = Vec::with_capacity(max.min(64));
-        let takes = self.lanes_of(work);
-        for id in self.claimable(max, &takes) {
+        let serves_lane = self.lanes_served_by(work);
+        for id in self.claimable(max, &serves_lane) {
             let token = self.grant(&id, claim.session, None);
             leases.push((id, token));
         }
-        let reply = self.claimed_for(&leases, &takes);
+        let reply = self.claimed_for(&leases, &serves_lane);
         if rule!(RepeatedClaimGetsSameReply) {
             self.keep_answer(claim.session, claim.seq, body, Answer::Claimed { leases });
         }
@@ -56,7 +56,7 @@ impl Ledger {
     }
 
     /// Selects the lanes that this worker can serve.
-    fn lanes_of(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
+    fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
         let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
         let own = work.map(|work| &work.account);
         let account = own.map(|it| Lane::of_account(&it.provider, &it.account, it.live));
@@ -74,13 +74,21 @@ impl Ledger {
 
     /// Up to `max` invoices that can be claimed. A claim of one may take an invoice in doubt;
     /// otherwise small workers would never continue one.
-    fn claimable(&self, max: usize, takes: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
-        let (now, wall) = (self.scalars.now, self.wall_reached());
+    fn claimable(&self, max: usize, serves_lane: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
+        let (now, wall) = (self.scalars.now, self.wall_earliest());
         let doubt_max = (max / 2).max(1).min(max);
-        let doubt = self.index.in_doubt.first(doubt_max, takes).into_iter();
+        let doubt = self
+            .index
+            .in_doubt
+            .first(doubt_max, serves_lane)
+            .into_iter();
         let doubt = doubt.take_while(|((due, _), _)| *due <= now);
         let mut next: Vec<InvoiceId> = doubt.map(|(_, id)| id.clone()).collect();
-        let due = self.index.due.first(max - next.len(), takes).into_iter();
+        let due = self
+            .index
+            .due
+            .first(max - next.len(), serves_lane)
+            .into_iter();
         let due = due.take_while(|((due_at, _, _), _)| *due_at <= wall);
         next.extend(due.map(|(_, id)| id.clone()));
         next
@@ -94,7 +102,7 @@ impl Ledger {
     fn claimed_for(
         &self,
         leases: &[(InvoiceId, FencingToken)],
-        takes: &impl Fn(&Lane) -> bool,
+        serves_lane: &impl Fn(&Lane) -> bool,
     ) -> Claimed {
         let still = leases.iter().filter_map(|(id, token)| {
             let held = self.invoice(id)?;
@@ -109,7 +117,7 @@ impl Ledger {
         });
         let leased: Vec<ClaimedInvoice> = still.collect();
         let next_due_in_ms = if leased.is_empty() {
-            self.next_due_in_ms(takes)
+            self.next_due_in_ms(serves_lane)
         } else {
             None
         };
@@ -121,11 +129,11 @@ impl Ledger {
 
     /// When the next claim may find an invoice. May be too early, because some deadlines free
     /// nothing.
-    fn next_due_in_ms(&self, takes: &impl Fn(&Lane) -> bool) -> Option<u64> {
-        let (now, wall) = (self.scalars.now, self.wall_reached());
-        let due = self.index.due.first(1, takes).pop();
+    fn next_due_in_ms(&self, serves_lane: &impl Fn(&Lane) -> bool) -> Option<u64> {
+        let (now, wall) = (self.scalars.now, self.wall_earliest());
+        let due = self.index.due.first(1, serves_lane).pop();
         let due = due.map(|((due_at, _, _), _)| wall.ms_until(*due_at));
-        let doubt = self.index.in_doubt.first(1, takes).pop();
+        let doubt = self.index.in_doubt.first(1, serves_lane).pop();
         let doubt = doubt.map(|((at, _), _)| now.ms_until(*at));
         let deadline = self.index.invoice_deadlines.first();
         let deadline = deadline.map(|((at, _), ())| now.ms_until(*at));

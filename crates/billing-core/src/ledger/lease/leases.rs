@@ -5,7 +5,7 @@ use crate::ids::{Evidence, FencingToken, HolderId, InvoiceId, Seq, SessionId, Tt
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Answer, EndedKind, Invoice, Lease, OwnTtl, Phase, RequestBody};
 use crate::rejection::{Bound, Rejection};
 use crate::reply::{LeaseView, Leased, Reply};
@@ -66,7 +66,7 @@ impl Ledger {
             if matches!(answered, Ok(Reply::Queued)) && self.is_implicit_waiter(session) {
                 self.extend_session(session);
             }
-            return answered.map_err(|refused| self.aged(refused));
+            return answered.map_err(|refused| self.refresh_refusal(refused));
         }
         let place = self.take_place_of_absent(session, seq);
         let may_wait = match place {
@@ -102,7 +102,7 @@ impl Ledger {
     }
 
     /// A refusal that was kept for a repeat, with no more time than its holder has left now.
-    fn aged(&self, mut refused: Rejection) -> Rejection {
+    fn refresh_refusal(&self, mut refused: Rejection) -> Rejection {
         if let Rejection::HeldByOther {
             invoice,
             holder,
@@ -291,7 +291,7 @@ impl Ledger {
         session_id: SessionId,
         ttl: Option<TtlMs>,
     ) -> FencingToken {
-        let (now, wall) = (self.scalars.now, self.wall_reached());
+        let (now, wall) = (self.scalars.now, self.wall_earliest());
         let token = FencingToken(self.scalars.token_last.0 + 1);
         let Some(session) = self.session_mut(session_id) else {
             return FencingToken::NONE;
@@ -390,7 +390,11 @@ impl Ledger {
         .unwrap_or_else(|| Err(lease_ended(renew)))
     }
 
-    fn renew_lease(&mut self, invoice: &mut Taken, renew: &RenewLease) -> Result<Reply, Rejection> {
+    fn renew_lease(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        renew: &RenewLease,
+    ) -> Result<Reply, Rejection> {
         let now = self.scalars.now;
         let ended = || lease_ended(renew);
         self.check_token(invoice, renew.token)?;
@@ -419,7 +423,7 @@ impl Ledger {
             .ok_or_else(ended)
     }
 
-    pub(crate) fn release(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
+    pub(crate) fn release_lease(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
         match release {
             ReleaseLease::ByToken { invoice, token } => {
                 let was_current = self.release_if_current(invoice, *token);
@@ -461,7 +465,7 @@ impl Ledger {
                 Ok(Reply::Released { was_current: false })
             }
             (Answer::Granted { token }, RequestBody::Acquire { invoice, .. }) => {
-                self.release(&ReleaseLease::ByToken { invoice, token })
+                self.release_lease(&ReleaseLease::ByToken { invoice, token })
             }
             (Answer::Claimed { leases }, _) => {
                 let mut any = false;
@@ -491,7 +495,7 @@ impl Ledger {
     }
 
     /// Ends the lease, and its implicit session if it has one.
-    pub(crate) fn end_lease(&mut self, invoice: &mut Taken, how: &LeaseEnd) {
+    pub(crate) fn end_lease(&mut self, invoice: &mut InvoiceHandle, how: &LeaseEnd) {
         let Some((session, token)) = self.end_lease_of_session(invoice, how) else {
             return;
         };
@@ -508,7 +512,7 @@ impl Ledger {
     /// back-off.
     pub(super) fn end_lease_of_session(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         how: &LeaseEnd,
     ) -> Option<(SessionId, FencingToken)> {
         let now = self.scalars.now;

@@ -76,14 +76,14 @@ impl Ledger {
 
     /// A keep-alive after an open or close of the same session in the batch.
     pub(crate) fn keep_alive(&mut self, keep: &KeepAlive) -> Result<Reply, Rejection> {
-        match self.keep_alive_refused(keep.session) {
+        match self.keep_alive_refusal(keep.session) {
             Some(refused) => Err(refused),
             None => Ok(self.extend_session(keep.session)),
         }
     }
 
     /// Why this session cannot be kept alive. None: it can.
-    pub(crate) fn keep_alive_refused(&self, id: SessionId) -> Option<Rejection> {
+    pub(crate) fn keep_alive_refusal(&self, id: SessionId) -> Option<Rejection> {
         if self.awaits_restore() || self.scalars.ledger_id.is_none() {
             return Some(Rejection::NotBootstrapped);
         }
@@ -159,7 +159,7 @@ impl Ledger {
         let mut token = FencingToken::NONE;
         for (held, invoice) in leases.iter() {
             token = *held;
-            self.with_listed_invoice(invoice, |ledger, invoice| {
+            self.with_existing_invoice(invoice, |ledger, invoice| {
                 ledger.end_lease_of_session(invoice, how)
             });
         }

@@ -6,7 +6,7 @@ use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, FencingToken, Seq, SessionId};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Lease, Session};
 use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_IDLE, TICK_MS_MIN};
 use crate::rejection::Rejection;
@@ -52,14 +52,14 @@ impl Ledger {
             if *at > now {
                 break;
             }
-            self.with_listed_invoice(&invoice, Self::end_invoice_deadline);
+            self.with_existing_invoice(&invoice, Self::end_invoice_deadline);
         }
-        self.serve_freed();
-        self.forget_ended();
+        self.serve_freed_invoices();
+        self.prune_ended_sessions();
     }
 
     /// Handles `IndexEntries::deadline`.
-    fn end_invoice_deadline(&mut self, invoice: &mut Taken) {
+    fn end_invoice_deadline(&mut self, invoice: &mut InvoiceHandle) {
         let now = self.scalars.now;
 
         match invoice.status() {
@@ -91,7 +91,7 @@ impl Ledger {
 
     /// Forgets the ids of ended sessions: of implicit ones after 10 minutes, and the oldest of each
     /// kind beyond the bound.
-    fn forget_ended(&mut self) {
+    fn prune_ended_sessions(&mut self) {
         let now = self.scalars.now;
         while let Some(((at, session), ())) = self.index.ended_implicit.first() {
             let key = (*at, *session);
@@ -100,7 +100,7 @@ impl Ledger {
                 break;
             }
             self.index.ended_implicit.remove(&key);
-            self.forget(key.1);
+            self.forget_ended_session(key.1);
         }
         while self.index.ended_opened.len() > self.config.sessions_ended_max {
             let Some(((at, session), ())) = self.index.ended_opened.first() else {
@@ -108,11 +108,11 @@ impl Ledger {
             };
             let key = (*at, *session);
             self.index.ended_opened.remove(&key);
-            self.forget(key.1);
+            self.forget_ended_session(key.1);
         }
     }
 
-    pub(super) fn forget(&mut self, session: SessionId) {
+    pub(super) fn forget_ended_session(&mut self, session: SessionId) {
         if let Some(ended) = self.ended.remove(&session) {
             let old = digest(Tag::Ended, &ended, &mut self.context.scratch);
             self.digests = self.digests.wrapping_sub(old);

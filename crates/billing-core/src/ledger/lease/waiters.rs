@@ -7,7 +7,7 @@ use crate::command::WithdrawWaiter;
 use crate::ids::{FencingToken, InvoiceId, Seq, SessionId};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{
     Answer, EndedKind, Invoice, Phase, QueuePlace, Request, RequestBody, Waiter,
 };
@@ -59,7 +59,7 @@ impl Ledger {
                 ttl: *ttl,
                 deadline,
             };
-            self.with_listed_invoice(invoice, |_, held| {
+            self.with_existing_invoice(invoice, |_, held| {
                 held.change().queue.insert(ticket, waiter)
             });
             self.index
@@ -83,7 +83,7 @@ impl Ledger {
         };
         let (deadline, ticket, invoice) = (*deadline, *ticket, invoice.clone());
         self.index.waiter_deadlines.remove(&(deadline, ticket));
-        self.with_listed_invoice(&invoice, |_, held| held.change().queue.remove(&ticket));
+        self.with_existing_invoice(&invoice, |_, held| held.change().queue.remove(&ticket));
     }
 
     pub(super) fn answer_waiter(
@@ -149,7 +149,7 @@ impl Ledger {
             return None;
         };
         self.index.ended_implicit.remove(&(ended.at, id));
-        self.forget(id);
+        self.forget_ended_session(id);
         Some(place)
     }
 
@@ -226,7 +226,7 @@ impl Ledger {
     /// Handles every invoice whose lease has ended: moves it to REVIEW if its attempt cannot be
     /// resolved, grants the lease to the next waiter or refuses the waiters, or removes a record
     /// that nothing needs.
-    pub(crate) fn serve_freed(&mut self) {
+    pub(crate) fn serve_freed_invoices(&mut self) {
         if self.context.freed.is_empty() {
             return;
         }
@@ -277,7 +277,7 @@ impl Ledger {
 
     /// Moves an invoice to REVIEW if its attempt has no answer, cannot charge any more, and cannot
     /// be looked up.
-    pub(crate) fn review_if_unanswered(&mut self, invoice: &mut Taken) {
+    pub(crate) fn review_if_unanswered(&mut self, invoice: &mut InvoiceHandle) {
         let now = self.scalars.now;
         let free = invoice.phase == Phase::Ready && invoice.lease.is_none();
         if free && invoice.review_at().is_some_and(|at| at <= now) {
@@ -285,8 +285,8 @@ impl Ledger {
         }
     }
 
-    /// Ends the lease because of the current command. `serve_freed` answers the waiters.
-    pub(crate) fn end_lease_by_command(&mut self, invoice: &mut Taken) {
+    /// Ends the lease because of the current command. `serve_freed_invoices` answers the waiters.
+    pub(crate) fn end_lease_by_command(&mut self, invoice: &mut InvoiceHandle) {
         self.end_lease(invoice, &LeaseEnd::ByCommand);
     }
 }

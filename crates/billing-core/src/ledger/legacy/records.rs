@@ -81,10 +81,11 @@ impl Invoice {
         match self.phase {
             Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,
             Phase::Paid => {
-                let (sum, charge) = (self.submission.as_ref()?, self.charges.first()?);
-                let same_currency = charge.currency.is_none_or(|it| it == sum.currency);
-                let owed = charge.amount.unwrap_or(sum.amount).get() * u64::from(same_currency);
-                (!charge.pays(sum)).then_some(Decision::Accepted { owed })
+                let (submission, charge) = (self.submission.as_ref()?, self.charges.first()?);
+                let same_currency = charge.currency.is_none_or(|it| it == submission.currency);
+                let owed =
+                    charge.amount.unwrap_or(submission.amount).get() * u64::from(same_currency);
+                (!charge.pays(submission)).then_some(Decision::Accepted { owed })
             }
             Phase::Ready | Phase::Failed | Phase::Review(_) => {
                 cancelled.filter(|_| self.has_withdrawn_attempt())

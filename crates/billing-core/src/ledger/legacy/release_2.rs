@@ -6,7 +6,7 @@ use crate::command::{
 use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Phase};
 use crate::limits::CHARGES_PER_INVOICE_MAX;
 use crate::rejection::{Bound, Rejection};
@@ -39,7 +39,7 @@ impl Ledger {
 
     fn record_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         number: AttemptNumber,
         token: FencingToken,
         charged: &Charged,
@@ -59,7 +59,7 @@ impl Ledger {
         // The object belongs to the invoice: a report may still carry the key of the attempt that
         // created it.
         let object = changed
-            .standing_object()
+            .uncancelled_object()
             .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
         let settled = live
             .filter(|live| *live == number || object)
@@ -69,7 +69,7 @@ impl Ledger {
         let verdict = match (&changed.submission, changed.phase) {
             _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
             (None, _) => Err(ReviewReason::NotSubmitted),
-            (Some(sum), _) if !charge.pays(sum) => Err(ReviewReason::OtherSum),
+            (Some(submission), _) if !charge.pays(submission) => Err(ReviewReason::OtherSum),
             (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
             (Some(_), Phase::Review(_)) if foreseen || live.is_none() => Ok(()),
             (Some(_), Phase::Ready | Phase::Failed) if foreseen => Ok(()),
@@ -97,7 +97,7 @@ impl Ledger {
 
     fn resolve_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
@@ -125,7 +125,7 @@ impl Ledger {
 
     fn mark_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         mark: &MarkInvoicePaid,
     ) -> Result<Reply, Rejection> {
         let (id, reference) = (&mark.invoice, &mark.reference);
@@ -155,7 +155,7 @@ impl Ledger {
     /// The remaining payments decide the new status.
     fn strike_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         strike: &StrikePayment,
     ) -> Result<Reply, Rejection> {
         let (id, reference) = (&strike.invoice, &strike.reference);
@@ -178,7 +178,7 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    fn close_by_payments(&mut self, invoice: &mut Taken) {
+    fn close_by_payments(&mut self, invoice: &mut InvoiceHandle) {
         let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
         let (open, payments) = (
             invoice.unresolved_attempt().is_some(),
@@ -190,7 +190,7 @@ impl Ledger {
                 self.close_invoice(invoice, Phase::Cancelled, what);
             }
             (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
-            (false, [payment], Some(sum)) if payment.pays(sum) => {
+            (false, [payment], Some(submission)) if payment.pays(submission) => {
                 self.close_invoice(invoice, Phase::Paid, What::Paid);
             }
             // An operator must still decide about the remaining payments.

@@ -4,7 +4,7 @@ use crate::command::{Command, ReportRow, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::money::rows::check_bounds;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -38,7 +38,7 @@ impl Ledger {
     /// An open row takes its invoice from any other source.
     fn take_over_row(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         report: &ReportRow,
     ) -> Result<Reply, Rejection> {
         invoice.check_owner(Owner::Source)?;
@@ -54,7 +54,7 @@ impl Ledger {
 
     fn submit_once(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         submit: &SubmitInvoice,
     ) -> Result<Reply, Rejection> {
         match &invoice.submission {
@@ -66,7 +66,7 @@ impl Ledger {
     /// Accepts corrections until the first charge attempt. A cancelled invoice stays cancelled.
     fn submit_or_correct(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         submit: &SubmitInvoice,
     ) -> Result<Reply, Rejection> {
         let Some(known) = &invoice.submission else {

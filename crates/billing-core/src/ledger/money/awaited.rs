@@ -1,13 +1,13 @@
 //! Money, holds and cancellations that come before their debt. The ledger keeps them, and draws no
 //! conclusion until an owner states how much is owed.
 
-use super::rebalance::Cause;
+use super::rebalance::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};
 use crate::entry::{Entry, EntryKind, Question};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::ledger::Ledger;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -49,7 +49,7 @@ impl Ledger {
                 return Err(refused);
             }
             let fits = before.is_none_or(|before| before.fits(awaited));
-            ledger.change_money(invoice, Cause::Other, |_, invoice| {
+            ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
                 let is_cancelled = invoice.is_given_up();
                 let entries = invoice.change().entries_mut().iter_mut();
                 for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
@@ -63,7 +63,7 @@ impl Ledger {
 
     pub(crate) fn hold(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         hold: &HoldInvoice,
     ) -> Result<Reply, Rejection> {
         self.postpone(invoice, &hold.postpone)?;
@@ -101,16 +101,16 @@ impl Ledger {
     }
 
     /// Lets the balance decide about the entries that have waited for the first statement.
-    pub(super) fn admit_early_entries(&mut self, invoice: &mut Taken) {
+    pub(super) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         match (invoice.extension.awaited.is_some(), invoice.has_entries()) {
-            (true, true) => self.change_money(invoice, Cause::Answer, |_, _| {}),
+            (true, true) => self.change_money(invoice, MoneyChangeCause::Answer, |_, _| {}),
             (true, false) => invoice.change().extension.awaited = None,
             (false, _) => {}
         }
     }
 
     /// Part of the first change of money after the first statement.
-    pub(super) fn meet_debt(&mut self, invoice: &mut Taken) {
+    pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         let Some(awaited) = changed.extension.awaited.take() else {
             return;
@@ -127,15 +127,18 @@ impl Ledger {
     /// 80 due.
     pub(crate) fn confirm_early_entry(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         entry: &Entry,
     ) -> Result<(), Rejection> {
-        let currency = invoice.submission.as_ref().map(|sum| sum.currency);
+        let currency = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency);
         if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
             let bound = "that of an entry with an amount in the currency of a stated debt";
             return Err(invalid("reference", bound));
         }
-        self.change_money(invoice, Cause::Answer, |_, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
             let changed = invoice.change();
             for known in changed.entries_mut().iter_mut() {
                 known.question.take_if(|_| known.id == entry.id);
@@ -181,10 +184,10 @@ impl Invoice {
     /// An application has recorded 30 for its invoice 17, and a table states its own invoice 17. Only
     /// a person knows whether that is one debt.
     fn question_early_entries(&mut self, awaited: &Awaited) {
-        let Some(sum) = self.submission.clone() else {
+        let Some(submission) = self.submission.clone() else {
             return;
         };
-        let (owner, customer) = (self.owner(), Some(sum.customer));
+        let (owner, customer) = (self.owner(), Some(submission.customer));
         let is_expected = awaited.fits(&Awaited {
             owner,
             customer,
@@ -192,7 +195,7 @@ impl Invoice {
         });
         // A row's amount may count a credit note already.
         let takes_credit =
-            owner != Some(Owner::Source) && self.balance().credited <= sum.amount.get();
+            owner != Some(Owner::Source) && self.balance().credited <= submission.amount.get();
         let entries = self.entries().into_owned();
         for (nth, entry) in entries.iter().enumerate() {
             // No worker charges a row before it is due. A restored table has given the id to a new debt.
@@ -200,11 +203,13 @@ impl Invoice {
                 && self.stated().and_then(|it| it.has_due_date) == Some(true)
                 && entry.own
                 && !self.is_counted(&entry.id)
-                && entry.at.is_some_and(|at| at.plus(1_000) < sum.due_at);
+                && entry
+                    .at
+                    .is_some_and(|at| at.plus(1_000) < submission.due_at);
             let fits = is_expected
                 && !is_older
                 && (entry.amount.is_some() || entry.own)
-                && entry.currency.is_none_or(|it| it == sum.currency)
+                && entry.currency.is_none_or(|it| it == submission.currency)
                 && (entry.kind != EntryKind::CreditNote || takes_credit);
             if entry.kind.payment().is_none() && !fits {
                 self.entries_mut()[nth].question = Some(Question::OtherDebt);
@@ -218,19 +223,21 @@ impl Invoice {
     /// correction to 85, so the 5 are not refunded without a question. Nor is a payment of a cancelled
     /// invoice, whose requeue may be lost.
     pub(super) fn is_above_debt(&self, entry: &Entry) -> bool {
-        let (Some(stated), Some(sum), true) = (self.extension.stated, &self.submission, entry.own)
+        let (Some(stated), Some(submission), true) =
+            (self.extension.stated, &self.submission, entry.own)
         else {
             return false;
         };
         let amount = self.amount_of(entry);
         if stated.owner == Owner::Source {
-            return amount > sum.amount.get().max(self.sums().whole);
+            return amount > submission.amount.get().max(self.sums().whole);
         }
         let mut before = self.clone();
         before
             .entries_mut()
             .retain(|it| it.id != entry.id && it.at <= entry.at);
-        self.is_given_up() || (amount != sum.amount.get() && amount > before.sums().lacking())
+        self.is_given_up()
+            || (amount != submission.amount.get() && amount > before.sums().lacking())
     }
 
     /// The owner has repeated the debt on purpose, so an excess is to be refunded.

@@ -11,7 +11,7 @@ use crate::rule;
 
 /// A [`Balance`] with the sums that only the rules need.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Sums {
+pub(crate) struct BalanceSums {
     pub balance: Balance,
     /// What would be owed without a cancellation or an operator's decision.
     pub whole: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Sums {
     pub kept: u64,
 }
 
-impl Sums {
+impl BalanceSums {
     /// The part of the whole debt that no money covers.
     pub fn lacking(&self) -> u64 {
         self.whole.saturating_sub(self.kept)
@@ -139,7 +139,7 @@ impl Invoice {
 
     /// In the entry's own currency.
     pub fn amount_of(&self, entry: &Entry) -> u64 {
-        let invoiced = self.submission.as_ref().map(|sum| sum.amount);
+        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
         entry.amount.or(invoiced).map_or(0, AmountMinor::get)
     }
 
@@ -162,7 +162,7 @@ impl Invoice {
     }
 
     /// A payment less its disputes and the shares of other invoices.
-    pub(super) fn worth_of(&self, entries: &[Entry], payment: &Entry) -> u64 {
+    pub(super) fn net_paid(&self, entries: &[Entry], payment: &Entry) -> u64 {
         let disputed = self.taken_from(entries, payment).1 * u64::from(rule!(DisputeIsOwedAgain));
         (self.amount_of(payment) - disputed).saturating_sub(self.moved_from(&payment.id))
     }
@@ -171,9 +171,9 @@ impl Invoice {
         self.sums().balance
     }
 
-    pub(crate) fn sums(&self) -> Sums {
-        let Some(sum) = &self.submission else {
-            return Sums::default();
+    pub(crate) fn sums(&self) -> BalanceSums {
+        let Some(submission) = &self.submission else {
+            return BalanceSums::default();
         };
         let (entries, row) = (self.entries(), self.extension.row.as_deref());
         let mut balance = Balance::default();
@@ -195,12 +195,12 @@ impl Invoice {
                 counted += amount;
                 unbooked_disputes += amount;
             }
-            if !entry.is_money_in(sum.currency) {
+            if !entry.is_money_in(submission.currency) {
                 continue;
             }
             let (refunded, disputed) = self.taken_from(&entries, entry);
             balance.disputed += disputed;
-            let paid = self.worth_of(&entries, entry);
+            let paid = self.net_paid(&entries, entry);
             let excess = match rule!(RefundIsNotOwedAgain) {
                 true => entry.refunded_excess(&entries),
                 false => refunded,
@@ -238,7 +238,10 @@ impl Invoice {
                 perhaps_owed += excess;
             }
         }
-        let open = row.and_then(|row| row.open).unwrap_or(sum.amount).get();
+        let open = row
+            .and_then(|row| row.open)
+            .unwrap_or(submission.amount)
+            .get();
         let whole = (open + counted).saturating_sub(balance.credited);
         // 30 of 80 were paid when the rest was given up, so 30 were owed. That is never more than
         // the debt, and never more than the money that has stayed.
@@ -267,7 +270,7 @@ impl Invoice {
         balance.due = uncovered - balance.gap;
         if is_given_up {
             // Only the sum by which the row has fallen can be a payment that it took.
-            perhaps_owed = perhaps_owed.min(sum.amount.get().saturating_sub(open + counted));
+            perhaps_owed = perhaps_owed.min(submission.amount.get().saturating_sub(open + counted));
             // A row was open with 15 after a payment of 28, and 53 more have closed it. A refund of
             // 2 from the 28 leaves 36 to refund, not 38.
             if !self.is_of_release_3() {
@@ -278,7 +281,7 @@ impl Invoice {
         if !is_debt_unsure {
             balance.to_refund = balance.paid.saturating_sub(not_to_refund);
         }
-        Sums {
+        BalanceSums {
             balance,
             whole,
             kept,
@@ -330,7 +333,7 @@ impl Invoice {
     }
 
     pub fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
-        let invoiced = self.submission.as_ref().map(|sum| sum.amount);
+        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
         attempt.extension.amount.or(invoiced)
     }
 
@@ -343,7 +346,7 @@ impl Invoice {
     /// The recorded object, if it can still be paid.
     pub fn payable_object(&self) -> Option<&ProviderObject> {
         let is_paid = self.charges.iter().any(|it| self.is_object(&it.reference));
-        self.standing_object().filter(|_| !is_paid)
+        self.uncancelled_object().filter(|_| !is_paid)
     }
 
     /// The object that a worker must cancel before the invoice is charged again or archived.
@@ -353,7 +356,10 @@ impl Invoice {
     }
 
     pub fn entry_views(&self) -> Vec<EntryView> {
-        let invoiced = self.submission.as_ref().map(|sum| sum.currency);
+        let invoiced = self
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency);
         let view = |entry: &Entry| EntryView {
             id: entry.id.clone(),
             kind: entry.kind.clone(),

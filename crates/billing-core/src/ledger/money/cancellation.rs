@@ -60,7 +60,7 @@ impl Invoice {
         }
         let entries = self.entries();
         let as_kept = |payment: &Entry| {
-            let worth = self.worth_of(&entries, payment);
+            let worth = self.net_paid(&entries, payment);
             let part = worth.saturating_sub(payment.refunded_excess(&entries));
             (part > 0).then(|| KeptPayment {
                 id: payment.id.clone(),

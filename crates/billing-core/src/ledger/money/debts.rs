@@ -1,13 +1,13 @@
 //! The one rule that states or corrects a debt, for files, tables and the HTTP API.
 
-use super::rebalance::Cause;
+use super::rebalance::MoneyChangeCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
 use crate::entry::Question;
 use crate::ids::{AmountMinor, CustomerId, DeclineCode};
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::FORMER_PAYERS_MAX;
@@ -33,14 +33,16 @@ impl Ledger {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
         }
         self.on_invoice_or_new(&debt.submit.invoice, debt, |ledger, invoice, debt| {
-            let reply = ledger.state(invoice, debt)?;
+            let reply = ledger.apply_statement(invoice, debt)?;
             ledger.admit_early_entries(invoice);
             let is_asked = invoice
                 .entries()
                 .iter()
                 .any(|it| it.question == Some(Question::AboveDebt));
             if is_asked && invoice.stated().is_some_and(|it| debt.replaces(it)) {
-                ledger.change_money(invoice, Cause::Other, |_, it| it.change().confirm_debt());
+                ledger.change_money(invoice, MoneyChangeCause::Other, |_, it| {
+                    it.change().confirm_debt()
+                });
             }
             if debt.owner == Owner::Api && !invoice.is_settled() {
                 invoice.adopt(Owner::Api);
@@ -59,9 +61,9 @@ impl Ledger {
     }
 
     /// Never refuses the first statement. The caller must then admit the entries that have waited.
-    pub(crate) fn state(
+    pub(crate) fn apply_statement(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         debt: &StateDebt,
     ) -> Result<Reply, Rejection> {
         let submit = &debt.submit;
@@ -164,11 +166,16 @@ impl Ledger {
     }
 
     /// Corrects a debt that has attempts, entries or an order.
-    fn correct_late(&mut self, invoice: &mut Taken, before: &Submission, submit: &SubmitInvoice) {
+    fn correct_late(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        before: &Submission,
+        submit: &SubmitInvoice,
+    ) {
         let now = self.scalars.now;
         // A call that has asked for 80 must not get a charge of 85.
         self.end_request(invoice);
-        self.change_money(invoice, Cause::Other, |ledger, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
             invoice.change().extension.decision = None;
             if invoice.phase == Phase::Paid && invoice.entries().iter().any(|it| it.own) {
@@ -195,7 +202,7 @@ impl Ledger {
 
     /// The provider has refused 0.30 as too small, so the same card may pay 30.00. A card that lacked
     /// 80 may pay 40 at once. A stolen card and a returned debit stay refused.
-    fn forget_amount_refusals(&mut self, invoice: &mut Taken, is_lower: bool) {
+    fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
         let is_about_amount = |code: &DeclineCode| AMOUNT_REFUSALS.contains(&code.as_str());
         let changed = invoice.change();
         if let Some(order) = &mut changed.extension.order {
@@ -230,7 +237,7 @@ impl StateDebt {
     }
 }
 
-impl Taken {
+impl InvoiceHandle {
     /// Makes `owner` the owner of a stated debt.
     pub fn adopt(&mut self, owner: Owner) {
         let stated = self.stated().map(|stated| Stated { owner, ..stated });
@@ -281,8 +288,8 @@ impl Invoice {
                 "a former payer: this invoice has had too many",
             ));
         }
-        if let (Some(sum), Some(owner)) = (&self.submission, self.owner()) {
-            let customer = sum.customer.clone();
+        if let (Some(submission), Some(owner)) = (&self.submission, self.owner()) {
+            let customer = submission.customer.clone();
             former.push(FormerPayer { customer, owner });
         }
         Ok(former)

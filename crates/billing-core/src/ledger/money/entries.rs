@@ -1,15 +1,15 @@
 //! Records and strikes the entries of a balance. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
-use super::balance::Sums;
-use super::rebalance::Cause;
+use super::balance::BalanceSums;
+use super::rebalance::MoneyChangeCause;
 use crate::command::{Charged, RecordEntry, StrikePayment};
 use crate::entry::{Decision, Entry, EntryKind, Question};
 use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::limits::ENTRIES_MAX;
 use crate::money::Money;
@@ -19,7 +19,7 @@ use crate::rule;
 
 /// The attempt under whose key a payment is reported.
 #[derive(Clone, Copy)]
-pub(crate) struct Keyed {
+pub(crate) struct ReportedAttempt {
     pub number: AttemptNumber,
     pub token: FencingToken,
     /// The report claims to be the outcome of that attempt, as SettleCharge does. A payment that
@@ -33,7 +33,7 @@ impl Invoice {
     }
 
     /// A struck entry makes room for a new one.
-    pub(super) fn check_room(&self) -> Result<(), Rejection> {
+    pub(super) fn check_entry_limit(&self) -> Result<(), Rejection> {
         let standing = self.entries().iter().filter(|entry| !entry.struck).count();
         Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)
     }
@@ -81,14 +81,19 @@ impl Invoice {
 
     /// The unresolved attempt that has made this payment. After a restore, a payment through another
     /// object can have the same key.
-    fn attempt_paid_by(&self, id: &Reference, keyed: Option<Keyed>) -> Option<AttemptNumber> {
+    fn attempt_paid_by(
+        &self,
+        id: &Reference,
+        keyed: Option<ReportedAttempt>,
+    ) -> Option<AttemptNumber> {
         let live = self.unresolved_attempt()?.number;
-        let object = self.standing_object();
-        let by_key = |keyed: Keyed| keyed.number == live && (keyed.as_outcome || object.is_none());
+        let object = self.uncancelled_object();
+        let by_key =
+            |keyed: ReportedAttempt| keyed.number == live && (keyed.as_outcome || object.is_none());
         ((object.is_some() && self.is_object(id)) || keyed.is_some_and(by_key)).then_some(live)
     }
 
-    fn is_held_by(&self, keyed: Option<Keyed>) -> bool {
+    fn is_held_by(&self, keyed: Option<ReportedAttempt>) -> bool {
         keyed.is_some_and(|it| it.token != FencingToken::NONE && it.token == self.lease_token())
     }
 
@@ -96,10 +101,10 @@ impl Invoice {
     fn question_about(
         &self,
         entry: &Entry,
-        keyed: Option<Keyed>,
+        keyed: Option<ReportedAttempt>,
         made_by: Option<AttemptNumber>,
     ) -> Option<Question> {
-        let Some(sum) = &self.submission else {
+        let Some(submission) = &self.submission else {
             return (!self.awaits_debt() || self.is_given_up()).then_some(Question::NotSubmitted);
         };
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
@@ -110,13 +115,13 @@ impl Invoice {
             .map(|it| it.number);
         let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
         let asked = attempt.and_then(|number| self.attempt(number)?.extension.amount);
-        let is_as_asked = self.amount_of(entry) == asked.unwrap_or(sum.amount).get();
-        let awaits_word =
+        let is_as_asked = self.amount_of(entry) == asked.unwrap_or(submission.amount).get();
+        let awaits_operator =
             matches!(self.phase, Phase::Review(_)) && self.unresolved_attempt().is_none();
-        let is_expected = made_by.is_some() || awaits_word || self.is_object(&entry.id);
+        let is_expected = made_by.is_some() || awaits_operator || self.is_object(&entry.id);
         if entry
             .currency
-            .is_some_and(|currency| currency != sum.currency)
+            .is_some_and(|currency| currency != submission.currency)
             || (is_outcome && !is_as_asked)
         {
             Some(Question::OtherSum)
@@ -172,7 +177,7 @@ impl Ledger {
 
     pub(super) fn record_kind(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
         match record.kind {
@@ -191,7 +196,7 @@ impl Ledger {
             kind: record.kind.clone(),
             amount,
             currency: record.currency,
-            at: Some(record.at.unwrap_or(self.wall_reached())),
+            at: Some(record.at.unwrap_or(self.wall_earliest())),
             test: record.test,
             own: false,
             struck: false,
@@ -203,10 +208,10 @@ impl Ledger {
 
     fn record_payment(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
-        let keyed = record.key.as_ref().map(|key| Keyed {
+        let keyed = record.key.as_ref().map(|key| ReportedAttempt {
             number: key.number,
             token: record.token,
             as_outcome: false,
@@ -227,8 +232,8 @@ impl Ledger {
     /// Records the outcome "charged" of an attempt.
     pub(crate) fn record_outcome(
         &mut self,
-        invoice: &mut Taken,
-        keyed: Keyed,
+        invoice: &mut InvoiceHandle,
+        keyed: ReportedAttempt,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
         let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
@@ -239,15 +244,15 @@ impl Ledger {
 
     fn record_money_in(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         mut entry: Entry,
-        keyed: Option<Keyed>,
+        keyed: Option<ReportedAttempt>,
     ) -> Result<Reply, Rejection> {
         let made_by = invoice.attempt_paid_by(&entry.id, keyed);
         if invoice.has_charge(&entry.id) || invoice.entry(&entry.id).is_some() {
             return self.repeat_money_in(invoice, &entry.id, keyed, made_by);
         }
-        invoice.check_room()?;
+        invoice.check_entry_limit()?;
         let live = invoice.unresolved_attempt().map(|attempt| attempt.number);
         let ended = keyed.map(|it| it.number).filter(|it| Some(*it) != live);
         let number = match made_by.or(ended) {
@@ -274,9 +279,9 @@ impl Ledger {
             .filter(|_| !is_the_rest);
         let cause = match entry.question {
             Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => {
-                Cause::Payment
+                MoneyChangeCause::Payment
             }
-            Some(_) => Cause::Contradiction,
+            Some(_) => MoneyChangeCause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
         let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
@@ -303,7 +308,10 @@ impl Ledger {
                 _ => What::Charged { reference },
             };
             ledger.append_audit(what, Some(&invoice.id), token, Some(number));
-            let invoiced = invoice.submission.as_ref().map(|sum| sum.amount.get());
+            let invoiced = invoice
+                .submission
+                .as_ref()
+                .map(|submission| submission.amount.get());
             let is_whole = Some(invoice.amount_of(&entry)) == invoiced;
             if !is_whole || !(entry.own || entry.kind == EntryKind::Transfer) {
                 ledger.audit_entry(invoice, &entry);
@@ -323,9 +331,9 @@ impl Ledger {
     /// A known payment changes no sum, but it can be news about the unresolved attempt.
     fn repeat_money_in(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         id: &Reference,
-        keyed: Option<Keyed>,
+        keyed: Option<ReportedAttempt>,
         made_by: Option<AttemptNumber>,
     ) -> Result<Reply, Rejection> {
         let by_holder = invoice.is_held_by(keyed);
@@ -343,7 +351,7 @@ impl Ledger {
                 .is_some_and(|it| it.kind.is_money_in() && !it.own)
         {
             // It was recorded without its key, and that has withdrawn its own attempt.
-            self.change_money(invoice, Cause::Other, |ledger, invoice| {
+            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 let changed = invoice.change();
                 changed.settle_attempt(number, id);
                 changed.end_waits(ledger.scalars.now);
@@ -370,14 +378,19 @@ impl Ledger {
             id: entry.id.clone(),
             kind: entry.kind.clone(),
             amount: invoice.amount_of(entry),
-            currency: entry.currency.or(invoiced.map(|sum| sum.currency)),
+            currency: entry
+                .currency
+                .or(invoiced.map(|submission| submission.currency)),
         };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     }
 
     /// For entries that a person types. True: this one is recorded already, and counts.
     fn check_by_hand(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rejection> {
-        let currency = invoice.submission.as_ref().map(|sum| sum.currency);
+        let currency = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency);
         match currency {
             None if !invoice.awaits_debt() => {
                 let invoice = invoice.id.clone();
@@ -425,7 +438,7 @@ impl Ledger {
     /// Without an amount, the operator says that the invoice is paid.
     pub(crate) fn record_transfer(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
         if Self::check_by_hand(invoice, record)? {
@@ -447,7 +460,7 @@ impl Ledger {
                 "set: nothing is due on this invoice",
             ));
         }
-        paid.check_room()?;
+        paid.check_entry_limit()?;
         paid.next_number()?;
         *invoice.change() = paid;
         self.record_money_in(invoice, entry, None)
@@ -455,7 +468,7 @@ impl Ledger {
 
     fn record_credit_note(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
         if Self::check_by_hand(invoice, record)? {
@@ -474,9 +487,9 @@ impl Ledger {
                 format!("at most {due}, which is due"),
             ));
         }
-        invoice.check_room()?;
+        invoice.check_entry_limit()?;
         let entry = self.new_entry(record, amount);
-        self.change_money(invoice, Cause::Other, |ledger, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             ledger.audit_entry(invoice, &entry);
             let changed = invoice.change();
             if let Some(Decision::Accepted { owed }) = &mut changed.extension.decision {
@@ -491,7 +504,7 @@ impl Ledger {
     /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
     fn record_loss(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         record: &RecordEntry,
         is_old: bool,
     ) -> Result<Reply, Rejection> {
@@ -535,7 +548,7 @@ impl Ledger {
         let Ok(amount) = AmountMinor::new(amount) else {
             return invoice.status_reply();
         };
-        invoice.check_room()?;
+        invoice.check_entry_limit()?;
         let mut entry = self.new_entry(record, Some(amount));
         (entry.currency, entry.test) = (payment.currency, payment.test);
         // A PAID invoice becomes FAILED, so an operator looks at it anyway.
@@ -554,7 +567,7 @@ impl Ledger {
         {
             entry.question = Some(Question::Uncounted);
         }
-        self.change_money(invoice, Cause::Other, |ledger, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             ledger.audit_entry(invoice, &entry);
             invoice.change().push_entry(entry);
             if !is_dispute || payment.struck {
@@ -581,7 +594,7 @@ impl Ledger {
     /// The entry no longer counts, and the others decide the status.
     pub(crate) fn strike_entry(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         strike: &StrikePayment,
     ) -> Result<Reply, Rejection> {
         match invoice.entry(&strike.reference) {
@@ -596,7 +609,7 @@ impl Ledger {
                 );
                 return Err(invalid("reference", bound));
             }
-            Some(_) => self.change_money(invoice, Cause::Other, |ledger, invoice| {
+            Some(_) => self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 ledger.remove_entry(invoice, &strike.reference, &strike.evidence);
                 // Its disputes no longer count, so they must not lower a cancellation's sum.
                 if let Some(kept) = &mut invoice.change().extension.kept_payments {
@@ -614,7 +627,7 @@ impl Ledger {
 
     pub(super) fn remove_entry(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         id: &Reference,
         evidence: &Evidence,
     ) {
@@ -639,7 +652,7 @@ impl Ledger {
 
     /// An operator has looked at the payments of an invoice in REVIEW, and they pay it. A second
     /// payment too many must still be refunded or struck, and a part payment stays a part.
-    pub(crate) fn accept_payments(&mut self, invoice: &mut Taken) {
+    pub(crate) fn accept_payments(&mut self, invoice: &mut InvoiceHandle) {
         let balance = invoice.balance();
         let is_part =
             |it: &Entry| matches!(it.question, Some(Question::Uncounted | Question::Short));
@@ -659,7 +672,7 @@ impl Ledger {
         if (has_rest || (invoice.charges.len() > 1 && balance.to_refund > 0)) && !is_asked {
             return;
         }
-        self.change_money(invoice, Cause::Other, |_, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
             let changed = invoice.change();
             changed.end_entry_questions();
             if has_rest {
@@ -670,7 +683,7 @@ impl Ledger {
                 // We charged 80 for a row of 10, and 70 are refunded. The row gets the 10.
                 changed.assign_refunds();
             }
-            let Sums { kept, whole, .. } = changed.sums();
+            let BalanceSums { kept, whole, .. } = changed.sums();
             // Without a decision, the invoice still follows its row. A closed row would ask again.
             changed.extension.decision =
                 (kept != whole || is_asked).then_some(Decision::Accepted { owed: kept });

@@ -37,7 +37,7 @@ impl Ledger {
             return step(NextStepKind::ResolveAttempt, None, 0, None);
         }
         for offer in invoice.offers() {
-            if let Some(other) = self.asked_about(invoice, &offer.id).next() {
+            if let Some(other) = self.invoices_awaiting_split(invoice, &offer.id).next() {
                 let lacking = other.sums().lacking();
                 return step(
                     NextStepKind::SplitPayment,

@@ -11,7 +11,7 @@ use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority
 use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::{
@@ -43,7 +43,7 @@ impl Ledger {
         }
         self.on_invoice_or_new(id, request, |ledger, invoice, request| {
             if invoice.submission.is_none() {
-                ledger.state(invoice, &request.statement())?;
+                ledger.apply_statement(invoice, &request.statement())?;
                 invoice.change().extension.stated_by_request = Some(());
             }
             invoice.adopt(Owner::Api);
@@ -73,10 +73,10 @@ impl Ledger {
     /// False: the invoice has the answer to this request, or an attempt that will bring one.
     fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
         let (now, id) = (self.scalars.now, &invoice.id);
-        if let Some(sum) = &invoice.submission
+        if let Some(submission) = &invoice.submission
             && rule!(RequestComparedWithInvoice)
         {
-            check_same_bill(sum, &request.submit, None)?;
+            check_same_bill(submission, &request.submit, None)?;
         }
         if !matches!(invoice.phase, Phase::Ready | Phase::Failed) {
             return Ok(false);
@@ -102,8 +102,11 @@ impl Ledger {
                 wanted: "retried by an operator after its payment has gone back".into(),
             });
         }
-        let due_at = invoice.submission.as_ref().map(|sum| sum.due_at);
-        let due_in_ms = due_at.map_or(0, |at| self.wall_reached().ms_until(at));
+        let due_at = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.due_at);
+        let due_in_ms = due_at.map_or(0, |at| self.wall_earliest().ms_until(at));
         if due_in_ms > 0 && order.is_none() {
             let invoice = id.clone();
             return Err(Rejection::NotDue { invoice, due_in_ms });
@@ -126,7 +129,11 @@ impl Ledger {
         Ok(true)
     }
 
-    pub(crate) fn place_order(&mut self, invoice: &mut Taken, request: &RequestCharge) -> Reply {
+    pub(crate) fn place_order(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        request: &RequestCharge,
+    ) -> Reply {
         let changed = invoice.change();
         let earlier = changed.extension.order.take();
         let (details, declines) = earlier
@@ -134,7 +141,7 @@ impl Ledger {
             .unwrap_or_default();
         // Unless an object has the details, the provider may have rejected them.
         let details = details
-            .filter(|_| changed.standing_object().is_some())
+            .filter(|_| changed.uncancelled_object().is_some())
             .or_else(|| request.details.clone());
         changed.extension.order = Some(Box::new(Order {
             account: request.account.clone(),
@@ -146,8 +153,8 @@ impl Ledger {
             declines,
         }));
         // Workers of 0.3 read the order only of an invoice with this priority.
-        if let Some(sum) = &mut changed.submission {
-            sum.priority = Priority::MAX;
+        if let Some(submission) = &mut changed.submission {
+            submission.priority = Priority::MAX;
         }
         changed.phase = Phase::Ready;
         changed.next_try = self.scalars.now;
@@ -157,7 +164,7 @@ impl Ledger {
     }
 
     /// Ends a request whose attempt has not begun.
-    pub(crate) fn end_request(&mut self, invoice: &mut Taken) {
+    pub(crate) fn end_request(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.is_requested() && invoice.change().answer_order() {
             self.close_invoice(invoice, Phase::Failed, What::Failed);
         }
@@ -165,7 +172,7 @@ impl Ledger {
 
     /// A first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`. The record keeps
     /// its attempt number, because the provider remembers the key.
-    pub(crate) fn take_debt_back(&mut self, invoice: &mut Taken) {
+    pub(crate) fn take_debt_back(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         (changed.submission, changed.notes) = (None, None);
         changed.extension = InvoiceExtension::default();
@@ -180,7 +187,7 @@ impl Ledger {
     /// only between attempts: 80 may still come from the old card while an attempt is unresolved.
     pub(crate) fn retry_with_default_method(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         retry: &RetryInvoice,
     ) -> Result<Reply, Rejection> {
         Self::check_not_charged(invoice)?;
@@ -204,7 +211,7 @@ impl Ledger {
 
     pub(crate) fn open_customer_attempt(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         open: &OpenCustomerAttempt,
     ) -> Result<Reply, Rejection> {
         let (now, id) = (self.scalars.now, &open.invoice);
@@ -249,7 +256,7 @@ impl Ledger {
         let today = invoice
             .attempts
             .iter()
-            .filter(|it| it.cancelled_a_form_today(now));
+            .filter(|it| it.is_recent_cancelled_customer_attempt(now));
         if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
             let invoice = id.clone();
             return Err(Rejection::AttemptsUsedUp { invoice });
@@ -277,7 +284,7 @@ impl Ledger {
     /// Must follow every rule that can end an attempt and leave the invoice open. After a customer
     /// attempt the earlier state returns. An application that retries by itself expects no later
     /// charge, so its invoice fails.
-    pub(crate) fn after_attempt(&mut self, invoice: &mut Taken) {
+    pub(crate) fn after_attempt(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.unresolved_attempt().is_some() {
             return;
         }
@@ -300,7 +307,7 @@ impl Ledger {
     /// Remembers why the attempt that ends now did not charge the order's method.
     pub(crate) fn note_decline(
         &self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         ended: &NotCharged,
         retry_in: Option<RetryInMs>,
         counted: bool,
@@ -389,7 +396,7 @@ impl Invoice {
     }
 
     /// Whether only a charge call knows of this debt, and its outcome is that the customer is unknown.
-    pub(crate) fn is_refuted_by(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn is_for_unknown_customer(&self, outcome: &Outcome) -> bool {
         let Self {
             extension, object, ..
         } = self;
@@ -497,7 +504,7 @@ impl Attempt {
     }
 
     /// Whether it is a customer attempt that had an object, and was opened in the last 24 hours.
-    fn cancelled_a_form_today(&self, now: ClusterTime) -> bool {
+    fn is_recent_cancelled_customer_attempt(&self, now: ClusterTime) -> bool {
         let valid_for_ms = self.terms.as_ref().map_or(0, |it| it.valid_for.get());
         self.is_by_customer()
             && matches!(self.proof, Some(Proof::ObjectCancelled { .. }))

@@ -7,7 +7,7 @@ use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference, Wall
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::reply::{Alarm, AttemptState, ReviewReason};
 use crate::rule;
@@ -18,7 +18,7 @@ pub const ROW_CLOSED: &str = "its row in the database is not open and due";
 
 /// What has changed the money of an invoice.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum MoneyChangeCause {
     Payment,
     /// A payment that contradicts the ledger's evidence. Its review does not wait for an attempt.
     Contradiction,
@@ -122,7 +122,10 @@ impl Invoice {
     /// Ends the questions that make no difference, because nothing is due either way.
     fn end_idle_entry_questions(&mut self) {
         let (sums, entries) = (self.sums(), self.entries().into_owned());
-        let currency = self.submission.as_ref().map(|sum| sum.currency);
+        let currency = self
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency);
         // A question must not end by the help of another payment in question.
         let is_unsure = |it: &&Entry| {
             let has_currency = it.currency.or(currency) == currency;
@@ -211,7 +214,7 @@ impl Invoice {
 
 impl Ledger {
     /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
-    pub(crate) fn close_object(&self, invoice: &mut Taken) {
+    pub(crate) fn close_object(&self, invoice: &mut InvoiceHandle) {
         if self.has(Addition::ClosingObjects)
             && rule!(ClosedInvoiceClosesObject)
             && let Some(object) = invoice.payable_object()
@@ -223,9 +226,9 @@ impl Ledger {
     /// Runs `change` on the invoice's money, and then everything that follows from it.
     pub(crate) fn change_money(
         &mut self,
-        invoice: &mut Taken,
-        cause: Cause,
-        change: impl FnOnce(&mut Self, &mut Taken),
+        invoice: &mut InvoiceHandle,
+        cause: MoneyChangeCause,
+        change: impl FnOnce(&mut Self, &mut InvoiceHandle),
     ) {
         invoice.change().entries_mut();
         if self.has(Addition::KeptPayments) {
@@ -237,7 +240,7 @@ impl Ledger {
         invoice.change().follow_kept_disputes(disputed_before);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
-            self.meet_debt(invoice);
+            self.match_early_entries(invoice);
         }
         invoice.change().narrow_gap();
         invoice.change().follow_reopened_row();
@@ -270,7 +273,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn withdraw_outdated(&mut self, invoice: &mut Taken) {
+    pub(super) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
         let attempt = invoice.unresolved_attempt();
         let Some(attempt) = attempt.filter(|attempt| attempt.state == AttemptState::Open) else {
             return;
@@ -284,12 +287,16 @@ impl Ledger {
 
     /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
     /// decision waits for its end.
-    pub(crate) fn decide_by_balance(&mut self, invoice: &mut Taken, cause: Cause) {
+    pub(crate) fn decide_by_balance(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        cause: MoneyChangeCause,
+    ) {
         let sums = invoice.sums();
         let (balance, phase) = (sums.balance, invoice.phase);
         let is_unresolved = invoice.unresolved_attempt().is_some();
         match invoice.review_reason(&balance) {
-            Some(reason) if !is_unresolved || cause == Cause::Contradiction => {
+            Some(reason) if !is_unresolved || cause == MoneyChangeCause::Contradiction => {
                 return self.review_money(invoice, reason, cause);
             }
             None if invoice.has_withdrawn_attempt()
@@ -337,7 +344,7 @@ impl Ledger {
                 (Phase::Failed, What::Failed)
             }
             Phase::Ready | Phase::Failed => return,
-            Phase::Review(_) if cause == Cause::Answer && !invoice.needs_operator() => {
+            Phase::Review(_) if cause == MoneyChangeCause::Answer && !invoice.needs_operator() => {
                 (Phase::Ready, What::Requeued { reason: None })
             }
             // Money that was there is gone. Only an operator starts another charge.
@@ -348,9 +355,16 @@ impl Ledger {
         }
     }
 
-    fn review_money(&mut self, invoice: &mut Taken, reason: ReviewReason, cause: Cause) {
-        let is_news = matches!(cause, Cause::Payment | Cause::Contradiction)
-            || !matches!(invoice.phase, Phase::Review(_));
+    fn review_money(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        reason: ReviewReason,
+        cause: MoneyChangeCause,
+    ) {
+        let is_news = matches!(
+            cause,
+            MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
+        ) || !matches!(invoice.phase, Phase::Review(_));
         if is_news && let Some(charge) = invoice.charges.last() {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
         }

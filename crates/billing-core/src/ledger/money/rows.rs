@@ -1,14 +1,14 @@
 //! Invoices that come from a user's table. The row says what is open, and which payments that amount
 //! counts. The ledger never guesses whether it counts another one.
 
-use super::rebalance::Cause;
+use super::rebalance::MoneyChangeCause;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, RegisteredSource};
 use crate::entry::{Closing, Decision, Entry, EntryKind, Question, Row};
 use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::{ENTRIES_MAX, SOURCES_MAX};
@@ -67,7 +67,7 @@ impl Ledger {
             let follows_row = invoice.follows_row(report)?;
             let reply = match follows_row {
                 true => UNCHANGED,
-                false => ledger.state(
+                false => ledger.apply_statement(
                     invoice,
                     &StateDebt::new(report.submit.clone(), Owner::Source),
                 )?,
@@ -92,13 +92,13 @@ impl Ledger {
     /// Stores what the row of a stated debt shows. `reply`: the answer to the statement.
     pub(crate) fn follow_row(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         report: &ReportRow,
         reply: Reply,
     ) -> Reply {
         let submit = &report.submit;
         let is_fixed = !invoice.is_untouched() || report.closed;
-        let row = invoice.row_after(report, self.wall_perhaps());
+        let row = invoice.row_after(report, self.wall_latest());
         let known = invoice.extension.row.as_deref();
         if known == Some(&row) || invoice.ignores(&row) {
             return reply;
@@ -115,7 +115,7 @@ impl Ledger {
         let has_new_sums = has_new_amount
             || invoice.has_closed_row()
             || known.is_none_or(|known| known.counted != row.counted);
-        self.change_money(invoice, Cause::Answer, |ledger, invoice| {
+        self.change_money(invoice, MoneyChangeCause::Answer, |ledger, invoice| {
             let changed = invoice.change();
             let whole_before = changed.sums().whole;
             changed.extension.row = Some(Box::new(row));
@@ -181,7 +181,7 @@ impl Entry {
 impl Invoice {
     /// The last open amount of its row.
     pub fn row_open(&self) -> Option<AmountMinor> {
-        let submitted = self.submission.as_ref().map(|sum| sum.amount);
+        let submitted = self.submission.as_ref().map(|submission| submission.amount);
         self.extension.row.as_ref()?.open.or(submitted)
     }
 
@@ -270,7 +270,7 @@ impl Invoice {
     /// A closed row keeps its last open amount, which says whether its payments cover it.
     fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
         let known = self.extension.row.as_deref();
-        let submitted = self.submission.as_ref().map(|sum| sum.amount);
+        let submitted = self.submission.as_ref().map(|submission| submission.amount);
         let mut counted = report.counted.clone();
         counted.sort_unstable();
         counted.dedup();

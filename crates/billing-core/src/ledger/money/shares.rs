@@ -1,7 +1,7 @@
 //! One payment for several invoices. The ledger stops the invoices that it could be meant for, and
 //! only an operator splits it. These rules change several invoices, so they run after the command.
 
-use super::rebalance::Cause;
+use super::rebalance::MoneyChangeCause;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
 use crate::debt::{SharedPayment, Sharing};
 use crate::entry::{Entry, EntryKind};
@@ -9,7 +9,7 @@ use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::SearchKey;
 use crate::ledger::record::audit::What;
-use crate::ledger::record::invoice_handle::Taken;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
 use crate::rejection::{Rejection, invalid};
@@ -17,7 +17,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// A payment, and the invoice on which it is recorded.
-type Recorded = (InvoiceId, Reference);
+type RecordedPayment = (InvoiceId, Reference);
 
 impl Ledger {
     pub(crate) fn record_money(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
@@ -41,25 +41,29 @@ impl Ledger {
             return Ok(reply);
         }
         let listed = others.iter().chain([&money.record.invoice]);
-        self.ask_listed(&(record.invoice, record.id), listed);
+        self.review_listed_invoices(&(record.invoice, record.id), listed);
         let status = self.invoice(&money.record.invoice).map(Invoice::status);
         Ok(status.map_or(reply, |status| Reply::Status { status }))
     }
 
     /// A payment of 50 lists invoices of 80 and 50. Neither is charged until an operator has decided.
-    fn ask_listed<'a>(&mut self, payment: &Recorded, listed: impl Iterator<Item = &'a InvoiceId>) {
+    fn review_listed_invoices<'a>(
+        &mut self,
+        payment: &RecordedPayment,
+        listed: impl Iterator<Item = &'a InvoiceId>,
+    ) {
         let (holder, id) = payment;
         let asked = self.offer(holder, id).and_then(|it| it.listed.clone());
         let mut asked = asked.unwrap_or_default();
         let is_left = self.invoice(holder).is_some_and(|it| it.left_of(id) > 0);
         for other in listed.filter(|other| *other != holder && is_left) {
             let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
-            if is_new && self.ask(other, payment) {
+            if is_new && self.review_for_split(other, payment) {
                 asked.push(other.clone());
-                self.ask(holder, payment);
+                self.review_for_split(holder, payment);
             }
         }
-        self.with_listed_invoice(holder, |_, invoice| {
+        self.with_existing_invoice(holder, |_, invoice| {
             invoice.change().offer_mut(id).listed = Some(asked);
         });
     }
@@ -84,11 +88,11 @@ impl Ledger {
     /// Carries the changes of the last command to the other invoices.
     pub(crate) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
-            self.ask_covered(&payment);
+            self.review_covered_invoices(&payment);
         }
         for id in std::mem::take(&mut self.context.stated) {
             for payment in self.earlier_excesses(&id) {
-                self.ask_if_covered(&id, &payment);
+                self.review_if_covered(&id, &payment);
             }
         }
         // An invoice returns to this set only after a question or a part of a share has ended.
@@ -105,23 +109,25 @@ impl Ledger {
     }
 
     /// A payment of 130 names an invoice of 80. The customer's open invoices of up to 50 stop.
-    fn ask_covered(&mut self, payment: &Recorded) {
+    fn review_covered_invoices(&mut self, payment: &RecordedPayment) {
         let overpaid = self.invoice(&payment.0).filter(|it| it.excess() > 0);
-        let others = overpaid.into_iter().flat_map(|it| self.neighbours(it));
+        let others = overpaid
+            .into_iter()
+            .flat_map(|it| self.related_invoices(it));
         for other in others.map(|it| it.id.clone()).collect::<Vec<_>>() {
-            self.ask_if_covered(&other, payment);
+            self.review_if_covered(&other, payment);
         }
     }
 
-    fn ask_if_covered(&mut self, other: &InvoiceId, payment: &Recorded) {
+    fn review_if_covered(&mut self, other: &InvoiceId, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
             return;
         };
         let excess = paid.excess().min(paid.left_of(id));
         let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
-        if is_covered && rule!(SharedPaymentReviewed) && self.ask(other, payment) {
-            self.with_listed_invoice(holder, |_, invoice| {
+        if is_covered && rule!(SharedPaymentReviewed) && self.review_for_split(other, payment) {
+            self.with_existing_invoice(holder, |_, invoice| {
                 invoice.change().offer_mut(id);
             });
         }
@@ -131,7 +137,7 @@ impl Ledger {
     ///
     /// The customer pays 130 on an invoice of 80, and a job then states one of 50: that one stops.
     /// If January's 80 were just paid twice, February's 80 go on, unless they were due by then.
-    fn earlier_excesses(&self, id: &InvoiceId) -> Vec<Recorded> {
+    fn earlier_excesses(&self, id: &InvoiceId) -> Vec<RecordedPayment> {
         let Some((new, bill)) = self
             .invoice(id)
             .and_then(|it| Some((it, it.submission.as_ref()?)))
@@ -160,8 +166,11 @@ impl Ledger {
 
     /// The other invoices of the same customer, and the invoices that its payments list. Every
     /// node has the same ones in memory, and finds them in the same order.
-    fn neighbours<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
-        let customer = invoice.submission.as_ref().map(|sum| sum.customer.clone());
+    fn related_invoices<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
+        let customer = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.customer.clone());
         let ids = customer.and_then(|it| self.index.listings.by_key.get(&SearchKey::Customer(it)));
         let ids = ids
             .into_iter()
@@ -172,14 +181,14 @@ impl Ledger {
     }
 
     /// The other invoices that wait for a decision about this payment.
-    pub(super) fn asked_about<'a>(
+    pub(super) fn invoices_awaiting_split<'a>(
         &'a self,
         holder: &'a Invoice,
         id: &Reference,
     ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
         let payment = (holder.id.clone(), id.clone());
-        self.neighbours(holder)
-            .filter(move |it| it.is_asked(&payment))
+        self.related_invoices(holder)
+            .filter(move |it| it.awaits_split(&payment))
     }
 
     fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
@@ -187,12 +196,12 @@ impl Ledger {
     }
 
     /// Puts an open invoice into REVIEW. False: it is unknown, or nothing is due.
-    fn ask(&mut self, id: &InvoiceId, payment: &Recorded) -> bool {
+    fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
         if self.invoice(id).is_none_or(|it| it.balance().due == 0) {
             return false;
         }
-        self.with_listed_invoice(id, |ledger, invoice| {
-            ledger.change_money(invoice, Cause::Other, |_, invoice| {
+        self.with_existing_invoice(id, |ledger, invoice| {
+            ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
                 let has_failed = invoice.has_failed();
                 let sharing = invoice.change().extension.sharing.get_or_insert_default();
                 sharing.was_failed |= has_failed;
@@ -205,17 +214,17 @@ impl Ledger {
     }
 
     /// Ends a question. An invoice that is still open goes on as before it.
-    fn answer(&mut self, invoice: &mut Taken, payment: &Recorded) {
-        if !invoice.is_asked(payment) {
+    fn end_split_review(&mut self, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
+        if !invoice.awaits_split(payment) {
             return;
         }
         let extension = &invoice.extension;
         let stays_failed = extension.sharing.iter().any(|it| it.was_failed)
             || extension.order.iter().any(|order| order.caller_retries);
         let cause = if stays_failed {
-            Cause::Other
+            MoneyChangeCause::Other
         } else {
-            Cause::Answer
+            MoneyChangeCause::Answer
         };
         self.change_money(invoice, cause, |_, invoice| {
             invoice
@@ -226,19 +235,24 @@ impl Ledger {
     }
 
     /// The 50 too much were refunded, kept or given away, so no other invoice can get them.
-    fn end_idle_questions(&mut self, payment: &Recorded, lists_others: bool) {
+    fn end_idle_questions(&mut self, payment: &RecordedPayment, lists_others: bool) {
         let (holder, id) = payment;
         let Some(paid) = self.invoice(holder) else {
             return;
         };
-        let asked: Vec<_> = self.asked_about(paid, id).map(|it| it.id.clone()).collect();
+        let asked: Vec<_> = self
+            .invoices_awaiting_split(paid, id)
+            .map(|it| it.id.clone())
+            .collect();
         if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || paid.excess() > 0) {
             return;
         }
         for other in asked.iter().chain([holder]) {
-            self.with_listed_invoice(other, |ledger, invoice| ledger.answer(invoice, payment));
+            self.with_existing_invoice(other, |ledger, invoice| {
+                ledger.end_split_review(invoice, payment)
+            });
         }
-        self.with_listed_invoice(holder, |_, invoice| {
+        self.with_existing_invoice(holder, |_, invoice| {
             let is_needed =
                 |it: &SharedPayment| it.id != *id || lists_others || !it.shares.is_empty();
             invoice
@@ -255,7 +269,7 @@ impl Ledger {
         if share.is_some()
             || self
                 .invoice(&split.to)
-                .is_some_and(|it| it.is_asked(&payment))
+                .is_some_and(|it| it.awaits_split(&payment))
         {
             let (payment, to) = (split.payment.clone(), split.to.clone());
             let what = What::PaymentSplit {
@@ -266,16 +280,16 @@ impl Ledger {
             self.append_audit(what, Some(&split.invoice), FencingToken::NONE, None);
         }
         if share.is_some() {
-            self.with_listed_invoice(&split.invoice, |ledger, invoice| {
-                ledger.change_money(invoice, Cause::Answer, |_, invoice| {
+            self.with_existing_invoice(&split.invoice, |ledger, invoice| {
+                ledger.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
                     let offer = invoice.change().offer_mut(&split.payment);
                     offer.shares.push((split.to.clone(), amount));
                 });
             });
         }
         self.context.sharing.insert(split.invoice.clone());
-        self.with_listed_invoice(&split.to, |ledger, invoice| {
-            ledger.answer(invoice, &payment);
+        self.with_existing_invoice(&split.to, |ledger, invoice| {
+            ledger.end_split_review(invoice, &payment);
             if let Some(share) = &share {
                 ledger.record_kind(invoice, share)?;
 
@@ -330,7 +344,7 @@ impl Ledger {
             let bound = format!("at most {most}, by the payment's rest and the other invoice's");
             return Err(invalid("amount_minor", bound));
         }
-        to.check_room()?;
+        to.check_entry_limit()?;
         to.next_number()?;
         let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
         (share.amount, share.at, share.test) = (split.amount, entry.at, entry.test);
@@ -339,7 +353,7 @@ impl Ledger {
 
     /// The bank takes 100 of 130 back, of which 50 went to another invoice. The first invoice loses
     /// its 80, and the other one 20. A share that an operator strikes returns to the first invoice.
-    fn follow_losses(&mut self, (holder, id): &Recorded, shares: &[(InvoiceId, u64)]) {
+    fn follow_losses(&mut self, (holder, id): &RecordedPayment, shares: &[(InvoiceId, u64)]) {
         let Some(paid) = self.invoice(holder) else {
             return;
         };
@@ -358,12 +372,12 @@ impl Ledger {
         for (to, amount) in shares {
             let lost = amount.saturating_sub(left);
             left = left.saturating_sub(*amount);
-            let has_share = self.with_listed_invoice(to, |ledger, invoice| {
+            let has_share = self.with_existing_invoice(to, |ledger, invoice| {
                 ledger.lower_share(invoice, id, lost, &disputes)
             });
             if !has_share && lost == 0 {
-                self.with_listed_invoice(holder, |ledger, invoice| {
-                    ledger.change_money(invoice, Cause::Other, |_, invoice| {
+                self.with_existing_invoice(holder, |ledger, invoice| {
+                    ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
                         invoice
                             .change()
                             .offer_mut(id)
@@ -378,7 +392,7 @@ impl Ledger {
     /// Takes `lost` from a share, in all. False: the share was struck before.
     fn lower_share(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         id: &Reference,
         lost: u64,
         disputes: &[Entry],
@@ -407,11 +421,11 @@ impl Ledger {
         true
     }
 
-    fn strike_with_payment(&mut self, invoice: &mut Taken, id: &Reference) {
+    fn strike_with_payment(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
         if invoice.entry(id).is_some_and(|it| !it.struck)
             && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
         {
-            self.change_money(invoice, Cause::Other, |ledger, invoice| {
+            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 ledger.remove_entry(invoice, id, &evidence);
             });
         }
@@ -427,7 +441,7 @@ impl Entry {
 
 impl Invoice {
     /// The first payment about which an operator must decide before this invoice is charged.
-    pub fn share_question(&self) -> Option<&Recorded> {
+    pub fn share_question(&self) -> Option<&RecordedPayment> {
         self.extension.sharing.as_ref()?.questions.first()
     }
 
@@ -455,7 +469,7 @@ impl Invoice {
         self.extension.sharing.iter().flat_map(|it| &it.offered)
     }
 
-    fn is_asked(&self, payment: &Recorded) -> bool {
+    fn awaits_split(&self, payment: &RecordedPayment) -> bool {
         self.extension
             .sharing
             .iter()
@@ -463,7 +477,9 @@ impl Invoice {
     }
 
     fn currency(&self) -> Option<crate::Currency> {
-        self.submission.as_ref().map(|sum| sum.currency)
+        self.submission
+            .as_ref()
+            .map(|submission| submission.currency)
     }
 
     /// Whether money above the debt is neither refunded, kept nor given to another invoice.

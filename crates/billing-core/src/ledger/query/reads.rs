@@ -55,7 +55,10 @@ impl InvoiceFilter {
     }
 
     pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
-        let customer = invoice.submission.as_ref().map(|sum| &sum.customer);
+        let customer = invoice
+            .submission
+            .as_ref()
+            .map(|submission| &submission.customer);
         let mut references = invoice.charges.iter().map(|charge| &charge.reference);
         let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
         let mut providers = terms.map(|terms| &terms.provider);
@@ -82,7 +85,7 @@ impl Ledger {
 
     /// The earlier of the two wall times that may be right. Decides whether something is due, and
     /// is the start of every new deadline.
-    pub(crate) fn wall_reached(&self) -> WallTime {
+    pub(crate) fn wall_earliest(&self) -> WallTime {
         let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
         if !rule!(WallJumpNotTrusted) {
             return self.scalars.wall;
@@ -91,7 +94,7 @@ impl Ledger {
     }
 
     /// The later of the two wall times that may be right. Decides whether something must stop.
-    pub(crate) fn wall_perhaps(&self) -> WallTime {
+    pub(crate) fn wall_latest(&self) -> WallTime {
         let behind_ms = self.scalars.wall_jumped_ms.min(0).unsigned_abs();
         self.scalars.wall.plus(behind_ms)
     }
@@ -406,14 +409,14 @@ impl Ledger {
     }
 
     pub(super) fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
-        let sum = invoice.submission.as_ref()?;
+        let submission = invoice.submission.as_ref()?;
         Some(Bill {
             invoice: invoice.id.clone(),
-            customer: sum.customer.clone(),
-            amount: sum.amount,
-            currency: sum.currency,
-            due_at: sum.due_at,
-            priority: sum.priority,
+            customer: submission.customer.clone(),
+            amount: submission.amount,
+            currency: submission.currency,
+            due_at: submission.due_at,
+            priority: submission.priority,
         })
     }
 

@@ -13,7 +13,7 @@ use crate::table::hash_bytes;
 /// The kept records, oldest first, in chunks that snapshots share.
 #[derive(Clone, Default)]
 pub(crate) struct AuditLog {
-    chunks: VecDeque<Arc<Chunk>>,
+    chunks: VecDeque<Arc<AuditChunk>>,
     kept: usize,
     last: u64,
     /// The hash of the newest record, or CHAIN_START.
@@ -25,7 +25,7 @@ pub(crate) struct AuditLog {
 /// Consecutive records, with a Bloom filter over their invoices. The history of an invoice reads
 /// only the chunks that may contain it.
 #[derive(Clone)]
-struct Chunk {
+struct AuditChunk {
     /// The packed records, one after another.
     packed: Vec<u8>,
     /// The end of each record in `packed`.
@@ -49,9 +49,9 @@ fn filter_bits(invoice: &InvoiceId) -> [(usize, u64); 2] {
     })
 }
 
-impl Chunk {
+impl AuditChunk {
     /// Allocates slightly more than the previous chunk used, so that the buffer seldom has to grow.
-    fn after(before: Option<&Chunk>) -> Self {
+    fn after(before: Option<&AuditChunk>) -> Self {
         let bytes = before.map_or(PACKED_BYTES, |before| before.packed.len());
         Self {
             packed: Vec::with_capacity(bytes + bytes / 16),
@@ -149,7 +149,7 @@ impl AuditLog {
             .back()
             .is_none_or(|chunk| chunk.len() == AUDIT_CHUNK_RECORDS)
         {
-            let next = Chunk::after(self.chunks.back().map(Arc::as_ref));
+            let next = AuditChunk::after(self.chunks.back().map(Arc::as_ref));
             self.chunks.push_back(Arc::new(next));
         }
         if let Some(chunk) = self.chunks.back_mut() {

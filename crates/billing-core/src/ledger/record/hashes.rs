@@ -13,7 +13,7 @@ const STALE_MAX: usize = 4_096;
 
 /// Records that have changed since `Ledger::digests` was updated. Some may be removed by now.
 #[derive(Clone, Default)]
-pub(crate) struct Stale {
+pub(crate) struct StaleDigests {
     pub invoices: Vec<InvoiceId>,
     pub sessions: Vec<SessionId>,
     /// Number of answers given by these sessions. Some may be dropped by now.

@@ -25,11 +25,11 @@ pub(crate) struct Index {
     /// Record ids by status. PENDING and PAID are only counted, because nearly all records have one
     /// of them.
     pub by_status: [RecentSet<InvoiceId>; InvoiceStatus::ALL.len()],
-    pub due: Queues<DueKey>,
+    pub due: LaneQueues<DueKey>,
     /// PAID and CANCELLED invoices, by the last token that was granted for them. They are archived in
     /// this order.
     pub settled: CowMap<(FencingToken, InvoiceId), ()>,
-    pub in_doubt: Queues<(ClusterTime, InvoiceId)>,
+    pub in_doubt: LaneQueues<(ClusterTime, InvoiceId)>,
     /// Invoices whose provider object a worker must cancel.
     pub closing: CowMap<InvoiceId, ()>,
     pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
@@ -153,15 +153,15 @@ fn move_in_time(
 
 /// Invoices that wait for a worker: a queue for each lane that has any.
 #[derive(Clone)]
-pub(crate) struct Queues<K>(BTreeMap<Lane, CowMap<K, InvoiceId>>);
+pub(crate) struct LaneQueues<K>(BTreeMap<Lane, CowMap<K, InvoiceId>>);
 
-impl<K> Default for Queues<K> {
+impl<K> Default for LaneQueues<K> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<K: Ord + Clone> Queues<K> {
+impl<K: Ord + Clone> LaneQueues<K> {
     /// From queues that are not empty.
     pub fn new(lanes: BTreeMap<Lane, CowMap<K, InvoiceId>>) -> Self {
         Self(lanes)
@@ -177,8 +177,8 @@ impl<K: Ord + Clone> Queues<K> {
     }
 
     /// The first `max` invoices of the lanes that `takes` selects, in one order.
-    pub fn first(&self, max: usize, takes: impl Fn(&Lane) -> bool) -> Vec<(&K, &InvoiceId)> {
-        let queues = self.0.iter().filter(|(lane, _)| takes(lane));
+    pub fn first(&self, max: usize, serves_lane: impl Fn(&Lane) -> bool) -> Vec<(&K, &InvoiceId)> {
+        let queues = self.0.iter().filter(|(lane, _)| serves_lane(lane));
         let mut first: Vec<_> = queues.flat_map(|(_, it)| it.iter().take(max)).collect();
         first.sort_by_key(|(key, _)| *key);
         first.truncate(max);
@@ -241,7 +241,8 @@ impl Invoice {
             (None, None) => 0,
         };
         let is_part = self.has_entries()
-            && self.amount_to_charge() != self.submission.as_ref().map(|sum| sum.amount);
+            && self.amount_to_charge()
+                != self.submission.as_ref().map(|submission| submission.amount);
         Lane {
             source: Lane::of_source(self.extension.row.as_ref().map(|row| &row.source)),
             account,
@@ -251,7 +252,7 @@ impl Invoice {
 
     /// When a worker may claim this IN_DOUBT invoice. None: only an operator or a webhook can end
     /// the attempt.
-    fn doubt_due(&self, attempt: &Attempt) -> Option<ClusterTime> {
+    fn in_doubt_claimable_at(&self, attempt: &Attempt) -> Option<ClusterTime> {
         let sendable = attempt.state == AttemptState::Open && self.next_try < attempt.not_after;
         // A payment can be cancelled at the provider at any time.
         if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
@@ -277,7 +278,7 @@ impl Invoice {
             InvoiceStatus::Pending => {
                 if self.next_try > now {
                     entries.deadline = Some(self.next_try);
-                } else if let Some(sum) = &self.submission
+                } else if let Some(submission) = &self.submission
                     && !entries.closing
                     && !self.waits_for_order()
                 {
@@ -286,9 +287,13 @@ impl Invoice {
                     let due_at = if self.is_requested() {
                         WallTime(0)
                     } else {
-                        sum.due_at
+                        submission.due_at
                     };
-                    entries.due = Some((due_at, std::cmp::Reverse(sum.priority), sum.sequence));
+                    entries.due = Some((
+                        due_at,
+                        std::cmp::Reverse(submission.priority),
+                        submission.sequence,
+                    ));
                 }
             }
             InvoiceStatus::Processing | InvoiceStatus::Charging => {
@@ -301,7 +306,7 @@ impl Invoice {
             InvoiceStatus::InDoubt => {
                 entries.in_doubt = self
                     .unresolved_attempt()
-                    .and_then(|attempt| self.doubt_due(attempt));
+                    .and_then(|attempt| self.in_doubt_claimable_at(attempt));
                 entries.lane = self.lane();
                 entries.deadline = self.review_at();
             }

@@ -113,7 +113,7 @@ impl Ledger {
 
     /// Checks a ledger that was just read. Its indexes and digests were computed from the records, so
     /// a release build does not compute them again.
-    pub(super) fn check_read(&self) -> Result<(), Broken> {
+    pub(super) fn check_after_load(&self) -> Result<(), Broken> {
         if cfg!(debug_assertions) {
             return self.check_invariants();
         }
@@ -360,18 +360,18 @@ fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
         "the entries of {id} differ from its payments"
     );
     let attempt = invoice.unresolved_attempt();
-    let is_calm = invoice.review_reason(&balance).is_none();
+    let needs_no_review = invoice.review_reason(&balance).is_none();
     let agrees = match (invoice.phase, attempt) {
         (Phase::Review(_), _) => true,
         (Phase::Ready, Some(attempt)) => {
             let amount = invoice.amount_of_attempt(attempt).map(AmountMinor::get);
-            attempt.state != AttemptState::Open || (is_calm && amount == Some(balance.due))
+            attempt.state != AttemptState::Open || (needs_no_review && amount == Some(balance.due))
         }
         (Phase::Paid | Phase::Cancelled | Phase::Failed, Some(_)) => false,
-        (Phase::Paid, None) => is_calm && balance.due == 0 && !invoice.charges.is_empty(),
-        (Phase::Cancelled, None) => is_calm && balance.due == 0,
+        (Phase::Paid, None) => needs_no_review && balance.due == 0 && !invoice.charges.is_empty(),
+        (Phase::Cancelled, None) => needs_no_review && balance.due == 0,
         (Phase::Ready | Phase::Failed, None) => {
-            is_calm && (balance.due > 0 || invoice.submission.is_none())
+            needs_no_review && (balance.due > 0 || invoice.submission.is_none())
         }
     };
     must!(

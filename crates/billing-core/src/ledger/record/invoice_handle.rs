@@ -13,13 +13,13 @@ use crate::reply::Reply;
 
 /// An invoice that is out of the ledger's table while a rule runs. The rule must not look it up by
 /// its id.
-pub(crate) struct Taken {
+pub(crate) struct InvoiceHandle {
     invoice: Arc<Invoice>,
     /// Set at the first change, with the listing until then.
     changed: Option<Listing>,
 }
 
-impl Deref for Taken {
+impl Deref for InvoiceHandle {
     type Target = Invoice;
 
     fn deref(&self) -> &Invoice {
@@ -27,7 +27,7 @@ impl Deref for Taken {
     }
 }
 
-impl Taken {
+impl InvoiceHandle {
     /// The record, for a change. The call itself is part of the replicated state: an archived
     /// invoice gets a new number after it, even if no field changed.
     pub fn change(&mut self) -> &mut Invoice {
@@ -62,7 +62,7 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut Taken, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         self.with_invoice(id, |ledger, invoice| rule(ledger, invoice, command))
             .unwrap_or_else(|| not_found(id))
@@ -74,7 +74,7 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut Taken, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         let result = self.with_invoice(id, |ledger, invoice| {
             let is_invoice = invoice.submission.is_some()
@@ -90,7 +90,7 @@ impl Ledger {
         &mut self,
         id: &InvoiceId,
         command: &C,
-        rule: impl FnOnce(&mut Self, &mut Taken, &C) -> Result<Reply, Rejection>,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
     ) -> Result<Reply, Rejection> {
         self.with_invoice_or_new(id, |ledger, invoice| rule(ledger, invoice, command))
     }
@@ -100,21 +100,21 @@ impl Ledger {
     pub(crate) fn with_invoice<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut Taken) -> T,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> Option<T> {
         let invoice = self.invoices.remove(id)?;
         let changed = None;
-        Some(self.lend(Taken { invoice, changed }, rule))
+        Some(self.lend(InvoiceHandle { invoice, changed }, rule))
     }
 
     /// For an id from a session, a queue or an index.
     ///
     /// # Panics
     /// If the record is missing. That is a bug in this crate, and the node must stop.
-    pub(crate) fn with_listed_invoice<T>(
+    pub(crate) fn with_existing_invoice<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut Taken) -> T,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
         self.with_invoice(id, rule)
             .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
@@ -124,21 +124,25 @@ impl Ledger {
     pub(crate) fn with_invoice_or_new<T>(
         &mut self,
         id: &InvoiceId,
-        rule: impl FnOnce(&mut Self, &mut Taken) -> T,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
     ) -> T {
         let known = self.invoices.remove(id);
         let changed = known.is_none().then(Listing::default);
         let invoice = known.unwrap_or_else(|| Arc::new(Invoice::new(id.clone())));
-        self.lend(Taken { invoice, changed }, rule)
+        self.lend(InvoiceHandle { invoice, changed }, rule)
     }
 
-    fn lend<T>(&mut self, mut taken: Taken, rule: impl FnOnce(&mut Self, &mut Taken) -> T) -> T {
+    fn lend<T>(
+        &mut self,
+        mut taken: InvoiceHandle,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> T {
         let result = rule(self, &mut taken);
         self.give_back(taken);
         result
     }
 
-    fn give_back(&mut self, mut taken: Taken) {
+    fn give_back(&mut self, mut taken: InvoiceHandle) {
         // Time alone can change the index entries.
         let wanted = taken.index_entries(self.scalars.now);
         if taken.changed.is_some() || wanted != taken.indexed {

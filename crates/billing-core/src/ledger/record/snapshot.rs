@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::archive::{Archive, Totals};
 use super::audit::ChainHash;
 use super::audit_log::AuditLog;
-use super::index::Queues;
+use super::index::LaneQueues;
 use super::invariants::Broken;
 use super::state::{
     Answer, DueKey, EndedSession, IndexEntries, Invoice, Lane, RequestBody, Session, Waiter,
@@ -122,17 +122,17 @@ struct Head {
     audit_anchor: ChainHash,
 }
 
-fn torn(what: impl Into<String>) -> BadSnapshot {
+fn damaged(what: impl Into<String>) -> BadSnapshot {
     BadSnapshot::Torn(what.into())
 }
 
 /// Packs records into parts.
-struct Parts<'a, W> {
+struct PartWriter<'a, W> {
     to: &'a mut W,
     body: Vec<u8>,
 }
 
-impl<W: Write> Parts<'_, W> {
+impl<W: Write> PartWriter<'_, W> {
     /// Writes all records of one kind, in as many parts as they need.
     fn add<T: Serialize>(
         &mut self,
@@ -177,15 +177,15 @@ fn read_part(from: &mut impl Read, body: &mut Vec<u8>) -> Result<PartKind, BadSn
     from.read_exact(&mut start)?;
     let [kind, length @ ..] = start;
     let length = u32::from_le_bytes(length);
-    let kind =
-        PartKind::from_byte(kind).ok_or_else(|| torn(format!("it has a part of kind {kind}")))?;
+    let kind = PartKind::from_byte(kind)
+        .ok_or_else(|| damaged(format!("it has a part of kind {kind}")))?;
     if length > PART_BYTES_MAX {
-        return Err(torn(format!("it has a part of {length} bytes")));
+        return Err(damaged(format!("it has a part of {length} bytes")));
     }
     body.clear();
     let read = from.take(length.into()).read_to_end(body)?;
     if read != length as usize {
-        return Err(torn("it ends within a part"));
+        return Err(damaged("it ends within a part"));
     }
     Ok(kind)
 }
@@ -193,7 +193,7 @@ fn read_part(from: &mut impl Read, body: &mut Vec<u8>) -> Result<PartKind, BadSn
 /// Reads the next record of a part.
 fn read_record<T: DeserializeOwned>(body: &mut &[u8]) -> Result<T, BadSnapshot> {
     let (record, rest) = postcard::take_from_bytes(body)
-        .map_err(|error| torn(format!("a record cannot be read: {error}")))?;
+        .map_err(|error| damaged(format!("a record cannot be read: {error}")))?;
     *body = rest;
     Ok(record)
 }
@@ -235,7 +235,7 @@ impl Ledger {
             return lossy.write_with(to, archived);
         }
         to.write_all(&self.format.to_le_bytes())?;
-        let mut parts = Parts {
+        let mut parts = PartWriter {
             to,
             body: Vec::with_capacity(2 * PAGE_BYTES),
         };
@@ -309,7 +309,7 @@ impl Ledger {
         let (ledger, invoices) = read_parts(from, archived)?;
         if invoices != ledger.archived_count() {
             let missing = ledger.archived_count() - invoices;
-            return Err(torn(format!("{missing} archived invoices are missing")));
+            return Err(damaged(format!("{missing} archived invoices are missing")));
         }
         Ok(ledger)
     }
@@ -338,15 +338,15 @@ fn read_parts(
     check_format(format)?;
     let mut part = Vec::with_capacity(2 * PAGE_BYTES);
     if read_part(from, &mut part)? != PartKind::Head {
-        return Err(torn("it does not begin with its head"));
+        return Err(damaged("it does not begin with its head"));
     }
-    let mut loader = Loader::new(only_record(&part, "head")?)?;
+    let mut loader = SnapshotLoader::new(only_record(&part, "head")?)?;
     loader.ledger.format = format;
     let mut before = PartKind::Head;
     loop {
         let kind = read_part(from, &mut part)?;
         if kind.position() < before.position() {
-            return Err(torn(format!("part {kind:?} follows part {before:?}")));
+            return Err(damaged(format!("part {kind:?} follows part {before:?}")));
         }
         let of_archive = |kind| matches!(kind, PartKind::Archive | PartKind::ArchiveKeys);
         if of_archive(before) && !of_archive(kind) {
@@ -355,7 +355,7 @@ fn read_parts(
         before = kind;
         let mut body = part.as_slice();
         match kind {
-            PartKind::Head => return Err(torn("it has two heads")),
+            PartKind::Head => return Err(damaged("it has two heads")),
             PartKind::Release => loader.ledger.release = only_record(body, "release")?,
             PartKind::LedgerExtension => loader.ledger.extension = only_record(body, "extension")?,
             PartKind::ChargesPaused => {
@@ -391,7 +391,7 @@ fn read_parts(
             PartKind::Archive => loader.archive = only_record(body, "archive")?,
             PartKind::ArchiveKeys => {
                 let (keys, []) = body.as_chunks() else {
-                    return Err(torn("a key of its archive is cut short"));
+                    return Err(damaged("a key of its archive is cut short"));
                 };
                 let keys = keys.iter().map(|key| u128::from_le_bytes(*key));
                 loader.archive_keys.extend(keys);
@@ -411,11 +411,14 @@ fn read_parts(
             }
             PartKind::Audit => {
                 let pushed = loader.ledger.audit.push_packed(body);
-                pushed.map_err(|error| torn(format!("an audit record cannot be read: {error}")))?;
+                pushed
+                    .map_err(|error| damaged(format!("an audit record cannot be read: {error}")))?;
             }
             // No checksum covers the format.
             PartKind::End if format < Formats::of(loader.ledger.release).ledger => {
-                return Err(torn(format!("format {format} is too old for its release")));
+                return Err(damaged(format!(
+                    "format {format} is too old for its release"
+                )));
             }
             PartKind::End => {
                 let archived_read = loader.archived_read;
@@ -430,14 +433,14 @@ fn only_record<T: DeserializeOwned>(mut body: &[u8], what: &str) -> Result<T, Ba
     let record = read_record(&mut body)?;
     match body {
         [] => Ok(record),
-        _ => Err(torn(format!("its {what} has more than one record"))),
+        _ => Err(damaged(format!("its {what} has more than one record"))),
     }
 }
 
 fn check_format(found: u16) -> Result<(), BadSnapshot> {
     match found {
         FORMAT_OLDEST..=FORMAT => Ok(()),
-        0..FORMAT_OLDEST => Err(torn(format!("format {found} was never released"))),
+        0..FORMAT_OLDEST => Err(damaged(format!("format {found} was never released"))),
         _ => Err(BadSnapshot::NewerFormat {
             found,
             known: FORMAT,
@@ -447,7 +450,7 @@ fn check_format(found: u16) -> Result<(), BadSnapshot> {
 
 /// A ledger while it is read. The queues are built at the end, ordered by ticket. The large indexes
 /// are built at the end too, because single insertions in random order take most of the time.
-struct Loader {
+struct SnapshotLoader {
     ledger: Ledger,
     waiters: BTreeMap<u64, (InvoiceId, Waiter)>,
     leases: Vec<(SessionId, FencingToken, InvoiceId)>,
@@ -469,11 +472,11 @@ fn index_of<K: Ord + Clone, V: Clone>(
     }
     match entries.is_sorted_by(|(one, _), (next, _)| one < next) {
         true => Ok(CowMap::from_sorted(entries)),
-        false => Err(torn(format!("two invoices have the same {what}"))),
+        false => Err(damaged(format!("two invoices have the same {what}"))),
     }
 }
 
-impl Loader {
+impl SnapshotLoader {
     fn new(head: Head) -> Result<Self, BadSnapshot> {
         let mut ledger = Ledger::new(head.config);
         ledger.scalars = head.scalars;
@@ -483,7 +486,7 @@ impl Loader {
         let opens_chunk =
             before.is_some_and(|before| before.is_multiple_of(AUDIT_CHUNK_RECORDS as u64));
         if !opens_chunk || head.audit_first > AUDIT_FIRST_MAX {
-            return Err(torn(format!(
+            return Err(damaged(format!(
                 "its audit log begins at {}",
                 head.audit_first
             )));
@@ -505,7 +508,7 @@ impl Loader {
         let keys = std::mem::take(&mut self.archive_keys);
         let archive = Archive::load(self.archive.clone(), &keys);
         self.ledger.archive =
-            archive.ok_or_else(|| torn("the keys of its archive do not match their totals"))?;
+            archive.ok_or_else(|| damaged("the keys of its archive do not match their totals"))?;
         Ok(())
     }
 
@@ -518,7 +521,9 @@ impl Loader {
                 .archived_view(&archived.record)
                 .is_none_or(|it| it.invoice != *id)
         {
-            return Err(torn(format!("the archived record of {id} is another one")));
+            return Err(damaged(format!(
+                "the archived record of {id} is another one"
+            )));
         }
         self.archived_read += 1;
         Ok(())
@@ -528,7 +533,7 @@ impl Loader {
         let id = ended.id;
         self.ledger.index.add_ended(&ended);
         if self.ledger.ended.insert(ended).is_some() {
-            return Err(torn(format!("session {id} ended twice")));
+            return Err(damaged(format!("session {id} ended twice")));
         }
         Ok(())
     }
@@ -537,7 +542,9 @@ impl Loader {
         let id = invoice.id.clone();
         let ledger = &mut self.ledger;
         if invoice.token_last > ledger.scalars.token_last {
-            return Err(torn(format!("the token of {id} is above the newest one")));
+            return Err(damaged(format!(
+                "the token of {id} is above the newest one"
+            )));
         }
         if let Some(lease) = &invoice.lease {
             if let Some(own) = lease.own {
@@ -548,7 +555,7 @@ impl Loader {
         invoice.digest = invoice.digest_of(&mut self.scratch);
         ledger.digests = ledger.digests.wrapping_add(invoice.digest);
         if ledger.invoices.insert(Arc::new(invoice)).is_some() {
-            return Err(torn(format!("it contains {id} twice")));
+            return Err(damaged(format!("it contains {id} twice")));
         }
         self.invoices.push(id);
         Ok(())
@@ -561,7 +568,7 @@ impl Loader {
         let mut due = BTreeMap::<Lane, Vec<(DueKey, InvoiceId)>>::new();
         for id in std::mem::take(&mut self.invoices) {
             let invoice = ledger.invoices.get_mut(&id).map(Arc::make_mut);
-            let invoice = invoice.ok_or_else(|| torn(format!("it has lost {id}")))?;
+            let invoice = invoice.ok_or_else(|| damaged(format!("it has lost {id}")))?;
             let entries = invoice.index_entries(ledger.scalars.now);
             invoice.indexed = entries;
             let others = IndexEntries {
@@ -580,7 +587,7 @@ impl Loader {
         }
         let queue = |(lane, due)| Ok((lane, index_of(due, "order of submission")?));
         let queues: Result<_, BadSnapshot> = due.into_iter().map(queue).collect();
-        ledger.index.due = Queues::new(queues?);
+        ledger.index.due = LaneQueues::new(queues?);
         ledger.index.lasting = index_of(lasting, "id")?;
         ledger.index.settled = index_of(settled, "id")?;
         Ok(())
@@ -593,7 +600,7 @@ impl Loader {
         add: impl FnOnce(&mut Invoice) -> bool,
     ) -> Result<(), BadSnapshot> {
         let ledger = &mut self.ledger;
-        let stray = || torn(format!("its notes or extensions of {id} fit no invoice"));
+        let stray = || damaged(format!("its notes or extensions of {id} fit no invoice"));
         let invoice = Arc::make_mut(ledger.invoices.get_mut(id).ok_or_else(stray)?);
         if !add(invoice) {
             return Err(stray());
@@ -613,7 +620,7 @@ impl Loader {
         let waiting = session.waiting.iter().map(|entry| (entry, true));
         for ((seq, request), queued) in answered.chain(waiting) {
             if request.seq.get() != *seq || request.is_queued() != queued {
-                return Err(torn(format!(
+                return Err(damaged(format!(
                     "a request of session {id} has another seq than its key"
                 )));
             }
@@ -630,7 +637,7 @@ impl Loader {
             };
             let before = self.waiters.insert(*ticket, (invoice.clone(), waiter));
             if before.is_some() {
-                return Err(torn(format!(
+                return Err(damaged(format!(
                     "two waiting requests have the ticket {ticket}"
                 )));
             }
@@ -641,7 +648,7 @@ impl Loader {
             ledger.index.count_ttl(session.ttl);
         }
         if ledger.sessions.insert(Arc::new(session)).is_some() {
-            return Err(torn(format!("it contains session {id} twice")));
+            return Err(damaged(format!("it contains session {id} twice")));
         }
         Ok(())
     }
@@ -657,7 +664,7 @@ impl Loader {
                 .waiter_deadlines
                 .insert(key, (waiter.session, waiter.seq));
             let shared = ledger.invoices.get_mut(&id).ok_or_else(|| {
-                torn(format!(
+                damaged(format!(
                     "a request waits for {id}, which it does not contain"
                 ))
             })?;
@@ -667,7 +674,7 @@ impl Loader {
         for (session, token, id) in self.leases {
             let shared = ledger.sessions.get_mut(&session);
             let shared = shared
-                .ok_or_else(|| torn(format!("{id} is leased by a session that is not open")))?;
+                .ok_or_else(|| damaged(format!("{id} is leased by a session that is not open")))?;
             Arc::make_mut(shared).leases.insert(token, id);
         }
         let ids: Vec<SessionId> = ledger.sessions.values().map(|open| open.id).collect();
@@ -685,7 +692,7 @@ impl Loader {
             .map(|ended| digest(Tag::Ended, ended, &mut scratch));
         ledger.digests = ended.fold(ledger.digests, u128::wrapping_add);
         ledger.context = ApplyContext::new();
-        ledger.check_read()?;
+        ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {
             return Err(BadSnapshot::Hash);
         }
@@ -708,7 +715,7 @@ mod tests {
             audit_first: u64::MAX - AUDIT_CHUNK_RECORDS as u64 + 2,
             audit_anchor: ChainHash::default(),
         };
-        let one = crate::ledger::tests::founded(Config::default());
+        let one = crate::ledger::tests::bootstrapped(Config::default());
         let record: Vec<u8> = one.audit.packed().flatten().copied().collect();
         assert!(!record.is_empty());
         let mut bytes = FORMAT.to_le_bytes().to_vec();

@@ -473,11 +473,11 @@ impl Attempt {
 
 impl Charge {
     /// Whether the reported amount and currency match the invoice. A report may leave them out.
-    pub fn pays(&self, sum: &Submission) -> bool {
-        self.amount.is_none_or(|amount| amount == sum.amount)
+    pub fn pays(&self, submission: &Submission) -> bool {
+        self.amount.is_none_or(|amount| amount == submission.amount)
             && self
                 .currency
-                .is_none_or(|currency| currency == sum.currency)
+                .is_none_or(|currency| currency == submission.currency)
     }
 
     pub fn new(charged: &Charged, number: AttemptNumber) -> Self {
@@ -694,7 +694,7 @@ impl Invoice {
         newest_first.find_map(|attempt| attempt.terms.clone())
     }
 
-    pub fn standing_object(&self) -> Option<&ProviderObject> {
+    pub fn uncancelled_object(&self) -> Option<&ProviderObject> {
         self.object.as_deref().filter(|object| !object.cancelled)
     }
 
