@@ -3,6 +3,7 @@
 //! in crates/README.md in one commit.
 
 mod imports;
+mod product_code;
 mod stored_types;
 
 use std::{
@@ -14,6 +15,8 @@ use std::{
 };
 
 use billing_testkit::harness::run;
+
+use product_code::{is_test_file, product_code};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
@@ -237,17 +240,13 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 6] = [
     ),
 ];
 
-/// Words that billing-core must not use, because the ledger is deterministic and does no I/O.
-const FORBIDDEN_IN_LEDGER: [&str; 9] = [
-    "std::time",
-    "std::fs",
-    "std::net",
-    "std::env",
-    "std::thread",
-    "HashMap",
-    "HashSet",
-    "tokio",
-    "println!",
+/// The dependencies of billing-core. None reads a clock, does I/O or uses randomness.
+const LEDGER_DEPENDENCIES: [&str; 5] = [
+    "blake3",
+    "postcard",
+    "serde",
+    "thiserror",
+    "unicode-normalization",
 ];
 
 /// The Rust files below a folder, each with its path from the root and its text.
@@ -282,6 +281,25 @@ fn crates() -> io::Result<BTreeSet<String>> {
     Ok(names)
 }
 
+/// The folders with the source of the libraries and programs.
+fn source_folders() -> io::Result<Vec<String>> {
+    let folders = crates()?
+        .into_iter()
+        .map(|name| format!("crates/{name}/src"))
+        .chain(["proto".to_owned()])
+        .collect();
+    Ok(folders)
+}
+
+/// The modules in one of the [`source_folders`].
+fn modules(folder: &str) -> anyhow::Result<imports::Modules> {
+    let mut files = Vec::new();
+    for (path, text) in sources(folder)? {
+        files.push((path.strip_prefix(folder)?.display().to_string(), text));
+    }
+    Ok(imports::Modules::new(files))
+}
+
 /// The content of a crate's `Cargo.toml`.
 fn manifest(name: &str) -> anyhow::Result<toml::Table> {
     let path = Path::new(ROOT).join("crates").join(name).join("Cargo.toml");
@@ -294,17 +312,6 @@ fn dependencies(name: &str) -> anyhow::Result<toml::Table> {
         Some(toml::Value::Table(dependencies)) => Ok(dependencies),
         _ => Ok(toml::Table::new()),
     }
-}
-
-/// The code of a file without its unit tests and comments.
-fn product_code(text: &str) -> String {
-    text.split("#[cfg(test)]")
-        .next()
-        .unwrap_or_default()
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"))
-        .collect::<Vec<_>>()
-        .join("\n")
 }
 
 #[test]
@@ -331,17 +338,63 @@ fn crates_depend_only_on_allowed_crates() -> anyhow::Result<()> {
 
 #[test]
 fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
-    let folders = crates()?
-        .into_iter()
-        .map(|name| format!("crates/{name}/src"));
     let mut wrong = Vec::new();
-    for folder in folders.chain(["proto".to_owned()]) {
-        let mut files = Vec::new();
-        for (path, text) in sources(&folder)? {
-            files.push((path.strip_prefix(&folder)?.display().to_string(), text));
-        }
-        for circle in imports::Modules::new(files).circles() {
+    for folder in source_folders()? {
+        for circle in modules(&folder)?.circles() {
             wrong.push(format!("a circle in {folder}:\n  {}", circle.join("\n  ")));
+        }
+    }
+    report(&wrong)
+}
+
+#[test]
+fn only_tests_import_everything_from_their_parent() -> anyhow::Result<()> {
+    let mut wrong = Vec::new();
+    for folder in source_folders()? {
+        for (path, text) in sources(&folder)? {
+            if !is_test_file(&path) && imports::has_glob_of_super(&product_code(&text)) {
+                let path = path.display();
+                wrong.push(format!("{path} imports super::*: name what it uses"));
+            }
+        }
+    }
+    report(&wrong)
+}
+
+/// A reader must be able to understand the lease rules without the rules for balances.
+#[test]
+fn the_lease_rules_do_not_import_the_money_rules() -> anyhow::Result<()> {
+    let modules = modules("crates/billing-core/src")?;
+    report(&modules.imports_between("ledger::lease", "ledger::money"))
+}
+
+/// `crates/billing-core/clippy.toml` bans the clocks, I/O and randomness of the standard library.
+/// This test closes the ways around it: another dependency, and an attribute that lifts the ban.
+#[test]
+fn nothing_in_the_ledger_avoids_its_determinism_lints() -> anyhow::Result<()> {
+    let mut wrong = Vec::new();
+    if !Path::new(ROOT)
+        .join("crates/billing-core/clippy.toml")
+        .is_file()
+    {
+        wrong.push("billing-core has no clippy.toml".to_owned());
+    }
+    for dependency in dependencies("billing-core")?.keys() {
+        if !LEDGER_DEPENDENCIES.contains(&dependency.as_str()) {
+            wrong.push(format!(
+                "billing-core depends on {dependency}: if that is deterministic, add it to LEDGER_DEPENDENCIES"
+            ));
+        }
+    }
+    for (path, text) in sources("crates/billing-core/src")? {
+        let code = product_code(&text);
+        for lint in ["clippy::disallowed_", "clippy::style", "clippy::all"] {
+            if code.contains(lint) {
+                let path = path.display();
+                wrong.push(format!(
+                    "{path} names {lint}: the ledger must be deterministic"
+                ));
+            }
         }
     }
     report(&wrong)
@@ -351,15 +404,11 @@ fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
 fn restricted_words_stay_in_their_crates() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for name in crates()? {
-        let mut forbidden: Vec<_> = RESTRICTED_WORDS
+        let forbidden: Vec<_> = RESTRICTED_WORDS
             .iter()
             .filter(|(_, owners, _)| !owners.contains(&name.as_str()))
             .map(|(words, _, why)| (*words, *why))
             .collect();
-        if name == "billing-core" {
-            let why = "the ledger must be deterministic and do no I/O";
-            forbidden.push((&FORBIDDEN_IN_LEDGER, why));
-        }
         for (path, text) in sources(format!("crates/{name}/src"))? {
             let code = product_code(&text);
             for (words, why) in &forbidden {

@@ -4,6 +4,11 @@
 //! `cargo run --release -p billing-core --example ledger_size [open [paid]]`
 
 #![allow(clippy::expect_used, reason = "an example: what it makes is in bounds")]
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    reason = "not the ledger: this program reads its arguments and /proc, and prints"
+)]
 
 use std::sync::Arc;
 
