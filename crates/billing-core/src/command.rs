@@ -87,7 +87,8 @@ pub enum Command {
     HoldInvoice(HoldInvoice),
     SplitPayment(SplitPayment),
     RegisterSource(RegisterSource),
-    /// Also replaces the order's payment method by the customer's default.
+    /// Like [`Command::RetryInvoice`], and replaces the requested payment method by the customer's
+    /// default.
     RetryWithDefaultMethod(RetryInvoice),
     RequestAmount(Box<RequestAmount>),
 }
@@ -130,8 +131,8 @@ pub struct Restore {
     pub reason: Evidence,
 }
 
-/// Idempotent by id: a repeat keeps the session alive. The same id with another holder or TTL is
-/// refused.
+/// Opens a session. A retry with the same id keeps the session alive. The same id with another
+/// holder or TTL is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
     pub session: SessionId,
@@ -152,6 +153,7 @@ pub struct CloseSession {
     pub session: SessionId,
 }
 
+/// Asks for the lease on an invoice, or on any other id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcquireLease {
     pub invoice: InvoiceId,
@@ -168,6 +170,7 @@ pub enum Requester {
     /// session's.
     Session {
         session: SessionId,
+        /// Numbers the session's requests. A retry has the same number.
         seq: Seq,
         /// The client needs no answer below this seq any more. 0 is the same as 1.
         done_below: u64,
@@ -183,8 +186,8 @@ pub enum Requester {
 }
 
 impl Requester {
-    /// The session and seq under which the ledger keeps the answer. A waiter's answer carries them
-    /// too.
+    /// Returns the session and the sequence number under which the ledger keeps the answer. A
+    /// waiter's answer carries them too.
     #[must_use]
     pub fn slot(&self) -> (SessionId, Seq) {
         match self {
@@ -193,7 +196,7 @@ impl Requester {
         }
     }
 
-    /// The TTL of the lease alone, or of its implicit session.
+    /// Returns the TTL of the lease alone, or of its implicit session.
     pub(crate) fn ttl(&self) -> Option<TtlMs> {
         match self {
             Self::Session { ttl, .. } => *ttl,
@@ -219,6 +222,7 @@ pub struct RenewLease {
     pub ttl: Option<TtlMs>,
 }
 
+/// Ends a lease. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReleaseLease {
     ByToken {
@@ -246,7 +250,7 @@ impl ReleaseLease {
     }
 }
 
-/// Leases the next due invoices. Uses the same sequence of seqs as AcquireLease.
+/// Leases the next due invoices. Shares the session's sequence numbers with [`AcquireLease`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimInvoices {
     pub session: SessionId,
@@ -285,7 +289,8 @@ pub struct ReportRow {
     pub void: bool,
     /// The table subtracts payments from its amounts.
     pub remainder: bool,
-    /// The payments that the row counts, and for a closed row the disputes that it has booked.
+    /// The payments that the row's amount counts, and for a closed row the disputes that it
+    /// includes.
     pub counted: Vec<Reference>,
 }
 
@@ -322,7 +327,8 @@ pub struct LostDispute {
 }
 
 impl RecordEntry {
-    /// An entry of the whole amount, made now.
+    /// Creates an entry with the defaults: the whole amount, the invoice's currency, and the
+    /// present time.
     #[must_use]
     pub fn new(invoice: &InvoiceId, id: &Reference, kind: EntryKind) -> Self {
         Self {
@@ -340,6 +346,7 @@ impl RecordEntry {
     }
 }
 
+/// Creates an invoice. Safe to repeat with the same customer, amount and currency.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitInvoice {
     pub invoice: InvoiceId,
@@ -351,12 +358,14 @@ pub struct SubmitInvoice {
     pub priority: Priority,
 }
 
+/// Cancels the unpaid rest of an invoice. Refused while an attempt is unresolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelInvoice {
     pub invoice: InvoiceId,
     pub reason: Option<Evidence>,
 }
 
+/// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequeueInvoice {
     pub invoice: InvoiceId,
@@ -372,8 +381,8 @@ pub struct RetryInvoice {
     pub only_waiting: bool,
 }
 
-/// The holder cannot charge the invoice yet, for example because the customer has no payment
-/// method. Ends the lease, and does not count as an attempt.
+/// Ends the lease of a holder that cannot charge the invoice yet, for example because the customer
+/// has no payment method. Does not count as an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PostponeInvoice {
     pub invoice: InvoiceId,
@@ -382,15 +391,15 @@ pub struct PostponeInvoice {
     pub retry_in: RetryInMs,
 }
 
-/// The customer paid another way, for example by bank transfer. The invoice becomes PAID and is
-/// never charged.
+/// Records that the customer paid another way, for example by bank transfer. The invoice becomes
+/// PAID and is never charged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkInvoicePaid {
     pub invoice: InvoiceId,
     pub reference: Reference,
 }
 
-/// A recorded payment does not count, because it was refunded or entered by mistake.
+/// Voids a recorded payment, because it was refunded or entered by mistake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrikePayment {
     pub invoice: InvoiceId,
@@ -398,7 +407,8 @@ pub struct StrikePayment {
     pub evidence: Evidence,
 }
 
-/// The recorded provider object does not exist any more. The next attempt creates a new one.
+/// Records that the invoice's provider object does not exist any more. The next attempt creates a
+/// new one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetObject {
     pub invoice: InvoiceId,
@@ -406,6 +416,8 @@ pub struct ForgetObject {
     pub evidence: Evidence,
 }
 
+/// Opens a charge attempt for the lease holder, or continues the open one. The holder must send it
+/// before it calls the provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginCharge {
     pub invoice: InvoiceId,
@@ -413,14 +425,16 @@ pub struct BeginCharge {
     pub terms: Arc<Terms>,
 }
 
-/// Like [`BeginCharge`], which stands for the submitted amount. Refused unless `amount` is due.
+/// Like [`BeginCharge`], with the amount to charge in place of the submitted one. Refused unless
+/// exactly `amount` is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginPayment {
     pub begin: BeginCharge,
     pub amount: AmountMinor,
 }
 
-/// The provider's guarantees as the gate knows them. They stay the same for the whole attempt.
+/// Where an attempt charges, and what the provider guarantees. The gate, the library that calls the
+/// provider, names them. They stay the same for the whole attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Terms {
     pub provider: ProviderId,
@@ -430,14 +444,15 @@ pub struct Terms {
     pub fingerprint: Fingerprint,
     pub valid_for: ValidForMs,
     pub in_flight_max: InFlightMs,
+    /// The provider can be asked whether an attempt has charged the customer.
     pub can_look_up: bool,
     /// The provider stores declines under the idempotency key and repeats them.
     pub sticky: bool,
 }
 
 impl Terms {
-    /// The terms of a BeginCharge that has none: profile `manual`, in which a person or a script
-    /// charges the customer.
+    /// Returns the terms of a BeginCharge that names none: profile `manual`, in which a person or a
+    /// script charges the customer.
     #[must_use]
     pub fn manual() -> Self {
         Self {
@@ -470,8 +485,8 @@ impl Default for Terms {
     }
 }
 
-/// Records the provider's single-use object before it is confirmed. The first one wins, and the
-/// reply names it.
+/// Records the provider's single-use object, such as a PaymentIntent, before the gate confirms it.
+/// The first one wins, and the reply names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachProviderObject {
     pub invoice: InvoiceId,
@@ -479,6 +494,7 @@ pub struct AttachProviderObject {
     pub object: ObjectId,
 }
 
+/// Reports the outcome of a charge attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleCharge {
     pub invoice: InvoiceId,
@@ -535,7 +551,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The first release that can read this outcome.
+    /// Returns the first release that can read this outcome.
     #[must_use]
     pub fn min_release(&self) -> u32 {
         match self {
@@ -554,13 +570,14 @@ impl Outcome {
         }
     }
 
-    /// True if the first release cannot read this outcome.
+    /// Whether the first release cannot read this outcome.
     #[must_use]
     pub fn needs_second_release(&self) -> bool {
         self.min_release() > 1
     }
 
-    /// The customer paid the whole amount. `reference` is the provider's id of the payment.
+    /// Creates the outcome that the customer paid the whole amount. `reference` is the provider's
+    /// id of the payment.
     pub fn charged(reference: &str) -> Result<Self, OutOfBounds> {
         Ok(Self::Charged(Charged {
             reference: Reference::new(reference)?,
@@ -606,8 +623,8 @@ impl RetryWaits {
         Ok(Self(waits))
     }
 
-    /// The wait after a failed attempt, if `failed_before` attempts failed before it. None: no
-    /// further attempt.
+    /// Returns the wait after a failed attempt, if `failed_before` attempts failed before it.
+    /// Returns None if no attempt follows.
     #[must_use]
     pub fn after(&self, failed_before: u32) -> Option<RetryInMs> {
         self.0.get(usize::try_from(failed_before).ok()?).copied()
@@ -620,6 +637,7 @@ impl From<RetryWaits> for Vec<RetryInMs> {
     }
 }
 
+/// A payment that an attempt has made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charged {
     pub reference: Reference,
@@ -656,20 +674,22 @@ pub struct ResolveCharge {
     pub evidence: Evidence,
 }
 
+/// What an operator has found at the provider about an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     Charged(Charged),
     NotCharged,
 }
 
+/// Ends an invoice's lease for an operator, whichever client holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceRelease {
     pub invoice: InvoiceId,
     pub reason: Evidence,
 }
 
-/// While a provider is paused, no charge attempt begins or continues there. Outcomes are still
-/// recorded.
+/// Pauses or resumes a provider. While a provider is paused, no charge attempt begins or continues
+/// there. Outcomes are still recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseProvider {
     pub provider: ProviderId,
@@ -677,8 +697,9 @@ pub struct PauseProvider {
     pub reason: Evidence,
 }
 
-/// Every node understands the commands of this release. The leader proposes it by itself. From then
-/// on the ledger archives old invoices, and its snapshots have the newest format.
+/// Starts to use the commands, rules and snapshot format of a release. The leader proposes it by
+/// itself once every node understands that release. From release 2 on, the ledger archives old
+/// invoices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishUpgrade {
     pub release: u32,
@@ -688,7 +709,8 @@ pub struct FinishUpgrade {
     pub audit_kept: u32,
 }
 
-/// The operator has compared the ledger with the provider's records after a bootstrap or restore.
+/// Allows charges after a bootstrap or restore. The operator sends it after comparing the ledger
+/// with the provider's records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllowCharges {
     pub evidence: Evidence,

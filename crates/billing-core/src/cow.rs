@@ -270,7 +270,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
     }
 
-    /// Returns the previous value of the key.
+    /// Sets the value of a key, and returns its previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self {
             Self::Few(few) => {
@@ -320,7 +320,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// In order, from the first key above `after`, or from the start.
+    /// Returns the entries in order, from the first key above `after`, or from the start.
     pub fn iter_after<'a>(
         &'a self,
         after: Option<&K>,

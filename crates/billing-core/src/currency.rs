@@ -33,8 +33,8 @@ impl Currency {
         std::str::from_utf8(&self.0).unwrap_or("???")
     }
 
-    /// The decimal places of the minor unit in ISO 4217: 2 for EUR, 0 for JPY. A payment provider
-    /// may count differently.
+    /// Returns the decimal places of the minor unit in ISO 4217: 2 for EUR, 0 for JPY. A payment
+    /// provider may count differently.
     #[must_use]
     pub fn decimals(self) -> u32 {
         match self.as_str() {

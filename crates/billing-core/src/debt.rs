@@ -1,5 +1,6 @@
-//! Who has stated a debt, what waits for that statement, and what a person must do next. The rules
-//! are in `ledger/money/debts.rs`, `ledger/money/awaited.rs` and `ledger/money/shares.rs`.
+//! The types that say who owns a debt, what arrived before it, and what a person must do next. To
+//! *state* a debt is to create the invoice or to replace its previous version, and each version is
+//! a *statement*. The rules are in `ledger/money/`: `debts.rs`, `awaited.rs` and `shares.rs`.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ pub enum Owner {
     Source,
 }
 
-/// The newest statement of a debt.
+/// The owner and the revision of a debt's newest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stated {
     pub owner: Owner,
@@ -26,15 +27,16 @@ pub struct Stated {
     pub has_due_date: Option<bool>,
 }
 
-/// A customer whom an earlier statement of the debt has named.
+/// A customer whom an earlier version of the debt has named.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerPayer {
     pub customer: CustomerId,
-    /// Of that statement. Only an application names customers by the provider's ids.
+    /// The owner of that version. Only an application names customers by the provider's ids.
     pub owner: Owner,
 }
 
-/// The statement that the entries of an unknown id wait for. None: any value fits.
+/// The owner and the customer that a debt is expected to have, if entries arrive before it. None:
+/// any value fits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Awaited {
     pub owner: Option<Owner>,

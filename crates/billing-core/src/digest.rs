@@ -13,8 +13,8 @@ pub(crate) fn write_canonical<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u
         .expect("records serialize");
 }
 
-/// The first 128 bits of a BLAKE3 hash. The state hash adds the digests of all records, so one
-/// record can be replaced without hashing the others.
+/// Returns the first 128 bits of a record's BLAKE3 hash. The state hash adds the digests of all
+/// records, so one record can be replaced without hashing the others.
 pub(crate) fn digest<T: Serialize + ?Sized>(tag: Tag, value: &T, scratch: &mut Vec<u8>) -> u128 {
     scratch.clear();
     scratch.push(tag as u8);

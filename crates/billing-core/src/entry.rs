@@ -22,13 +22,13 @@ pub enum EntryKind {
 }
 
 impl EntryKind {
-    /// Whether the customer gave money.
+    /// Whether the entry is a payment or a transfer.
     #[must_use]
     pub fn is_money_in(&self) -> bool {
         matches!(self, Self::Payment | Self::Transfer)
     }
 
-    /// The payment from which a refund or dispute takes money.
+    /// Returns the payment from which a refund or dispute takes money, or None for other kinds.
     #[must_use]
     pub fn payment(&self) -> Option<&Reference> {
         match self {
@@ -37,7 +37,7 @@ impl EntryKind {
         }
     }
 
-    /// The name in the audit log. Never change one.
+    /// Returns the name in the audit log. A released name never changes.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -61,7 +61,9 @@ pub struct Entry {
     pub(crate) currency: Option<Currency>,
     pub(crate) at: Option<WallTime>,
     pub(crate) test: bool,
+    /// This ledger has started the payment.
     pub(crate) own: bool,
+    /// The entry is voided, and does not count.
     pub(crate) struck: bool,
     pub(crate) question: Option<Question>,
     /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
@@ -154,8 +156,8 @@ pub struct Balance {
     pub due: u64,
     /// What the customer has paid too much and not got back.
     pub to_refund: u64,
-    /// The part of the debt that no entry covers, although this ledger charged all that was due. A
-    /// restore has lost a transfer or credit note. It is never charged.
+    /// The unexplained shortfall: the part of the debt that no entry covers, although this ledger
+    /// charged all that was due. A restore has lost a transfer or credit note. It is never charged.
     pub gap: u64,
 }
 

@@ -32,7 +32,8 @@ macro_rules! extension {
         )*}
 
         impl $name {
-            /// The first release that can read the fields that are set. None: no field is set.
+            /// Returns the first release that can read the fields that are set, or None if no field
+            /// is set.
             #[must_use]
             pub fn min_release(&self) -> Option<u32> {
                 let mut release = None;
@@ -89,8 +90,9 @@ extension! {
         order: Box<Order> = 5, since 3;
         /// Set while a customer attempt is unresolved.
         before_customer: BeforeCustomer = 6, since 3;
+        /// The owner and the revision of the debt.
         stated: Stated = 7, since 4;
-        /// Set until the first statement, if an entry, a hold or a cancellation came before it.
+        /// Set until the invoice is submitted, if an entry, a hold or a cancellation came before.
         awaited: Box<Awaited> = 8, since 4;
         /// Why a worker has cancelled or postponed the invoice.
         stop_reason: StopReason = 9, since 4;
@@ -101,7 +103,7 @@ extension! {
         former_payers: Vec<FormerPayer> = 13, since 4;
         /// The newest request is for exactly this amount.
         only_amount: AmountMinor = 14, since 4;
-        /// The only statement was a charge call, which may name an unknown customer.
+        /// Only a charge call has created the debt, and it may name an unknown customer.
         stated_by_request: () = 15, since 4;
         /// The payments whose disputes change the sum of a cancellation.
         kept_payments: Vec<KeptPayment> = 16, since 4;

@@ -36,8 +36,8 @@ fn is_readable(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }
 
-/// "RE 17" and "RE 17 " look the same, and as two invoices of 80 they would take 160. So an id has
-/// no space at either end and no invisible character.
+/// Whether the text has no space at either end and no invisible character. "RE 17" and "RE 17 "
+/// look the same, and as two invoices of 80 they would take 160.
 fn is_invoice_id(text: &str) -> bool {
     let is_invisible = |letter| {
         matches!(
@@ -53,6 +53,8 @@ fn is_invoice_id(text: &str) -> bool {
     is_word(text) || (is_readable(text) && text.trim() == text && !text.contains(is_invisible))
 }
 
+/// Refuses an invoice id that is not in Unicode's composed form with plain spaces.
+///
 /// "é" is one character or two, and a space may be a no-break space. Two spellings of "Café 17" for
 /// 80 would take 160. Unicode's tables grow, so only requests are checked, and no stored value.
 fn check_spelling(text: &str) -> Result<(), OutOfBounds> {
@@ -210,15 +212,15 @@ text_id!(
 );
 
 impl InvoiceId {
-    /// The spelling of this text that [`InvoiceId::new`] accepts. For an id that cannot be refused,
-    /// such as the one in a shop's payment.
+    /// Returns the spelling of this text that [`InvoiceId::new`] accepts. For an id that cannot be
+    /// refused, such as the one in a shop's payment.
     #[must_use]
     pub fn respell(text: &str) -> String {
         let is_odd_space = |it: char| it.is_whitespace() && !it.is_control();
         text.replace(is_odd_space, " ").nfc().collect()
     }
 
-    /// The first release whose nodes and workers can read this id and its idempotency keys.
+    /// Returns the first release whose nodes and workers can read this id and its idempotency keys.
     #[must_use]
     pub fn min_release(&self) -> u32 {
         if is_word(&self.0) { 1 } else { 4 }
@@ -226,7 +228,8 @@ impl InvoiceId {
 }
 
 impl Actor {
-    /// The actor of changes that time alone causes: expired leases, grants to waiters, reviews.
+    /// Returns the actor of changes that time alone causes: expired leases, grants to waiters,
+    /// reviews.
     #[must_use]
     pub fn ledger() -> Self {
         Self(Arc::from("ledger"))
@@ -427,7 +430,7 @@ id_of_16_bytes!(
 );
 
 impl RequestId {
-    /// The implicit session of this request.
+    /// Returns the id of this request's implicit session.
     #[must_use]
     pub fn session(self) -> SessionId {
         SessionId(self.0)
@@ -522,7 +525,7 @@ impl ClusterTime {
         Self(self.0.saturating_add(ms))
     }
 
-    /// How long until `later`; 0 if that time has passed.
+    /// Returns the milliseconds until `later`, or 0 if that time has passed.
     #[must_use]
     pub fn ms_until(self, later: Self) -> u64 {
         later.0.saturating_sub(self.0)
@@ -548,7 +551,7 @@ impl WallTime {
         Self(self.0.saturating_add(ms))
     }
 
-    /// How long until `later`; 0 if that time has passed.
+    /// Returns the milliseconds until `later`, or 0 if that time has passed.
     #[must_use]
     pub fn ms_until(self, later: Self) -> u64 {
         later.0.saturating_sub(self.0)
@@ -570,6 +573,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
+    /// Returns the cluster time that the leader proposes: its base plus the elapsed time.
     #[must_use]
     pub fn proposed(&self) -> ClusterTime {
         self.base.plus(self.elapsed_ms)
@@ -589,7 +593,7 @@ pub struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// The caller has to remove the suffix first.
+    /// Parses a key that the ledger has issued. The caller must remove the gate's suffix first.
     pub fn parse(text: &str) -> Result<Self, OutOfBounds> {
         let out = || {
             OutOfBounds::new(

@@ -43,7 +43,7 @@ impl Run {
 }
 
 impl KeySet {
-    /// The keys must be sorted and distinct.
+    /// Builds the set from keys that are sorted and distinct.
     pub fn from_sorted(keys: &[u128]) -> Self {
         let runs = keys.chunks(RUN_MAX / 2).map(|run| match run.last() {
             Some(last) if Some(last) != keys.last() => (*last, Run::of(run)),
@@ -67,7 +67,7 @@ impl KeySet {
         self.iter_from(key).next() == Some(key)
     }
 
-    /// In order, from the first key that is not below `first`.
+    /// Returns the keys in order, from the first one that is not below `first`.
     pub fn iter_from(&self, first: u128) -> impl Iterator<Item = u128> {
         let runs = self.runs.iter_after(first.checked_sub(1).as_ref());
         runs.flat_map(move |(_, run)| run.iter_from(first))
@@ -83,7 +83,7 @@ impl KeySet {
         self.runs.get_mut(&bound).expect("no run is ever removed")
     }
 
-    /// False: the set has the key already.
+    /// Adds a key. Returns false if the set has it already.
     pub fn insert(&mut self, key: u128) -> bool {
         let run = self.run_mut(key);
         let (Err(_), Err(slot)) = (
@@ -105,7 +105,7 @@ impl KeySet {
         true
     }
 
-    /// False: the set does not have the key.
+    /// Removes a key. Returns false if the set does not have it.
     pub fn remove(&mut self, key: u128) -> bool {
         let run = self.run_mut(key);
         if let Ok(slot) = run.recent.binary_search(&key) {

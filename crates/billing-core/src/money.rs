@@ -39,7 +39,7 @@ impl fmt::Display for Money {
     }
 }
 
-/// A number with commas between its thousands: `1,204`.
+/// Formats a number with commas between its thousands: `1,204`.
 pub fn grouped(number: impl Into<u128>) -> String {
     match number.into() {
         number @ ..1_000 => number.to_string(),

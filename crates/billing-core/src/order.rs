@@ -1,28 +1,32 @@
-//! What the ledger keeps of an application's request for a charge, and of a payment by the customer.
-//! The rules are in `ledger/money/orders.rs`.
+//! What the ledger keeps of an application's charge request, which the code calls an *order*, and
+//! of a payment by the customer. The rules are in `ledger/money/orders.rs`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::command::{PaymentDetails, ProviderAccount};
 use crate::ids::*;
 
-/// How workers charge an invoice that an application has requested.
+/// An application's charge request: the account and the payment method with which workers charge
+/// the invoice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The customer's id and the payment methods belong to this account.
     pub account: ProviderAccount,
-    /// Of the newest request that got an attempt.
+    /// The payment method of the newest request that got an attempt.
     pub method: MethodId,
     /// Retries charge the customer's default of their day instead of `method`.
     pub is_default: bool,
+    /// No worker retries by itself: an attempt that ends unpaid leaves the invoice FAILED.
     pub caller_retries: bool,
-    /// Of the first request that got an object. Removed when the invoice is PAID or CANCELLED.
+    /// The details of the first request that got a provider object. Removed when the invoice is
+    /// PAID or CANCELLED.
     pub details: Option<PaymentDetails>,
     pub stage: OrderStage,
     /// The methods whose last attempt did not charge, the newest last.
     pub declines: Vec<MethodDecline>,
 }
 
+/// How far the newest charge request has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderStage {
     /// A request waits for its attempt.

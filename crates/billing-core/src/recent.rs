@@ -31,7 +31,7 @@ impl<K: Keyed<Key = K> + Ord + Clone> RecentSet<K> {
         self.sorted.len() + self.recent.len()
     }
 
-    /// `key` must not be a member yet.
+    /// Adds a key, which must not be a member yet.
     pub fn insert(&mut self, key: K) {
         debug_assert!(!self.sorted.contains(&key), "the key is a member already");
         if self.recent.len() == RECENT_MAX {
@@ -48,7 +48,7 @@ impl<K: Keyed<Key = K> + Ord + Clone> RecentSet<K> {
         }
     }
 
-    /// In order, from the first member above `after`, or from the start.
+    /// Returns the members in order, from the first one above `after`, or from the start.
     pub fn iter_after<'a>(&'a self, after: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K> {
         let recent = self.recent.values();
         let recent = recent.filter(|key| after.is_none_or(|after| *key > after));

@@ -72,7 +72,8 @@ pub enum RefusalKind {
     Obstacle,
 }
 
-/// Reads a code that the ledger has stored. `counted`: the attempt counted as a scheduled one.
+/// Classifies a decline code that the ledger has stored. `counted`: the attempt counted as a
+/// scheduled one.
 pub fn refusal_kind(code: &str, counted: bool) -> RefusalKind {
     if ACCOUNT.contains(&code) {
         RefusalKind::Account

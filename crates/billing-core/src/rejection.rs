@@ -120,6 +120,8 @@ pub enum Rejection {
     #[error(
         "attempt {number} of invoice {invoice} is closing: a look-up counts in {look_up_in_ms} ms"
     )]
+    /// The attempt's key may not be sent any more. `look_up_in_ms`: how long until a look-up under
+    /// a new lease can end the attempt by finding no payment.
     Closing {
         invoice: InvoiceId,
         number: AttemptNumber,
@@ -236,7 +238,7 @@ impl std::fmt::Display for Bound {
 }
 
 impl Bound {
-    /// Refuses one more record if there are `max` already.
+    /// Refuses one more record with `Overloaded` if `count` has reached `max`.
     pub(crate) fn check(self, count: usize, max: usize) -> Result<(), Rejection> {
         if count < max {
             return Ok(());
@@ -258,7 +260,7 @@ impl From<OutOfBounds> for Rejection {
 }
 
 impl Rejection {
-    /// A stable name of the reason, for programs. Part of the error's details.
+    /// Returns a stable name of the reason, for programs. Part of the error's details.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {

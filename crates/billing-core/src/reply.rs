@@ -70,6 +70,7 @@ pub enum Reply {
     RecordNeeded,
 }
 
+/// A granted lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leased {
     pub lease: LeaseView,
@@ -78,6 +79,7 @@ pub struct Leased {
     pub open_attempt: Option<Box<ChargeAttempt>>,
 }
 
+/// The invoices that a claim has leased.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claimed {
     pub leased: Vec<ClaimedInvoice>,
@@ -107,7 +109,7 @@ pub struct Applied {
     pub results: Vec<Result<Reply, Rejection>>,
     /// Answers to waiting requests, in the order in which they were decided.
     pub answers: Vec<WaiterAnswer>,
-    /// For an operator, immediately.
+    /// Unexpected charges, which an operator must see at once.
     pub alarms: Vec<Alarm>,
     /// Invoices that left the memory. The node stores them.
     pub archived: Vec<ArchivedInvoice>,
@@ -189,7 +191,7 @@ pub enum LeaseEventKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Looked<T> {
     pub rows: Vec<T>,
-    /// Continue behind this record. None: the search is complete.
+    /// The next page begins after this id. None: the search is complete.
     pub more_after: Option<InvoiceId>,
 }
 
@@ -229,18 +231,22 @@ pub struct ChargeAttempt {
     pub taken_over: bool,
     /// None: the ledger knows the attempt only from a reported charge.
     pub terms: Option<Arc<Terms>>,
-    /// How long until a new lease makes a look-up count that finds no payment. 0: now.
+    /// How long until a look-up that finds no payment can end the attempt. It must run under a
+    /// lease that is granted after that time. 0: now.
     pub look_up_in_ms: u64,
 }
 
+/// The state of a charge attempt. `Open`, `Closing` and `Withdrawn` attempts are unresolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AttemptState {
+    /// The lease holder may send the attempt's key to the provider.
     Open,
     /// The provider declined, but another request with the same key may still succeed. No gate
     /// sends the key again; a look-up or an operator ends the attempt.
     Closing,
     /// The customer was charged.
     Settled,
+    /// The provider declined, and no request with the same key can still succeed.
     Declined,
     /// The customer was not charged: the provider cancelled the object, a look-up found nothing, or
     /// an operator decided so.
@@ -250,6 +256,7 @@ pub enum AttemptState {
     Withdrawn,
 }
 
+/// An invoice as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvoiceView {
     pub invoice: InvoiceId,
@@ -277,10 +284,10 @@ pub struct InvoiceView {
     /// Why the last attempt failed or no attempt was made yet, in the worker's words.
     pub reason: Option<Detail>,
     pub extension: InvoiceExtension,
-    /// Of the unresolved attempt.
+    /// The newer fields of the unresolved attempt.
     pub attempt_extension: AttemptExtension,
     pub balance: Balance,
-    /// The oldest first.
+    /// The entries of the balance, oldest first.
     pub entries: Vec<EntryView>,
     /// The table that the invoice comes from.
     pub source: Option<SourceId>,
@@ -296,9 +303,9 @@ pub struct InvoiceView {
     pub order: Option<OrderView>,
     /// Set while a customer attempt is unresolved: the time until a worker looks at it.
     pub customer_wait_ms: Option<u64>,
-    /// None: no owner has stated the debt.
+    /// The owner and the revision of the debt. None: the invoice was never submitted.
     pub stated: Option<Stated>,
-    /// An entry, a hold or a cancellation waits for the first statement.
+    /// An entry, a hold or a cancellation has arrived, and waits for the invoice to be submitted.
     pub awaits_debt: bool,
     /// Why a worker has cancelled or postponed the invoice.
     pub stop_reason: Option<StopReason>,

@@ -274,7 +274,8 @@ mod switch {
         CorrectionNamesRevision,
         /// An entry for an unknown id waits for its debt.
         MoneyWaitsForDebt,
-        /// The difference between a debt and our own payment from before a restore is not due.
+        /// The difference between a debt and our own payment from before a restore is never
+        /// charged.
         GapNeverCharged,
         /// A source cannot report the invoice of another source.
         SourceKeepsItsInvoices,
@@ -323,6 +324,7 @@ mod switch {
         SWITCHED_OFF.store(NONE, Ordering::SeqCst);
     }
 
+    /// Whether the rule is in force on the replica that this thread applies log entries for.
     #[must_use]
     pub fn holds(rule: Rule) -> bool {
         let elsewhere = rule == Rule::EveryGrantAudited && REPLICA.get() != 2;

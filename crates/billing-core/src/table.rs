@@ -99,7 +99,7 @@ impl<T: Keyed + Clone> Table<T> {
         found.map(|found| &mut found.record)
     }
 
-    /// Returns the previous record with this key.
+    /// Stores a record, and returns the previous one with the same key.
     pub fn insert(&mut self, record: T) -> Option<T> {
         if let Some(known) = self.get_mut(record.key()) {
             return Some(std::mem::replace(known, record));
@@ -151,8 +151,8 @@ impl<T: Keyed + Clone> Table<T> {
         Some(removed.record)
     }
 
-    /// The order depends on earlier insertions and removals. Sort the records before the order can
-    /// affect replicated state.
+    /// Returns all records, in an order that depends on earlier insertions and removals. Sort them
+    /// before the order can affect replicated state.
     pub fn values(&self) -> impl Iterator<Item = &T> {
         let buckets = self.pages.iter().flat_map(|page| page.iter());
         buckets.flatten().map(|known| &known.record)

@@ -1,4 +1,5 @@
-//! The commands that state, stop and split debts.
+//! The commands that create, correct, stop and split debts. To *state* a debt is to create the
+//! invoice, or to replace its previous version. See docs/internals/debts.md.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +7,7 @@ use super::{CancelInvoice, PostponeInvoice, RecordEntry, SubmitInvoice};
 use crate::debt::{Awaited, Owner, RegisteredSource, StopReason};
 use crate::ids::*;
 
-/// States or corrects a debt. Safe to repeat.
+/// Creates an invoice, or corrects it. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateDebt {
     pub submit: SubmitInvoice,
@@ -21,7 +22,8 @@ pub struct StateDebt {
 }
 
 impl StateDebt {
-    /// A statement that asks for no late correction.
+    /// Creates the command without any of the options that a correction after an attempt or an
+    /// entry needs.
     #[must_use]
     pub fn new(submit: SubmitInvoice, owner: Owner) -> Self {
         Self {
@@ -38,7 +40,7 @@ impl StateDebt {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordMoney {
     pub record: RecordEntry,
-    /// If the id has no debt yet, the entry waits for this statement.
+    /// If the id has no debt yet, the entry waits for a debt with this owner and customer.
     pub awaited: Option<Awaited>,
     /// The other ids that the payment lists: at most [`crate::limits::LISTED_INVOICES_MAX`].
     pub other_invoices: Vec<InvoiceId>,
@@ -59,7 +61,7 @@ pub struct CancelDebt {
 pub struct HoldInvoice {
     pub postpone: PostponeInvoice,
     pub stop_reason: StopReason,
-    /// If the id has no debt yet, it waits for this statement.
+    /// If the id has no debt yet, the hold waits for a debt with this owner and customer.
     pub awaited: Awaited,
 }
 

@@ -17,8 +17,9 @@ pub enum Sender {
     Operator,
 }
 
-/// What a command needs of the disks. While they fill up, the leader refuses new work first: the
-/// ledger must record a charge that a worker has made, and no lease may end for lack of space.
+/// Whether a command starts new work or continues some. While the disks fill up, the leader refuses
+/// new work first: the ledger must record a charge that a worker has made, and no lease may end for
+/// lack of space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     New,
@@ -39,19 +40,20 @@ macro_rules! command_table {
     })*) => {
         #[allow(unused_variables, reason = "few columns use the payload")]
         impl Command {
-            /// The first release that can read this command.
+            /// Returns the first release that can read this command.
             #[must_use]
             pub fn min_release(&self) -> u32 {
                 let release = match self { $(Self::$variant $(($payload))? => $release,)* };
                 self.invoices_read().map(InvoiceId::min_release).fold(release, u32::max)
             }
 
+            /// Returns whether the command starts new work, which a full disk refuses first.
             #[must_use]
             pub fn work(&self) -> Work {
                 match self { $(Self::$variant $(($payload))? => $work,)* }
             }
 
-            /// Who may call this gRPC method. None: the method sends no command.
+            /// Returns who may call this gRPC method, or None if the method sends no command.
             #[must_use]
             pub fn sender_of(method: &str) -> Option<Sender> {
                 match method {
@@ -60,14 +62,15 @@ macro_rules! command_table {
                 }
             }
 
-            /// The token that the client must have been granted. [`FencingToken::NONE`]: the
-            /// command needs no lease, or has items that the caller must check one by one.
+            /// Returns the token that the client must have been granted. Returns
+            /// [`FencingToken::NONE`] if the command needs no lease, or has items that the caller
+            /// must check one by one.
             #[must_use]
             pub fn token_needed(&self) -> FencingToken {
                 match self { $(Self::$variant $(($payload))? => $token,)* }
             }
 
-            /// The invoices whose records this command reads.
+            /// Returns the invoices whose records this command reads.
             pub(crate) fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
                 let reads: facts::Reads =
                     match self { $(Self::$variant $(($payload))? => (&$reads).into(),)* };
@@ -94,6 +97,7 @@ pub(super) struct Reads<'a>(
 );
 
 impl<'a> Reads<'a> {
+    /// Returns all invoice ids of the column.
     pub fn ids(self) -> impl Iterator<Item = &'a InvoiceId> {
         let acquired = self.1.iter().map(|acquire| &acquire.invoice);
         let renewed = self.2.iter().map(|renew| &renew.invoice);

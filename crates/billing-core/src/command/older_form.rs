@@ -9,8 +9,8 @@ use crate::entry::EntryKind;
 use crate::ids::Detail;
 
 impl Command {
-    /// This command if `release` can read it, or else its nearest older form. None: there is no
-    /// such form, and the command must wait until the upgrade is finished.
+    /// Returns this command if `release` can read it, or else its nearest older form. Returns None
+    /// if there is no such form, and the command must wait until the upgrade is finished.
     #[must_use]
     pub fn in_release(self, release: u32) -> Option<Command> {
         if self.min_release() <= release {
@@ -75,7 +75,7 @@ impl RecordEntry {
 }
 
 impl Outcome {
-    /// The nearest outcome that the first release understands.
+    /// Returns the nearest outcome that the first release understands.
     #[must_use]
     pub fn in_first_release(self) -> Outcome {
         match self {

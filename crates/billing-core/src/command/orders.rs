@@ -9,7 +9,8 @@ use super::{ProviderAccount, SubmitInvoice, Terms};
 use crate::ids::*;
 use crate::limits::DETAILS_BYTES_MAX;
 
-/// Begins the fingerprint of an attempt whose gate has read the invoice's order.
+/// Begins the fingerprint of an attempt whose gate has read the invoice's charge request, which the
+/// code calls its order.
 pub const ORDER_FINGERPRINT_PREFIX: &[u8] = b"order:";
 
 /// The fingerprint of every customer attempt.
@@ -51,11 +52,12 @@ pub struct OpenCustomerAttempt {
 }
 
 impl Terms {
+    /// Whether these are the terms of an attempt in which the customer confirms the payment.
     pub(crate) fn are_for_customer(&self) -> bool {
         self.fingerprint.as_bytes() == CUSTOMER_FINGERPRINT
     }
 
-    /// Whether the gate charges as the invoice's order says.
+    /// Whether the gate charges the payment method that the invoice's charge request names.
     pub(crate) fn follows_order(&self) -> bool {
         self.fingerprint
             .as_bytes()

@@ -1,6 +1,13 @@
-//! The entry point of the ledger: `apply`. Orders the commands of a batch and passes each one to
-//! its rule, in the files beside this one. Nothing else changes the state. See
-//! docs/internals/ledger.md.
+//! The ledger and its entry point, [`Ledger::apply`], which passes each command of a log entry to
+//! its rule. See docs/internals/ledger.md.
+//!
+//! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
+//! that holder may charge, and `money/` how much is due. `record/` holds and stores the state, and
+//! `query/` answers reads. `operator.rs` has the operator's commands for the whole ledger.
+//!
+//! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
+//! `legacy/` keeps the rules of earlier releases. `rule!(Name)` is `true` in every shipped build:
+//! see `rules.rs`.
 
 mod attempt;
 mod lease;
@@ -51,7 +58,7 @@ pub use record::audit;
 pub use record::invariants::Broken;
 pub use record::snapshot::{Archived, BadSnapshot};
 
-/// The answer to a statement or request that changes nothing.
+/// The reply to a submission or charge request that changes nothing.
 const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
 
 /// Bounds and back-offs. Part of the replicated state, so they are equal on every replica and
@@ -101,13 +108,18 @@ impl Default for Config {
 pub struct Ledger {
     config: Config,
     scalars: Scalars,
+    /// The open sessions.
     sessions: Table<Arc<Session>>,
+    /// The ended sessions whose ids are still refused.
     ended: Table<EndedSession>,
+    /// The invoices in memory, and the ids that are only leased.
     invoices: Table<Arc<Invoice>>,
+    /// The paused providers, each with the operator's reason.
     paused: BTreeMap<ProviderId, Evidence>,
     /// Set while charges are paused at all providers, with the name that stands for all of them.
     charges_paused: Option<(ProviderId, Evidence)>,
-    /// The release that every node understands, from the last [`Command::FinishUpgrade`].
+    /// The cluster version: the release that every node understands, from the last
+    /// [`Command::FinishUpgrade`].
     release: u32,
     extension: LedgerExtension,
     /// The oldest snapshot format that can hold this state.
@@ -121,7 +133,7 @@ pub struct Ledger {
     context: ApplyContext,
 }
 
-/// Values of the ledger as a whole.
+/// The clocks, counters and switches of the ledger as a whole.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Scalars {
     ledger_id: Option<LedgerId>,
@@ -129,16 +141,22 @@ struct Scalars {
     wall: WallTime,
     /// From the newest stamp; see [`Stamp::wall_jumped_ms`].
     wall_jumped_ms: i64,
+    /// The newest fencing token in the cluster.
     token_last: FencingToken,
+    /// Counts submitted invoices. Claims use the number to break ties.
     sequence_last: u64,
+    /// Counts waiting requests. Their numbers order each invoice's queue.
     ticket_last: u64,
+    /// False after a restore, or a bootstrap that may follow earlier charges, until an operator
+    /// allows charges.
     charges_allowed: bool,
     /// No lease is granted before this time.
     grants_from: ClusterTime,
-    /// An attempt that is opened before this time may get a key that the lost log has used before a
+    /// An attempt that opens before this time may get an idempotency key that was used before a
     /// restore, and that the provider may still know.
     old_keys_until: ClusterTime,
     charge_alarms: u64,
+    /// Counts the calls of [`Ledger::apply`].
     applies: u64,
 }
 
@@ -154,10 +172,11 @@ struct ApplyContext {
     sessions: Vec<SessionId>,
     /// Invoices whose lease has ended, for `serve_freed_invoices`.
     freed: Vec<InvoiceId>,
-    /// For `follow_shared_payments`: new money from outside, new or corrected debts, and the
-    /// invoices of shared payments that a change concerns.
+    /// For `follow_shared_payments`: the new transfers, and the new payments of other programs.
     money_in: Vec<(InvoiceId, Reference)>,
+    /// For `follow_shared_payments`: the invoices whose debt is new or corrected.
     stated: Vec<InvoiceId>,
+    /// For `follow_shared_payments`: the invoices whose shared payments a change concerns.
     sharing: BTreeSet<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
@@ -189,8 +208,8 @@ impl ApplyContext {
 }
 
 impl Ledger {
-    /// Empty and not bootstrapped. Refuses everything but Tick until [`crate::Bootstrap`] is
-    /// applied.
+    /// Creates an empty ledger. It refuses every command but Tick and those of an upgrade until
+    /// [`crate::Bootstrap`] is applied.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
@@ -281,6 +300,7 @@ impl Ledger {
         }
     }
 
+    /// Runs one command under the rules of the release in use.
     fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.check_accepts(command)?;
         self.format = self.format.max(Formats::of(command.min_release()).ledger);
@@ -295,6 +315,7 @@ impl Ledger {
         result
     }
 
+    /// Passes a command to today's rule for it.
     fn run_rule(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
@@ -436,8 +457,8 @@ impl Ledger {
         }
     }
 
-    /// For changing a record, which is hashed again later. Change the deadline only with
-    /// `set_deadline`.
+    /// Returns an open session for a change, and marks it for the state hash. Change its deadline
+    /// only with `set_deadline`.
     fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         let session = Arc::make_mut(self.sessions.get_mut(&id)?);
         if !session.stale {
@@ -459,11 +480,13 @@ impl Ledger {
         self.sessions.get(&id).map(Arc::as_ref)
     }
 
+    /// Returns the request that an open session keeps under this sequence number.
     fn request(&self, session: SessionId, seq: Seq) -> Option<&Request> {
         self.session(session)?.request(seq)
     }
 
-    /// Removes the record if nothing needs it any more. True: it was removed.
+    /// Removes the record of an id that was only leased, once it has no lease and no waiter.
+    /// Returns whether it removed the record.
     fn remove_if_unneeded(&mut self, id: &InvoiceId) -> bool {
         if self.invoice(id).is_some_and(Invoice::is_unneeded)
             && let Some(spent) = self.invoices.remove(id)

@@ -1,5 +1,5 @@
-//! Commands of the operator: bootstrap, restore, allow charges, pause providers, end a lease. Each
-//! one is audited, and none ends a charge attempt.
+//! The operator's commands: bootstrap, restore, allow charges, pause providers, finish an upgrade
+//! and end a lease. Each one is audited, and none ends a charge attempt.
 
 use super::Ledger;
 use super::lease::leases::LeaseEnd;
@@ -20,20 +20,21 @@ const GRANTS_NEVER: ClusterTime = FOREVER;
 const FOREVER: ClusterTime = ClusterTime(u64::MAX);
 
 impl Ledger {
-    /// Turns the ledger of a backup into one that accepts only [`Command::Restore`], Tick and
-    /// FinishUpgrade. Call it on every replica before the first apply.
+    /// Makes a ledger that was read from a backup refuse every command but [`Command::Restore`],
+    /// Tick and those of an upgrade. The node must call it on every replica before the first apply.
     pub fn await_restore(&mut self) {
         self.scalars.charges_allowed = false;
         self.scalars.grants_from = GRANTS_NEVER;
     }
 
-    /// True until [`Command::Restore`] is applied.
+    /// Whether the ledger was read from a backup, and [`Command::Restore`] is not applied yet.
     #[must_use]
     pub fn awaits_restore(&self) -> bool {
         self.scalars.grants_from == GRANTS_NEVER
     }
 
-    /// Refuses commands before the bootstrap, or before the restore is complete.
+    /// Refuses a command before the bootstrap, before a restore is complete, or before every node
+    /// understands the command.
     pub(super) fn check_accepts(&self, command: &Command) -> Result<(), Rejection> {
         let new = self.scalars.ledger_id.is_none();
         let allowed = match command {
@@ -58,6 +59,7 @@ impl Ledger {
         }
     }
 
+    /// Bootstraps the ledger with a limit for all TTLs.
     pub(super) fn bootstrap_within(
         &mut self,
         within: &BootstrapWithin,
@@ -68,7 +70,8 @@ impl Ledger {
         self.bootstrap(&within.bootstrap)
     }
 
-    /// A longer TTL could outlast the time without grants after a restore.
+    /// Refuses a TTL above the cluster's limit. After a restore the ledger grants no lease for that
+    /// long, and a longer lease of the lost cluster could outlast the pause.
     pub(super) fn check_ttl(&self, ttl: Option<TtlMs>) -> Result<(), Rejection> {
         let max = self.config.ttl_max;
         match ttl {
@@ -80,6 +83,8 @@ impl Ledger {
         }
     }
 
+    /// Gives a new ledger its id. Unless the operator confirms that nothing was charged under this
+    /// id, leases and charges wait as after a restore.
     pub(super) fn bootstrap(&mut self, bootstrap: &Bootstrap) -> Result<Reply, Rejection> {
         if let Some(ledger_id) = &self.scalars.ledger_id {
             return Err(Rejection::AlreadyBootstrapped {
@@ -103,10 +108,12 @@ impl Ledger {
         })
     }
 
-    /// The state is that of a backup, so the ledger does not know of later leases and charges. All
-    /// leases end, new tokens are above all old ones, and no charge begins or continues
-    /// until an operator allows it. Attempt numbers and so idempotency keys may repeat; the
-    /// provider then answers with the charge that it made under the old key.
+    /// Puts a ledger that was read from a backup into service.
+    ///
+    /// The ledger does not know the leases and charges since the backup. So all sessions and leases
+    /// end, new tokens are above all old ones, and no charge begins or continues until an operator
+    /// allows it. Attempt numbers and so idempotency keys may repeat. The provider then answers
+    /// with the charge that it made under the old key.
     pub(super) fn restore(&mut self, restore: &Restore) -> Result<Reply, Rejection> {
         let ledger_id = self
             .scalars
@@ -133,6 +140,8 @@ impl Ledger {
         Ok(Reply::Restored { ledger_id })
     }
 
+    /// Raises the newest fencing token above every token that a lost log can have granted. See
+    /// [`TOKEN_MS_SHIFT`] and [`TOKEN_JUMP`].
     fn jump_tokens(&mut self) {
         let beyond_log = self.scalars.token_last.0.saturating_add(TOKEN_JUMP);
         let beyond_time =
@@ -140,6 +149,7 @@ impl Ledger {
         self.scalars.token_last = FencingToken(beyond_log.max(beyond_time));
     }
 
+    /// Allows charges after a bootstrap or restore. A repeat changes nothing.
     pub(super) fn allow_charges(&mut self, allow: &AllowCharges) -> Reply {
         if !self.scalars.charges_allowed {
             self.scalars.charges_allowed = true;
@@ -153,6 +163,7 @@ impl Ledger {
         Reply::Done
     }
 
+    /// Pauses or resumes the charges at one provider.
     pub(super) fn pause_provider(&mut self, pause: &PauseProvider) -> Result<Reply, Rejection> {
         let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
         if !pause.paused {
@@ -171,6 +182,7 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
+    /// Pauses or resumes the charges at all providers.
     pub(super) fn pause_charges(&mut self, pause: &PauseProvider) -> Reply {
         let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
         let wanted = pause.paused.then(|| (provider.clone(), reason.clone()));
@@ -185,7 +197,8 @@ impl Ledger {
         Reply::Done
     }
 
-    /// A new cluster was not upgraded, so its audit log says nothing about it.
+    /// Starts to use the rules of a newer release. Writes no audit record before the bootstrap,
+    /// because a new cluster was not upgraded.
     pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
         if finish.release > self.release {
             self.release = finish.release;
@@ -201,6 +214,7 @@ impl Ledger {
         Reply::Done
     }
 
+    /// Ends the invoice's lease, whichever client holds it. An unresolved attempt stays unresolved.
     pub(super) fn force_release(
         &mut self,
         invoice: &mut InvoiceHandle,

@@ -1,5 +1,5 @@
-//! Charge attempts: opened one at a time, continued by the next lease holder under the same
-//! idempotency key, and linked to the invoice's provider object.
+//! Opens charge attempts, one at a time for each invoice, and records their provider object. The
+//! next lease holder continues an unresolved attempt with the same idempotency key.
 
 use std::sync::Arc;
 
@@ -15,13 +15,18 @@ use crate::rejection::Rejection;
 use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
 use crate::rule;
 
-/// The wait that a refusal names while a worker cancels the invoice's object.
+/// How long a refused client is told to wait while a worker cancels the invoice's provider object.
 pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
-/// The provider of [`Terms::manual`]. A person charges, so the ledger's mode does not apply.
+/// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
+/// nor test mode.
 const MANUAL: &str = "manual";
 
 impl Ledger {
-    /// `amount`: what the caller will charge. None: the submitted amount.
+    /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
+    /// Replies with the attempt and its idempotency key.
+    ///
+    /// `amount` is what the holder will charge, and must be what is due. None stands for the
+    /// submitted amount.
     pub(crate) fn begin(
         &mut self,
         begin: &BeginCharge,
@@ -32,6 +37,7 @@ impl Ledger {
         })
     }
 
+    /// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
     pub(crate) fn check_charges_allowed(&self) -> Result<(), Rejection> {
         match self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
             true => Ok(()),
@@ -39,7 +45,8 @@ impl Ledger {
         }
     }
 
-    /// Whether a new attempt may begin in this mode. A test payment must not pay a real invoice.
+    /// Whether a new attempt may begin in this mode. A ledger that has begun a live attempt refuses
+    /// test mode, because a test payment must not pay a real invoice.
     pub(crate) fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
         live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
     }
@@ -55,7 +62,8 @@ impl Ledger {
         }
     }
 
-    /// Refuses if this account may begin no attempt now.
+    /// Refuses a new attempt at this provider account if charges are not allowed yet, are paused,
+    /// or would be in test mode on a live ledger.
     pub(crate) fn check_may_charge(
         &self,
         id: &InvoiceId,
@@ -69,6 +77,7 @@ impl Ledger {
         }
     }
 
+    /// Makes the checks of [`Ledger::begin`], and then opens or continues the attempt.
     fn begin_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -126,7 +135,8 @@ impl Ledger {
                 }
                 self.take_over(invoice, begin)
             }
-            // The customer attempt has ended since its gate acquired the lease.
+            // The gate means to continue an attempt in which the customer pays. That attempt has
+            // ended since the gate acquired the lease.
             None if self.has(Addition::CustomerAttempts) && begin.terms.are_for_customer() => {
                 Err(Rejection::NoOpenAttempt {
                     invoice: begin.invoice.clone(),
@@ -163,7 +173,8 @@ impl Ledger {
                 }
                 if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
                     invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
-                    // A gate that has not read the order would charge another payment method.
+                    // A gate that has not read the application's charge request would charge
+                    // another payment method.
                     if !begin.terms.follows_order() {
                         return Err(wrong_terms(
                             &begin.invoice,
@@ -178,7 +189,8 @@ impl Ledger {
         }
     }
 
-    /// Refuses a token that does not hold the lease.
+    /// Refuses a token that does not hold the lease. For a PAID invoice the rejection says so
+    /// instead.
     fn check_holder(&self, invoice: &Invoice, token: FencingToken) -> Result<(), Rejection> {
         if invoice.phase == Phase::Paid
             && let Some(refused) = self.lease_refusal(invoice)
@@ -191,8 +203,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Continues the same attempt under the same key. Another gate may have sent requests already,
-    /// even under this token: the gate may have restarted.
+    /// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
+    /// attempt as taken over. Requests may have been sent already, even under this token: the gate
+    /// may have restarted.
     fn take_over(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -206,6 +219,10 @@ impl Ledger {
         self.begun_reply(invoice)
     }
 
+    /// Opens the next attempt for the lease holder, audits it, and replies with it.
+    ///
+    /// # Panics
+    /// Unless the invoice is PROCESSING: leased, and without an unresolved attempt.
     pub(crate) fn open_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -223,7 +240,8 @@ impl Ledger {
         self.begun_reply(invoice)
     }
 
-    /// The invoice must have no unresolved attempt.
+    /// Adds an open attempt with the next number, and returns that number. The caller must have
+    /// checked that the invoice has no unresolved attempt.
     pub(crate) fn add_open_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -254,7 +272,7 @@ impl Ledger {
         self.extension.note_mode(&begin.terms);
         let changed = invoice.change();
         if changed.uncancelled_object().is_some() && changed.payable_object().is_none() {
-            // It has succeeded, so the rest needs a new one.
+            // The recorded object has succeeded, so the rest of the amount needs a new one.
             changed.cancel_object();
         }
         changed.doubts = 0;
@@ -263,9 +281,12 @@ impl Ledger {
         Ok(number)
     }
 
-    /// After a restore, the key may have been used before. The provider may then forget an old
-    /// decline between two requests, and charge on the second one. So declines under this key do
-    /// not count as repeated for ever.
+    /// Returns the terms to store for a new attempt: the gate's, but without `sticky` for a time
+    /// after a restore.
+    ///
+    /// The key may have been used before the restore. The provider may then forget an old decline
+    /// between two requests, and charge on the second one. So the ledger must not rely on the
+    /// provider to repeat a decline under this key.
     fn trusted_terms(&self, terms: &Arc<Terms>) -> Arc<Terms> {
         let may_be_old = self.scalars.now < self.scalars.old_keys_until;
         if !(rule!(RestoreDistrustsDeclines) && terms.sticky && may_be_old) {
@@ -285,6 +306,9 @@ impl Ledger {
             })
     }
 
+    /// Records the provider object that the lease holder has created for the open attempt, and
+    /// replies with the object that the holder must confirm. If the invoice has an uncancelled
+    /// object already, that one stays and is the reply.
     pub(crate) fn attach(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -336,8 +360,9 @@ impl Ledger {
         })
     }
 
-    /// How long until a new lease makes a look-up count that finds no payment. Both clocks must
-    /// have passed the limit.
+    /// Returns how long until a look-up that finds no payment can end this attempt. The look-up
+    /// must run under a lease that is granted after that time, by both the cluster time and the
+    /// wall clock.
     pub(super) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
         let cluster = self.scalars.now.ms_until(attempt.in_flight_until().plus(1));
         cluster.max(
@@ -346,6 +371,7 @@ impl Ledger {
         )
     }
 
+    /// Returns the invoice's unresolved attempt as clients see it, or None if it has none.
     pub(crate) fn open_attempt_view(&self, invoice: &Invoice) -> Option<ChargeAttempt> {
         let attempt = invoice.unresolved_attempt()?;
         Some(ChargeAttempt {
@@ -367,7 +393,8 @@ impl Ledger {
 }
 
 impl LedgerExtension {
-    /// Remembers that an attempt with these terms has begun.
+    /// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
+    /// counts as neither.
     pub(crate) fn note_mode(&mut self, terms: &Terms) {
         match terms.live {
             _ if terms.provider.as_str() == MANUAL => {}
@@ -392,7 +419,8 @@ fn wrong_terms(
 }
 
 impl Invoice {
-    /// Only the account that has the recorded object can confirm or cancel it.
+    /// Refuses terms with another provider account than that of the invoice's uncancelled object.
+    /// Only the account that has the object can confirm or cancel it.
     pub(crate) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
         let Some(object) = self.uncancelled_object() else {
             return Ok(());
@@ -407,6 +435,7 @@ impl Invoice {
 }
 
 impl ProviderAccount {
+    /// Refuses `presented` if its provider, account or mode differs from this one's.
     pub(crate) fn check_same(
         &self,
         invoice: &InvoiceId,
@@ -431,8 +460,8 @@ impl ProviderAccount {
     }
 }
 
-/// A later holder must present the same parameters. The provider would refuse others, or take them
-/// for another charge.
+/// Refuses to continue an attempt with another account or other parameters than it began with. The
+/// provider would refuse them, or take them for another charge.
 fn check_same_terms(
     invoice: &InvoiceId,
     recorded: &Terms,

@@ -1,6 +1,6 @@
-//! Corrections to an invoice by workers and operators: postpone it, retry it now, mark it paid,
-//! cancel it at the provider, strike a payment, forget a lost provider object. A correction
-//! never opens an attempt for a charge, or ends one without evidence.
+//! The commands with which workers and operators intervene: postpone an invoice, retry it now, mark
+//! it paid, cancel it at the provider, strike (void) a payment, and forget a lost provider object.
+//! None opens an attempt that can charge, or ends one without evidence.
 
 use crate::command::{
     CancelDebt, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry, RequeueInvoice,
@@ -19,6 +19,8 @@ use crate::rejection::Rejection;
 use crate::reply::{AttemptState, Reply};
 
 impl Ledger {
+    /// Ends the holder's lease without an attempt, and makes the invoice wait for `retry_in`. A
+    /// charge request that waits for its attempt ends too.
     pub(crate) fn postpone(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -41,6 +43,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
+    /// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
+    /// FAILED invoice, unless `only_waiting` is set.
     pub(crate) fn retry(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -94,7 +98,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Records the payment under the next attempt number, without a charge attempt.
+    /// Records that the customer has paid the rest in another way. The payment is a transfer, and
+    /// takes the next attempt number. A repeat with the same reference changes nothing.
     pub(crate) fn mark_paid(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -114,9 +119,11 @@ impl Ledger {
         )
     }
 
-    /// Cancels at once if no payment can still succeed. Otherwise the attempt is withdrawn: the
-    /// next holder cancels the payment at the provider, and the invoice becomes CANCELLED. If the
-    /// charge came first, it is in REVIEW, or PAID before release 3.
+    /// Cancels an invoice, even if a payment can still succeed.
+    ///
+    /// If none can, the invoice is CANCELLED at once. Otherwise the attempt is withdrawn: the next
+    /// holder cancels the payment at the provider, and the invoice then becomes CANCELLED. If the
+    /// charge succeeds first, the invoice goes to REVIEW, or is PAID before release 3.
     pub(crate) fn withdraw_invoice(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -159,8 +166,9 @@ impl Ledger {
         self.request_withdrawal(invoice, withdraw, number)
     }
 
-    /// The customer may still complete the payment of an earlier attempt in the browser. Returns a
-    /// new attempt under which a worker cancels it, or None if there is no such payment.
+    /// Returns a new, withdrawn attempt under which a worker cancels the invoice's provider object,
+    /// or None if there is no such object. The customer could otherwise still complete the payment
+    /// of an earlier attempt in the browser.
     fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
         let last = invoice.attempts.iter().rfind(|it| it.terms.is_some());
         let terms = invoice.last_terms();
@@ -186,6 +194,8 @@ impl Ledger {
         }))
     }
 
+    /// Records the cancellation, and makes the invoice due at once so that a worker cancels the
+    /// payment.
     fn request_withdrawal(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -205,7 +215,11 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Refused while a request may still succeed: a wrong API key could hide an existing object.
+    /// Marks the recorded provider object as cancelled, because an operator has found that it does
+    /// not exist. Ends the unresolved attempt, if any. The next attempt creates a new object.
+    ///
+    /// Refused while a request may still succeed, because a wrong API key could hide an existing
+    /// object.
     pub(crate) fn forget_object(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -271,13 +285,14 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Returns the number of the invoice's next attempt. Refuses if the numbers are used up.
     pub fn next_number(&self) -> Result<AttemptNumber, Rejection> {
         AttemptNumber::new(u64::from(self.number_last) + 1).map_err(|_| Rejection::AttemptsUsedUp {
             invoice: self.id.clone(),
         })
     }
 
-    /// Forgets that the payment was struck, so that it can be recorded again.
+    /// Forgets that the payment was struck (voided), so that it can be recorded again.
     pub fn unstrike(&mut self, reference: &Reference) {
         // The money of a struck share has gone back to the bank, or to the invoice of its payment.
         if self.split_from(reference).is_some() {
@@ -293,8 +308,8 @@ impl Invoice {
         }
     }
 
-    /// Removes the payment, and ends the attempt and the provider object that made it. Returns the
-    /// attempt's number. None: there is no such payment.
+    /// Voids a recorded payment, and marks the attempt and the provider object that made it as
+    /// cancelled. Returns the attempt's number, or None if there is no such payment.
     pub fn strike(&mut self, reference: &Reference, evidence: &Evidence) -> Option<AttemptNumber> {
         let number = self
             .charges

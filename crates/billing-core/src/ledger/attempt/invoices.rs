@@ -1,4 +1,4 @@
-//! Invoices: submitted, corrected, cancelled, requeued and closed. Never changes a charge attempt.
+//! Stores, cancels, requeues and closes invoices. Never opens or ends a charge attempt.
 
 use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
 use crate::debt::Owner;
@@ -12,8 +12,8 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{InvoiceStatus, Reply, ReviewReason};
 use crate::rule;
 
-/// Refuses a submission that differs from the recorded invoice. Names the first field that differs.
-/// `due_at`: None if any due date is accepted.
+/// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
+/// and names the first such field. With `due_at` None, any due date is accepted.
 pub(crate) fn check_same_bill(
     known: &Submission,
     submit: &SubmitInvoice,
@@ -40,7 +40,8 @@ pub(crate) fn check_same_bill(
 }
 
 impl Ledger {
-    /// Stores a first statement or a correction, without a check.
+    /// Stores the invoice's customer, amount, currency, due date and priority, for the first time
+    /// or as a correction. The caller must have checked that the change is allowed.
     pub(crate) fn store_submission(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -85,6 +86,8 @@ impl Ledger {
         known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
     }
 
+    /// Cancels the unpaid rest of an invoice, and ends its lease. Refused while an attempt is
+    /// unresolved, if the invoice is PAID, or if its payments are in REVIEW.
     pub(crate) fn cancel(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -111,6 +114,13 @@ impl Ledger {
         })
     }
 
+    /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
+    /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
+    /// due.
+    ///
+    /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
+    /// row includes them. If nothing is then due or the row is closed, the balance decides the
+    /// status.
     pub(crate) fn requeue(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -165,7 +175,8 @@ impl Ledger {
         }
         let changed = invoice.change();
         *changed = owed;
-        // The way out of an order for a wrong customer or account. Its details are gone already.
+        // Cancel and requeue is how an operator drops a charge request for a wrong customer or
+        // account. The cancellation has removed the request's details already.
         if changed.phase == Phase::Cancelled
             && changed.extension.order.take().is_some()
             && let Some(stated) = &mut changed.extension.stated
@@ -183,7 +194,8 @@ impl Ledger {
         })
     }
 
-    /// Refuses if an attempt is unresolved, or payments have ended the invoice or are in review.
+    /// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
+    /// still decide about a payment.
     pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
         let id = || invoice.id.clone();
         if let Some(attempt) = invoice.unresolved_attempt() {
@@ -211,6 +223,8 @@ impl Ledger {
         }
     }
 
+    /// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
+    /// also asks the workers to cancel the provider object.
     pub(crate) fn put_in_review(&mut self, invoice: &mut InvoiceHandle, reason: ReviewReason) {
         let changed = invoice.change();
         changed.set_phase(Phase::Review(reason));
@@ -223,7 +237,8 @@ impl Ledger {
         self.end_lease_by_command(invoice);
     }
 
-    /// Sets a final status and ends the lease.
+    /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease. For PAID and
+    /// CANCELLED, also asks the workers to cancel a provider object that can still be paid.
     pub(crate) fn close_invoice(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: What) {
         let changed = invoice.change();
         changed.set_phase(phase);

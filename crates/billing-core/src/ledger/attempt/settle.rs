@@ -24,15 +24,20 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 use crate::rule;
 
-/// The gate's schedule for the next attempt. `retry_in`: None for no further attempt.
+/// The gate's schedule for the attempt that follows a decline.
 #[derive(Clone, Copy)]
 pub(super) struct NextAttempt {
+    /// The wait before the next attempt. None: there is no further attempt.
     pub retry_in: Option<RetryInMs>,
     /// Whether the ended attempt counts as one of the scheduled attempts.
     pub counted: bool,
 }
 
 impl Ledger {
+    /// Records the outcome of an attempt, and replies with the invoice's new status.
+    ///
+    /// Any client may report a payment, a cancelled provider object, or the late decline that
+    /// `keeps_late_decline` describes. Every other outcome needs the token of the current lease.
     pub(crate) fn settle(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
         let id = &settle.invoice;
         self.check_key(id, &settle.key)?;
@@ -65,6 +70,7 @@ impl Ledger {
         }
     }
 
+    /// Refuses an idempotency key of another invoice or of another ledger.
     pub(crate) fn check_key(
         &self,
         invoice: &InvoiceId,
@@ -86,8 +92,9 @@ impl Ledger {
         }
     }
 
-    /// For outcomes that only the holder of the lease may report, and only for the unresolved
-    /// attempt.
+    /// Records an outcome that only the lease holder may report, and only for the unresolved
+    /// attempt. Ends the lease. Ends the attempt too if the outcome proves that nothing was
+    /// charged.
     fn settle_as_holder(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -230,9 +237,14 @@ impl Ledger {
         reply
     }
 
-    /// A credit note of 10 has withdrawn a debit of 80, which the bank then refuses. The other 70 are
-    /// not presented. That holds once the cancellation of the object has ended the attempt.
-    /// Nor is a refused debit of 80 that a clerk has cancelled at the provider.
+    /// Whether a decline of the unresolved attempt sets the retry schedule even if something else
+    /// ends the attempt. That holds for an attempt that was withdrawn or was pending at the
+    /// provider, unless the customer pays in it.
+    ///
+    /// For example, a credit note of 10 withdraws a debit of 80, and the bank then refuses that
+    /// debit for good. Cancelling the provider object ends the attempt, and no worker presents the
+    /// other 70. Nor does a worker present again a refused debit of 80 that a clerk has cancelled
+    /// at the provider.
     fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
         let attempt = invoice.unresolved_attempt();
         (invoice.has_withdrawn_attempt()
@@ -242,7 +254,8 @@ impl Ledger {
             && rule!(WithdrawnDeclineCounts)
     }
 
-    /// Needs no lease, because it ends no attempt and can only delay the next one.
+    /// Records the first late decline of an attempt: see `keeps_late_decline`. Needs no lease,
+    /// because it ends no attempt and can only delay the next one.
     fn decline_withdrawn(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -264,7 +277,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A decline with the gate's reason and the gate's schedule.
+    /// Records a decline with the gate's reason and retry schedule. Ends the attempt if the decline
+    /// is proven final.
     fn not_charged(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -309,9 +323,11 @@ impl Ledger {
         }
     }
 
-    /// Ends the unresolved attempt with evidence that the customer was not charged. The invoice is
-    /// tried again later or becomes FAILED. `next`: the gate's schedule; None: the ledger's own
-    /// back-off.
+    /// Ends the unresolved attempt with `proof` that the customer was not charged. The invoice is
+    /// then tried again later, or becomes FAILED. If an operator has withdrawn it, it becomes
+    /// CANCELLED.
+    ///
+    /// `next` is the gate's schedule. With None, the ledger uses its own back-off.
     pub(super) fn end_without_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -361,7 +377,7 @@ impl Ledger {
             self.decide_by_balance(invoice, MoneyChangeCause::Other);
         }
         if is_outdated {
-            // The balance has decided.
+            // The attempt was for an outdated amount, so only the balance decides the status.
         } else if invoice.phase == Phase::Ready && is_cancelled {
             let what = What::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
@@ -371,8 +387,8 @@ impl Ledger {
         self.after_attempt(invoice);
     }
 
-    /// The provider cancelled the recorded object, so it can never succeed. That ends the attempt
-    /// that uses it.
+    /// Records that the provider has cancelled the invoice's object, and ends the unresolved
+    /// attempt, if any. That is safe because a cancelled object can never succeed.
     fn object_cancelled(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -420,8 +436,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Records a charge for any token and in any status. An unexpected one puts the invoice in
-    /// REVIEW.
+    /// Records a payment as the outcome of attempt `number`, for any token and in any status. An
+    /// unexpected payment puts the invoice in REVIEW.
     fn record_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -437,6 +453,7 @@ impl Ledger {
         self.record_outcome(invoice, keyed, charged)
     }
 
+    /// Applies an operator's finding that an attempt did or did not charge the customer.
     pub(crate) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
         let id = &resolve.invoice;
         self.check_key(id, &resolve.key)?;
@@ -448,8 +465,8 @@ impl Ledger {
         }
     }
 
-    /// An operator found the payment. If it is recorded already, the operator confirms that it pays
-    /// the invoice.
+    /// Records a payment that an operator has found. If it is recorded already, the operator
+    /// thereby confirms that it pays the invoice.
     fn resolve_charged(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -487,8 +504,9 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// An operator found no payment. Refused while a request may be in flight or the provider needs
-    /// time, because the payment could still appear.
+    /// Ends the unresolved attempt because an operator has found no payment. Refused while the
+    /// invoice is leased, a request may be in flight, or the provider needs time, because the
+    /// payment could still appear.
     fn resolve_not_charged(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -546,13 +564,17 @@ impl Ledger {
     }
 }
 
-/// Whether the customer can still pay in the unresolved attempt, so that nothing else ends it.
+/// Whether the customer can still pay in the unresolved attempt. Only a payment or the cancellation
+/// of its provider object then ends the attempt.
 fn waits_for_object(invoice: &Invoice) -> bool {
     invoice.has_customer_attempt() && invoice.payable_object().is_some()
 }
 
-/// Returns the proof if the decline is final. Otherwise no gate sends the key again. `decline`:
-/// None if the provider did not process the request. Then the next holder may send the same key.
+/// Stores a decline on the unresolved attempt, and returns the proof if the decline is final.
+/// Otherwise an open attempt becomes `Closing`, and no gate sends its key again.
+///
+/// `decline` is None if the provider did not process the request. The attempt then keeps its state,
+/// and the next holder may send the same key. Nothing is stored while the customer can still pay.
 fn record_decline(
     invoice: &mut InvoiceHandle,
     token: FencingToken,
@@ -601,7 +623,7 @@ fn decline_is_final(
 }
 
 impl Invoice {
-    /// The recorded object can never succeed.
+    /// Marks the recorded provider object as one that can never succeed.
     ///
     /// # Panics
     /// If no object is recorded. The rule must have checked that.
@@ -610,7 +632,7 @@ impl Invoice {
         object.expect("the rule has found the object").cancelled = true;
     }
 
-    /// Whether this payment was reported before. Includes payments that were struck since.
+    /// Whether this payment was recorded before, even if it was struck since.
     pub fn has_charge(&self, reference: &Reference) -> bool {
         self.charges
             .iter()
@@ -618,13 +640,14 @@ impl Invoice {
             || self.struck(reference)
     }
 
+    /// Whether this payment was struck, which means voided.
     pub fn struck(&self, reference: &Reference) -> bool {
         let notes = self.notes.as_ref();
         notes.is_some_and(|notes| notes.struck.contains(reference))
     }
 
-    /// Adds an attempt in order of its number. Removes the oldest one that did not charge if there
-    /// are too many.
+    /// Inserts an attempt in the order of its number. If the invoice then has too many, removes the
+    /// oldest one that ended without a charge.
     pub fn add_attempt(&mut self, attempt: Attempt) {
         self.number_last = self.number_last.max(attempt.number.get());
         let at = self
@@ -641,8 +664,8 @@ impl Invoice {
         }
     }
 
-    /// Marks the attempt as charged, even if it had ended before. Adds it if the ledger does not
-    /// know it.
+    /// Marks attempt `number` as charged by the payment `reference`, even if the attempt had ended
+    /// before. Adds the attempt if the ledger does not know it.
     pub fn settle_attempt(&mut self, number: AttemptNumber, reference: &Reference) {
         let proof = Some(Proof::Charged {
             reference: reference.clone(),

@@ -1,6 +1,7 @@
-//! Claims: leases the next due invoices in one command. At most half of them are in doubt; the
-//! others come by due date, priority and order of submission. A worker gets only invoices that it
-//! can charge.
+//! Leases the next due invoices to a worker in one command, which is called a claim.
+//!
+//! Invoices in doubt come first, for at most half of a claim. The others follow by due date,
+//! priority and order of submission. A worker gets only invoices that it can charge.
 
 use crate::command::{ClaimInvoices, ClaimWork};
 use crate::ids::{FencingToken, InvoiceId};
@@ -11,7 +12,11 @@ use crate::reply::{Claimed, ClaimedInvoice, Reply};
 use crate::rule;
 
 impl Ledger {
-    /// `work`: None for a worker that says nothing about itself.
+    /// Leases up to `claim.max` due invoices to the session. A retry gets those of the same leases
+    /// that have not ended, and no new one.
+    ///
+    /// `work` names the worker's provider account and table. It is None for `ClaimInvoices`, which
+    /// names neither.
     pub(crate) fn claim(
         &mut self,
         claim: &ClaimInvoices,
@@ -55,7 +60,8 @@ impl Ledger {
         Ok(Reply::Claimed(reply))
     }
 
-    /// Selects the lanes that this worker can serve.
+    /// Returns a filter for the lanes whose invoices this worker can charge. A [`Lane`] stands for
+    /// the table, the provider account and the worker version that an invoice needs.
     fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
         let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
         let own = work.map(|work| &work.account);
@@ -72,8 +78,8 @@ impl Ledger {
         }
     }
 
-    /// Up to `max` invoices that can be claimed. A claim of one may take an invoice in doubt;
-    /// otherwise small workers would never continue one.
+    /// Returns up to `max` invoices that are due, those in doubt first. A claim of one may take an
+    /// invoice in doubt, because workers with such small claims would otherwise never continue one.
     fn claimable(&self, max: usize, serves_lane: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
         let (now, wall) = (self.scalars.now, self.wall_earliest());
         let doubt_max = (max / 2).max(1).min(max);
@@ -94,11 +100,12 @@ impl Ledger {
         next
     }
 
-    /// The claimed invoices that are still leased, for a repeat of the claim.
+    /// Builds the reply to a retried claim, from those of its leases that have not ended.
     pub(super) fn claimed_view(&self, leases: &[(InvoiceId, FencingToken)]) -> Claimed {
         self.claimed_for(leases, &|_| true)
     }
 
+    /// Builds the reply to a claim. If no lease is left, the reply says when to claim again.
     fn claimed_for(
         &self,
         leases: &[(InvoiceId, FencingToken)],
@@ -127,8 +134,8 @@ impl Ledger {
         }
     }
 
-    /// When the next claim may find an invoice. May be too early, because some deadlines free
-    /// nothing.
+    /// Returns how long until a claim may find an invoice, or None if the ledger expects none. The
+    /// time may be too early, because some deadlines make no invoice due.
     fn next_due_in_ms(&self, serves_lane: &impl Fn(&Lane) -> bool) -> Option<u64> {
         let (now, wall) = (self.scalars.now, self.wall_earliest());
         let due = self.index.due.first(1, serves_lane).pop();

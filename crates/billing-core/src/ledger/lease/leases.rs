@@ -1,4 +1,7 @@
-//! Leases: granted, renewed and ended. Only the newest fencing token of an invoice is valid.
+//! Grants, renews and ends leases. Only the fencing token of an invoice's current lease is valid.
+//!
+//! A session numbers its requests with `seq`, and a retry with the same `seq` gets the first
+//! answer. A client without a session gets an implicit one, which ends with its only lease.
 
 use crate::command::{AcquireLease, ReleaseLease, RenewLease, Requester};
 use crate::ids::{Evidence, FencingToken, HolderId, InvoiceId, Seq, SessionId, TtlMs};
@@ -24,6 +27,7 @@ pub(crate) enum LeaseEnd {
 }
 
 impl LeaseEnd {
+    /// Returns the audit event for a lease that ends for this reason.
     fn audit_event(&self, session: SessionId, holder: HolderId) -> What {
         match self {
             Self::SessionExpired | Self::SessionClosed => What::SessionLost { session, holder },
@@ -45,6 +49,10 @@ enum Availability {
 }
 
 impl Ledger {
+    /// Grants the lease on an invoice, queues the request, or refuses it.
+    ///
+    /// The ledger keeps the answer. A retry of the request gets that answer, and never a second
+    /// lease.
     pub(crate) fn acquire(&mut self, acquire: &AcquireLease) -> Result<Reply, Rejection> {
         let (session, seq) = acquire.requester.slot();
         let ttl = acquire.requester.ttl();
@@ -101,7 +109,8 @@ impl Ledger {
         }
     }
 
-    /// A refusal that was kept for a repeat, with no more time than its holder has left now.
+    /// Lowers the time left in a kept `HeldByOther` refusal to what that holder has left now.
+    /// Returns other refusals unchanged.
     fn refresh_refusal(&self, mut refused: Rejection) -> Rejection {
         if let Rejection::HeldByOther {
             invoice,
@@ -116,8 +125,11 @@ impl Ledger {
         refused
     }
 
-    /// The answer to a request that is a repeat or is refused because of its seq. None: the request
-    /// is new, or that of an absent waiter.
+    /// Returns the answer to a session's request that needs no new decision: a retry, or a request
+    /// with a wrong session or `seq`. Returns None if the request is new, or retries that of an
+    /// absent waiter.
+    ///
+    /// Also drops the kept answers below `done_below`.
     pub(super) fn answer_if_repeated(
         &mut self,
         id: SessionId,
@@ -176,8 +188,9 @@ impl Ledger {
         Some(self.kept_answer(id, Seq::FIRST, body).unwrap_or(other))
     }
 
-    /// The kept answer to a seq, or a refusal if the seq was used for another request or its answer
-    /// is no longer kept. None: the seq is new.
+    /// Returns the answer that the session keeps for `seq`. Refuses a `seq` that another request
+    /// has used, or whose answer was dropped. Returns None if `seq` is new, or belongs to an absent
+    /// waiter.
     fn kept_answer(
         &self,
         id: SessionId,
@@ -230,8 +243,8 @@ impl Ledger {
         })
     }
 
-    /// Whether this request can get the lease, or wait for it. An implicit `session` is not open
-    /// yet.
+    /// Decides whether the request gets the lease now or waits for it, and refuses it otherwise. An
+    /// implicit `session` is not open yet.
     fn availability(
         &self,
         id: &InvoiceId,
@@ -254,6 +267,7 @@ impl Ledger {
         Ok(Availability::Held)
     }
 
+    /// Refuses a new lease while leases from before a bootstrap or restore may still be in use.
     pub(super) fn check_grants_allowed(&self) -> Result<(), Rejection> {
         match self.scalars.now.ms_until(self.scalars.grants_from) {
             0 => Ok(()),
@@ -262,7 +276,8 @@ impl Ledger {
         }
     }
 
-    /// Why this invoice cannot be leased, no matter who holds it. None: it can be leased.
+    /// Returns the rejection for an invoice whose status allows no lease, or None if it can be
+    /// leased. Ignores whether it is leased now.
     pub(crate) fn lease_refusal(&self, invoice: &Invoice) -> Option<Rejection> {
         match (invoice.phase, invoice.charges.first()) {
             (Phase::Ready, _) => None,
@@ -279,12 +294,21 @@ impl Ledger {
         }
     }
 
+    /// Refuses one more lease for a session that holds the maximum.
     pub(super) fn check_lease_bound(&self, session: SessionId) -> Result<(), Rejection> {
         let held = self.session(session).map_or(0, |open| open.leases.len());
         Bound::LeasesPerSession.check(held, self.config.leases_per_session_max)
     }
 
-    /// Grants the lease on a free invoice. `ttl`: of the lease itself, or of its implicit session.
+    /// Grants the lease on an invoice to a session, and returns the new fencing token. Creates the
+    /// record if the id is unknown.
+    ///
+    /// `ttl` is the lease's own TTL. A lease of an implicit session has none: the session's TTL
+    /// starts now. If the session is not open, nothing changes and the result is
+    /// [`FencingToken::NONE`].
+    ///
+    /// # Panics
+    /// If the invoice is leased already, or its status allows no lease. The caller must check both.
     pub(super) fn grant(
         &mut self,
         id: &InvoiceId,
@@ -335,7 +359,8 @@ impl Ledger {
         token
     }
 
-    /// The answer to the holder of this token, or LeaseEnded.
+    /// Returns the lease and the unresolved attempt to the holder of `token`, or `LeaseEnded` if
+    /// that token does not hold the lease.
     pub(super) fn leased_reply(
         &self,
         id: &InvoiceId,
@@ -354,8 +379,8 @@ impl Ledger {
         }
     }
 
-    /// Accepts only the token of the current lease. The rejection says why another token is
-    /// refused.
+    /// Refuses every fencing token but that of the invoice's current lease. The rejection says
+    /// whether the presented lease has expired, has ended, or is not the newest one.
     pub(crate) fn check_token(
         &self,
         invoice: &Invoice,
@@ -382,6 +407,8 @@ impl Ledger {
         }
     }
 
+    /// Restarts the TTL of a lease, or of its implicit session. A lease without a TTL of its own
+    /// stays as it is, unless the request names one.
     pub(crate) fn renew(&mut self, renew: &RenewLease) -> Result<Reply, Rejection> {
         self.check_ttl(renew.ttl)?;
         self.with_invoice(&renew.invoice, |ledger, invoice| {
@@ -423,6 +450,8 @@ impl Ledger {
             .ok_or_else(ended)
     }
 
+    /// Ends a lease at its holder's request. A release with an old token succeeds and changes
+    /// nothing, so a client can retry it.
     pub(crate) fn release_lease(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
         match release {
             ReleaseLease::ByToken { invoice, token } => {
@@ -433,6 +462,8 @@ impl Ledger {
         }
     }
 
+    /// Gives up whatever the request `seq` got: a lease, the leases of a claim, or a place in a
+    /// queue. If the request has not arrived yet, the ledger refuses it when it does.
     fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Result<Reply, Rejection> {
         let Some(session) = self.session(id) else {
             if seq == Seq::FIRST {
@@ -442,8 +473,8 @@ impl Ledger {
                 if seq != Seq::FIRST {
                     return Err(Rejection::SessionNotFound { session: id });
                 }
-                // Perhaps an acquire without a session that has not arrived yet. It is refused when
-                // it does.
+                // This may be the id of an acquire without a session that has not arrived yet.
+                // Remembering the id as ended refuses that acquire.
                 let token = FencingToken::NONE;
                 self.remember_ended(id, EndedKind::Leased { token });
             }
@@ -481,7 +512,7 @@ impl Ledger {
         }
     }
 
-    /// False: the token does not hold the lease, and nothing changed.
+    /// Ends the lease if `token` holds it, and returns whether it did.
     fn release_if_current(&mut self, id: &InvoiceId, token: FencingToken) -> bool {
         let released = self.with_invoice(id, |ledger, invoice| {
             let holds = |lease: &Lease| lease.token == token || !rule!(TokenCheckedAtRelease);
@@ -494,7 +525,7 @@ impl Ledger {
         released == Some(true)
     }
 
-    /// Ends the lease, and its implicit session if it has one.
+    /// Ends the invoice's lease, if any. An implicit session ends with its lease.
     pub(crate) fn end_lease(&mut self, invoice: &mut InvoiceHandle, how: &LeaseEnd) {
         let Some((session, token)) = self.end_lease_of_session(invoice, how) else {
             return;
@@ -508,8 +539,11 @@ impl Ledger {
         }
     }
 
-    /// Ends only the lease. If an attempt is unresolved, the invoice is IN_DOUBT and gets a
-    /// back-off.
+    /// Ends the invoice's lease and leaves its session open. Returns the session and the token, or
+    /// None if the invoice was not leased.
+    ///
+    /// An unresolved attempt outlives the lease. The invoice is then IN_DOUBT and gets a back-off,
+    /// unless it waits for the provider.
     pub(super) fn end_lease_of_session(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -523,7 +557,7 @@ impl Ledger {
         let invoice = invoice.change();
         let lease = invoice.lease.take()?;
         invoice.last_expired = matches!(how, LeaseEnd::SessionExpired | LeaseEnd::OwnTtlExpired);
-        // The provider's time was over while the lease stood, so the attempt is in doubt.
+        // If the wait for the provider ended during the lease, the attempt is in doubt.
         invoice.waiting_until = invoice.waiting_until.filter(|until| *until > now);
         if !rule!(OpenAttemptSurvivesLease) {
             invoice.attempts.retain(|attempt| !attempt.is_unresolved());
@@ -548,6 +582,7 @@ impl Ledger {
         Some((lease.session, lease.token))
     }
 
+    /// Returns the invoice's lease as clients see it, or None if the invoice is free.
     pub(crate) fn lease_view(&self, invoice: &Invoice) -> Option<LeaseView> {
         let lease = invoice.lease.as_ref()?;
         let session = self.session(lease.session)?;
@@ -569,7 +604,7 @@ fn lease_ended(renew: &RenewLease) -> Rejection {
     }
 }
 
-/// Doubles with each time, from `min` up to `max`.
+/// Returns `min`, doubled `times` times, and at most `max`.
 pub(crate) fn backoff_ms(min: u64, max: u64, times: u32) -> u64 {
     min.saturating_mul(1_u64.checked_shl(times).unwrap_or(u64::MAX))
         .min(max)

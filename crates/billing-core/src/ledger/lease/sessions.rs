@@ -1,5 +1,5 @@
-//! Sessions: opened, kept alive, closed and expired. The ids of ended sessions are remembered, so
-//! that no session starts again under an old id.
+//! Opens, extends and ends sessions, and keeps their answers for retried requests. The ledger
+//! remembers the ids of ended sessions, so that a delayed request cannot start one again.
 
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ use crate::rejection::{Bound, Rejection};
 use crate::reply::{Reply, SessionView};
 
 impl Ledger {
+    /// Opens a session. A retry with the same holder and TTL extends it. Refuses the id of an ended
+    /// session, and of an open one with other parameters.
     pub(crate) fn open_session(&mut self, open: &OpenSession) -> Result<Reply, Rejection> {
         if self.ended.contains(&open.session) {
             return Err(Rejection::SessionEnded {
@@ -43,11 +45,12 @@ impl Ledger {
         Ok(self.extend_session(open.session))
     }
 
+    /// Refuses one more session if the maximum is open.
     pub(super) fn check_session_bound(&self) -> Result<(), Rejection> {
         Bound::SessionsOpen.check(self.sessions.len(), self.config.sessions_open_max)
     }
 
-    /// Adds a session without a deadline.
+    /// Adds a session. It has no deadline until the caller sets one.
     pub(super) fn insert_session(
         &mut self,
         id: SessionId,
@@ -74,7 +77,8 @@ impl Ledger {
         self.session_mut(id); // Marks it for the state hash.
     }
 
-    /// A keep-alive after an open or close of the same session in the batch.
+    /// Extends a session by its TTL. Only a keep-alive that follows an open or close of the same
+    /// session in its batch comes here. [`Ledger::apply`] handles the others first.
     pub(crate) fn keep_alive(&mut self, keep: &KeepAlive) -> Result<Reply, Rejection> {
         match self.keep_alive_refusal(keep.session) {
             Some(refused) => Err(refused),
@@ -82,7 +86,7 @@ impl Ledger {
         }
     }
 
-    /// Why this session cannot be kept alive. None: it can.
+    /// Returns the rejection for a keep-alive of this session, or None if the session is open.
     pub(crate) fn keep_alive_refusal(&self, id: SessionId) -> Option<Rejection> {
         if self.awaits_restore() || self.scalars.ledger_id.is_none() {
             return Some(Rejection::NotBootstrapped);
@@ -93,6 +97,7 @@ impl Ledger {
         }
     }
 
+    /// Returns the rejection for a session that is not open: it has ended, or is unknown.
     pub(super) fn session_missing(&self, id: SessionId) -> Rejection {
         if self.ended.contains(&id) {
             Rejection::SessionEnded { session: id }
@@ -101,8 +106,8 @@ impl Ledger {
         }
     }
 
-    /// Sets the deadline to now + TTL. An implicit session that has waited for its lease since before
-    /// release 4 has none.
+    /// Sets the session's deadline to now plus its TTL, and returns the session. An implicit
+    /// session that has waited for its lease since before release 4 has no deadline, and gets none.
     pub(crate) fn extend_session(&mut self, id: SessionId) -> Reply {
         let now = self.scalars.now;
         let Some(session) = self.session(id) else {
@@ -118,6 +123,7 @@ impl Ledger {
         }
     }
 
+    /// Sets the session's deadline, and updates the indexes of deadlines and TTLs.
     pub(super) fn set_deadline(&mut self, id: SessionId, deadline: ClusterTime) {
         let Some(session) = self.session_mut(id) else {
             return;
@@ -133,6 +139,8 @@ impl Ledger {
         self.index.session_deadlines.insert((deadline, id), ());
     }
 
+    /// Ends a session at its client's request. Never fails: an unknown id counts as ended from now
+    /// on.
     pub(crate) fn close_session(&mut self, close: &CloseSession) -> Reply {
         let was_open = self.session(close.session).is_some();
         self.forget_absent(close.session);
@@ -142,13 +150,13 @@ impl Ledger {
             });
             self.end_session(close.session, &LeaseEnd::SessionClosed);
         } else if !self.ended.contains(&close.session) {
-            // The request to open it was lost or arrives later, and is then refused.
+            // The request to open the session was lost or is delayed. If it arrives, it is refused.
             self.remember_ended(close.session, EndedKind::Opened);
         }
         Reply::SessionClosed { was_open }
     }
 
-    /// Ends the session with its waiters and leases.
+    /// Ends the session, its waiting requests and its leases, and remembers its id.
     pub(crate) fn end_session(&mut self, id: SessionId, how: &LeaseEnd) {
         self.leave_queues(id);
         let Some(session) = self.session_mut(id) else {
@@ -172,7 +180,8 @@ impl Ledger {
         self.remember_ended(id, how);
     }
 
-    /// Ends all waits of the session.
+    /// Removes the session's waiting requests from their queues, and answers each with
+    /// `SessionEnded`.
     pub(crate) fn leave_queues(&mut self, id: SessionId) {
         let Some(session) = self
             .session(id)
@@ -200,6 +209,8 @@ impl Ledger {
         self.digests = self.digests.wrapping_sub(gone);
     }
 
+    /// Remembers the id of an ended session. `how` decides the answer to a late request with that
+    /// id.
     pub(super) fn remember_ended(&mut self, id: SessionId, how: EndedKind) {
         let at = self.scalars.now;
         let ended = EndedSession { id, at, how };
@@ -209,7 +220,8 @@ impl Ledger {
         self.ended.insert(ended);
     }
 
-    /// Keeps the answer under its seq. Drops the oldest answers beyond the bound.
+    /// Stores the answer to request `seq`, for a retry of that request. Drops the session's oldest
+    /// answers if it keeps too many.
     pub(super) fn keep_answer(
         &mut self,
         id: SessionId,
@@ -248,7 +260,8 @@ impl Ledger {
         self.stale.requests += 1;
     }
 
-    /// The client needs no answer below `done_below` any more. Requests that still wait are kept.
+    /// Drops the session's answers below `done_below`, which its client no longer needs. Requests
+    /// that still wait are kept.
     pub(super) fn raise_floor(&mut self, id: SessionId, done_below: u64) {
         let Some(session) = self.session(id) else {
             return;
@@ -270,7 +283,7 @@ impl Ledger {
         self.digests = self.digests.wrapping_sub(gone);
     }
 
-    /// None: never opened, or ended.
+    /// Returns an open session as clients see it, or None if it is unknown or has ended.
     #[must_use]
     pub fn session_view(&self, id: SessionId) -> Option<SessionView> {
         let session = self.session(id)?;

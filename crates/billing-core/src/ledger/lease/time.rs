@@ -14,14 +14,15 @@ use crate::reply::InvoiceStatus;
 use crate::rule;
 
 impl Ledger {
-    /// The time never goes back. The stamp of a new leader may be lower than the time applied so
-    /// far.
+    /// Advances the cluster time to `proposed`, and never turns it back. The stamp of a new leader
+    /// may be lower than the time applied so far.
     pub(crate) fn advance(&mut self, proposed: ClusterTime) {
         self.scalars.now = self.scalars.now.max(proposed);
     }
 
-    /// Ends everything that is due: waiters, then sessions, then leases with a TTL of their own,
-    /// then the deadlines of invoices. Grants leases only after all of that.
+    /// Ends everything whose deadline has passed: waiters, then sessions, then the leases with a
+    /// TTL of their own and the other deadlines of invoices. Grants the freed leases only after all
+    /// of that.
     pub(crate) fn expire(&mut self) {
         let now = self.scalars.now;
         while let Some(((deadline, _), (session, seq))) = self.index.waiter_deadlines.first() {
@@ -58,7 +59,8 @@ impl Ledger {
         self.prune_ended_sessions();
     }
 
-    /// Handles `IndexEntries::deadline`.
+    /// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
+    /// ends its lease, its wait for the provider or its back-off, or moves it to REVIEW.
     fn end_invoice_deadline(&mut self, invoice: &mut InvoiceHandle) {
         let now = self.scalars.now;
 
@@ -89,8 +91,8 @@ impl Ledger {
         }
     }
 
-    /// Forgets the ids of ended sessions: of implicit ones after 10 minutes, and the oldest of each
-    /// kind beyond the bound.
+    /// Forgets the ids of implicit sessions 10 minutes after their end. Also forgets the oldest ids
+    /// of each kind of session if there are too many.
     fn prune_ended_sessions(&mut self) {
         let now = self.scalars.now;
         while let Some(((at, session), ())) = self.index.ended_implicit.first() {
@@ -112,6 +114,7 @@ impl Ledger {
         }
     }
 
+    /// Removes an ended session from the table and the state hash. The caller updates the index.
     pub(super) fn forget_ended_session(&mut self, session: SessionId) {
         if let Some(ended) = self.ended.remove(&session) {
             let old = digest(Tag::Ended, &ended, &mut self.context.scratch);
@@ -119,9 +122,11 @@ impl Ledger {
         }
     }
 
-    /// The time between two ticks of the leader, in milliseconds: a tenth of the shortest TTL, and
-    /// at least 100 ms. Deadlines that are not TTLs need one tick a second. None: no deadline is
-    /// pending.
+    /// Returns the interval at which the leader must propose ticks, in milliseconds, or None if no
+    /// deadline is pending.
+    ///
+    /// The interval is a tenth of the shortest TTL, and at least 100 ms. Deadlines that are not
+    /// TTLs need one tick a second.
     #[must_use]
     pub fn tick_needed(&self) -> Option<u64> {
         let deadlines =
@@ -140,7 +145,7 @@ impl Ledger {
         pending.then_some(TICK_MS_IDLE)
     }
 
-    /// The refusal for other clients while this invoice is leased.
+    /// Returns the rejection that names the invoice's holder, or `LeaseEnded` if it has none.
     pub(crate) fn held_by_other(&self, invoice: &Invoice) -> Rejection {
         match self.lease_view(invoice) {
             Some(view) => Rejection::HeldByOther {
@@ -155,7 +160,7 @@ impl Ledger {
         }
     }
 
-    /// The deadline of the lease or of its session, whichever comes first.
+    /// Returns when the lease expires: at its own deadline or its session's, whichever is first.
     pub(super) fn lease_deadline(&self, lease: &Lease, session: &Session) -> ClusterTime {
         match (session.deadline, lease.own) {
             (Some(session), Some(own)) => session.min(own.deadline),

@@ -1,6 +1,8 @@
-//! The queue of an invoice that is leased: first come, first served. A waiter gets one final answer,
-//! at its deadline at the latest. A waiter whose caller is gone is absent: it leaves the queue, and
-//! a repeat of its request returns to the same place.
+//! Queues the requests for a leased invoice, and grants the lease to them in order of arrival.
+//!
+//! A waiter gets one final answer, at its deadline at the latest. A waiter whose client has
+//! disconnected is *absent*: it leaves the queue, and a retry of its request returns to the same
+//! place.
 
 use super::leases::LeaseEnd;
 use crate::command::WithdrawWaiter;
@@ -16,6 +18,7 @@ use crate::reply::{Reply, ReviewReason, WaiterAnswer};
 use crate::rule;
 
 impl Ledger {
+    /// Refuses one more waiter if the invoice or the session has the maximum.
     pub(super) fn check_waiter_bounds(
         &self,
         invoice: &Invoice,
@@ -27,7 +30,8 @@ impl Ledger {
         Bound::WaitersPerSession.check(waiting, self.config.waiters_per_session_max)
     }
 
-    /// Adds the request to the queue: at the `place` that it had, or at the end.
+    /// Adds a request to its invoice's queue: at the `place` that it had before it was absent, or
+    /// else at the end.
     pub(super) fn enqueue(
         &mut self,
         session: SessionId,
@@ -44,8 +48,9 @@ impl Ledger {
                     ticket: self.scalars.ticket_last,
                 }
             });
-            // The caller's node repeats the request within each TTL. Otherwise ten waiters of a
-            // crashed node would be granted the lease in turn, and hold up the queue for ten TTLs.
+            // The client's node repeats the request within each TTL, or the waiter becomes absent.
+            // Without this deadline, ten waiters of a crashed node would get the lease in turn, and
+            // hold up the queue for ten TTLs.
             if let Some(open) = self.session(session)
                 && open.implicit
                 && self.has(Addition::AbsentWaiters)
@@ -86,6 +91,7 @@ impl Ledger {
         self.with_existing_invoice(&invoice, |_, held| held.change().queue.remove(&ticket));
     }
 
+    /// Adds the answer for a waiting request to the result of this `apply`.
     pub(super) fn answer_waiter(
         &mut self,
         session: SessionId,
@@ -99,6 +105,8 @@ impl Ledger {
         });
     }
 
+    /// Takes a request whose call was cancelled out of its queue. From release 4 on, the waiter
+    /// becomes absent and can return. Earlier releases withdraw it for good.
     pub(crate) fn withdraw_waiter(&mut self, withdraw: &WithdrawWaiter) -> Reply {
         let request = self.request(withdraw.session, withdraw.seq);
         let was_waiting = request.is_some_and(Request::is_queued);
@@ -110,14 +118,14 @@ impl Ledger {
         Reply::WaiterWithdrawn { was_waiting }
     }
 
-    /// Whether this is the session of a request without a session, and the request waits.
+    /// Whether this is an implicit session whose request waits in a queue.
     pub(super) fn is_implicit_waiter(&self, session: SessionId) -> bool {
         self.session(session)
             .is_some_and(|open| open.implicit && !open.waiting.is_empty())
     }
 
-    /// Takes a waiter out of its queue and remembers its place. A copy of the request may still
-    /// have a caller: the answer `Queued` tells that caller's node to repeat the request.
+    /// Takes a waiter out of its queue and remembers its place. A client may still wait on another
+    /// copy of the request: the answer `Queued` tells that client's node to repeat the request.
     pub(super) fn mark_absent(&mut self, session: SessionId, seq: Seq) {
         let answer = self.request(session, seq).map(|request| &request.answer);
         let Some(&Answer::Queued { deadline, ticket }) = answer else {
@@ -129,8 +137,8 @@ impl Ledger {
         self.end_wait(session, seq, Answer::Absent(place));
     }
 
-    /// The place of this request, if it is an absent waiter. The caller must then keep another
-    /// answer for it.
+    /// Returns the former place in the queue if this request is that of an absent waiter. The
+    /// caller must then store another answer for the request.
     pub(super) fn take_place_of_absent(
         &mut self,
         session: SessionId,
@@ -142,7 +150,8 @@ impl Ledger {
         }
     }
 
-    /// Forgets the id of an absent waiter without a session, and returns its place.
+    /// Forgets the implicit session of an absent waiter, and returns the waiter's place in the
+    /// queue. Returns None, and changes nothing, for any other id.
     pub(super) fn forget_absent(&mut self, id: SessionId) -> Option<QueuePlace> {
         let ended = self.ended.get(&id)?;
         let EndedKind::Absent(place) = ended.how else {
@@ -153,7 +162,8 @@ impl Ledger {
         Some(place)
     }
 
-    /// Withdraws a waiting request. Its caller and any later copy of it get LeaseEnded.
+    /// Removes a waiting request from its queue for good. The request and each retry of it get
+    /// `LeaseEnded`.
     pub(crate) fn withdraw(&mut self, session: SessionId, seq: Seq) {
         self.leave_queue(session, seq);
         let body = self.request(session, seq).map(|request| &request.body);
@@ -193,7 +203,7 @@ impl Ledger {
         self.remember_ended(session, how);
     }
 
-    /// The waiter's session has ended.
+    /// Removes a waiter whose session ends from its queue, and answers it with `SessionEnded`.
     pub(super) fn end_wait_with_session(&mut self, session: SessionId, seq: Seq) {
         self.leave_queue(session, seq);
         let request = self.request(session, seq);
@@ -203,7 +213,8 @@ impl Ledger {
         }
     }
 
-    /// The waiter's deadline has passed.
+    /// Removes a waiter whose deadline has passed from its queue, and answers it with
+    /// `HeldByOther`.
     pub(super) fn time_out_waiter(&mut self, session: SessionId, seq: Seq) {
         let body = self.request(session, seq).map(|request| &request.body);
         let Some(RequestBody::Acquire { invoice, .. }) = body else {
@@ -223,9 +234,11 @@ impl Ledger {
         self.answer_waiter(session, seq, Err(refused));
     }
 
-    /// Handles every invoice whose lease has ended: moves it to REVIEW if its attempt cannot be
-    /// resolved, grants the lease to the next waiter or refuses the waiters, or removes a record
-    /// that nothing needs.
+    /// Passes each invoice whose lease has ended to its first waiter. Refuses the waiters if the
+    /// invoice cannot be leased any more.
+    ///
+    /// First moves the invoice to REVIEW if only an operator can resolve its attempt. Removes the
+    /// record of an id that was only leased and has no waiter.
     pub(crate) fn serve_freed_invoices(&mut self) {
         if self.context.freed.is_empty() {
             return;
@@ -254,7 +267,7 @@ impl Ledger {
         self.context.actor = actor;
     }
 
-    /// The first waiter, if the invoice is free.
+    /// Returns the first waiter, or None if the invoice is leased or has no waiter.
     fn next_waiter(&self, id: &InvoiceId) -> Option<Waiter> {
         let invoice = self.invoice(id).filter(|free| free.lease.is_none())?;
         let first = match rule!(FirstWaiterServedFirst) {
@@ -275,8 +288,8 @@ impl Ledger {
         self.answer_waiter(waiter.session, waiter.seq, granted);
     }
 
-    /// Moves an invoice to REVIEW if its attempt has no answer, cannot charge any more, and cannot
-    /// be looked up.
+    /// Moves a free invoice to REVIEW if only an operator can resolve its attempt: the attempt has
+    /// no answer, it cannot charge any more, and the provider offers no look-up.
     pub(crate) fn review_if_unanswered(&mut self, invoice: &mut InvoiceHandle) {
         let now = self.scalars.now;
         let free = invoice.phase == Phase::Ready && invoice.lease.is_none();
@@ -285,7 +298,8 @@ impl Ledger {
         }
     }
 
-    /// Ends the lease because of the current command. `serve_freed_invoices` answers the waiters.
+    /// Ends the invoice's lease, if any, as a side effect of the current command.
+    /// `serve_freed_invoices` answers the waiters after the command.
     pub(crate) fn end_lease_by_command(&mut self, invoice: &mut InvoiceHandle) {
         self.end_lease(invoice, &LeaseEnd::ByCommand);
     }

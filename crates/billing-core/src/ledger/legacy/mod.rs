@@ -1,5 +1,6 @@
-//! The rules of releases 1 to 3, where they differ from today's. Nodes replay old log entries with
-//! them, and use them until an upgrade is finished. Never change their effect.
+//! The rules of releases 1 to 3, where they differ from today's. A release is a version of the
+//! cluster's rules and formats. Nodes replay old log entries with these rules, and use them until
+//! an upgrade is finished. Never change their effect.
 //!
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
@@ -18,17 +19,26 @@ use crate::reply::Reply;
 /// A step of a shared rule that an earlier release does not take.
 #[derive(Clone, Copy)]
 pub(super) enum Addition {
+    /// A waiter whose client disconnects can return to its place in the queue.
     AbsentWaiters,
+    /// A repeated `HeldByOther` names the time that the holder has left now.
     AgedRefusals,
+    /// Old invoices and audit records move to the disk.
     Archive,
+    /// Workers cancel the provider objects that an invoice no longer needs.
     ClosingObjects,
+    /// A gate cannot open an attempt with the terms of a customer attempt.
     CustomerAttempts,
+    /// A cancellation stores which payments the merchant keeps.
     KeptPayments,
+    /// The decline of a withdrawn or pending attempt sets the retry schedule.
     LateDeclines,
+    /// A payment stores the owner of an invoice from an earlier release.
     StoredOwners,
 }
 
 impl Ledger {
+    /// Runs a command under the rules of release 3, or of releases 1 and 2, whichever is in use.
     pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let had_balances = self.release >= BALANCES;
         let result = match had_balances {
@@ -43,8 +53,8 @@ impl Ledger {
         result
     }
 
-    /// Releases 1 and 2 store no mode. At the upgrade the newest invoices, which are in memory,
-    /// show it.
+    /// Works out whether the ledger has made live or test attempts. Releases 1 and 2 do not store
+    /// that, so the upgrade reads it from the newest invoices, which are in memory.
     fn derive_mode(&mut self) {
         self.extension = LedgerExtension::default();
         if self.release >= BALANCES {
@@ -55,7 +65,7 @@ impl Ledger {
         }
     }
 
-    /// Whether every node takes this step.
+    /// Whether the release in use includes this step.
     pub(super) fn has(&self, addition: Addition) -> bool {
         let since = match addition {
             Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,

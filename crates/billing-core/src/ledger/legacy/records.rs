@@ -7,7 +7,7 @@ use crate::ledger::money::rebalance::ROW_CLOSED;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::reply::ReviewReason;
 
-/// Workers of 0.2 and 0.3 give their reason as a sentence.
+/// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
 impl From<&CancelInvoice> for CancelDebt {
     fn from(cancel: &CancelInvoice) -> Self {
         let is_by_row = cancel.reason.iter().any(|it| it.as_str() == ROW_CLOSED);
@@ -20,13 +20,14 @@ impl From<&CancelInvoice> for CancelDebt {
 }
 
 impl Invoice {
-    /// Whether no statement or payment has reached the record since the upgrade to release 4. Until
-    /// then its closed row is judged as in release 3.
+    /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to
+    /// release 4. Until then, the rules of release 3 apply to the invoice's closed row.
     pub fn is_of_release_3(&self) -> bool {
         self.extension.stated.is_none()
     }
 
-    /// The statement of a record that stores no owner.
+    /// Infers the owner of a record that stores none, from its row or its charge request. Returns
+    /// None if the invoice was never submitted.
     pub fn stated_by_release_3(&self) -> Option<Stated> {
         let owner = match (&self.extension.row, &self.extension.order) {
             (Some(_), _) => Owner::Source,
@@ -40,7 +41,7 @@ impl Invoice {
         })
     }
 
-    /// A payment of a record that stores no entries.
+    /// Converts a payment of a record that stores no entries into an entry of the balance.
     pub fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
         let own = terms.is_some() || self.is_object(&charge.reference);
@@ -72,7 +73,8 @@ impl Invoice {
         }
     }
 
-    /// The decision of a record that stores no entries.
+    /// Infers from the status of a record that stores no entries whether it was cancelled, or an
+    /// operator accepted another sum as its payment.
     pub fn decision_of_release_2(&self) -> Option<Decision> {
         let cancelled = Some(Decision::Cancelled {
             kept: 0,

@@ -13,6 +13,8 @@ use crate::rejection::{Bound, Rejection};
 use crate::reply::{Reply, ReviewReason};
 
 impl Ledger {
+    /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
+    /// payments are recorded and struck.
     pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {
         if let Command::SettleCharge(it) = command
             && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &it.outcome
@@ -37,6 +39,8 @@ impl Ledger {
         }
     }
 
+    /// Records a payment. The invoice becomes PAID if it is the expected one for the whole amount,
+    /// and goes to REVIEW otherwise.
     fn record_whole(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -152,7 +156,7 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// The remaining payments decide the new status.
+    /// Voids a payment. The remaining payments decide the new status.
     fn strike_whole(
         &mut self,
         invoice: &mut InvoiceHandle,

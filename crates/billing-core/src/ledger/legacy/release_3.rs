@@ -1,4 +1,4 @@
-//! Statements up to release 3: a debt has no owner, and is fixed from its first attempt on.
+//! Submissions up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
 use crate::command::{Command, ReportRow, SubmitInvoice};
 use crate::debt::Owner;
@@ -10,6 +10,8 @@ use crate::rejection::Rejection;
 use crate::reply::Reply;
 
 impl Ledger {
+    /// Runs a command under the rules of release 3. They differ from today's in how invoices are
+    /// submitted and corrected.
     pub(super) fn run_release_3(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
             Command::SubmitInvoice(it) => {
@@ -35,7 +37,7 @@ impl Ledger {
         }
     }
 
-    /// An open row takes its invoice from any other source.
+    /// Stores the report of a row. An open row takes its invoice from any other source.
     fn take_over_row(
         &mut self,
         invoice: &mut InvoiceHandle,

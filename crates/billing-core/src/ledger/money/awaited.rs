@@ -1,5 +1,6 @@
-//! Money, holds and cancellations that come before their debt. The ledger keeps them, and draws no
-//! conclusion until an owner states how much is owed.
+//! Keeps the entries, holds and cancellations that arrive before their invoice is submitted. The
+//! ledger draws no conclusion from them until an owner states the debt, which says how much is
+//! owed.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
@@ -14,6 +15,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 impl Awaited {
+    /// Whether both can mean the same debt: neither names another owner or customer than the other.
     fn fits(&self, other: &Self) -> bool {
         let has_customer = self.customer.is_none()
             || other.customer.is_none()
@@ -27,7 +29,9 @@ impl Awaited {
 }
 
 impl Ledger {
-    /// The customer transfers 30 before the application states 80. Then 50 is due.
+    /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
+    /// entry waits for it. For example, the customer transfers 30 before the application states 80.
+    /// Then 50 is due.
     pub(super) fn record_early(
         &mut self,
         record: &RecordEntry,
@@ -61,6 +65,8 @@ impl Ledger {
         })
     }
 
+    /// Postpones an invoice with a typed reason. If its debt is not stated yet, the hold waits for
+    /// it.
     pub(crate) fn hold(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -73,7 +79,8 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A debit of 80 from before a restore is running. A call must not take 80 from a card.
+    /// Refuses a new charge while a worker holds the invoice for a payment from before a restore.
+    /// For example, while such a debit of 80 is running, a call must not take 80 from a card.
     pub(super) fn check_no_running_payment(&self, invoice: &Invoice) -> Result<(), Rejection> {
         let due_in_ms = self.scalars.now.ms_until(invoice.next_try);
         if invoice.extension.stop_reason == Some(StopReason::PaymentRunning) && due_in_ms > 0 {
@@ -83,6 +90,8 @@ impl Ledger {
         Ok(())
     }
 
+    /// Cancels an invoice like `withdraw_invoice`, and stores the worker's reason. With
+    /// `even_if_unknown`, an unknown id becomes CANCELLED, and stays so when its debt is stated.
     pub(crate) fn cancel_debt(&mut self, debt: &CancelDebt) -> Result<Reply, Rejection> {
         let id = &debt.cancel.invoice;
         if debt.even_if_unknown && self.invoice(id).is_none_or(Invoice::is_lease_only) {
@@ -100,7 +109,8 @@ impl Ledger {
         })
     }
 
-    /// Lets the balance decide about the entries that have waited for the first statement.
+    /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
+    /// before, the balance decides the status. Does nothing if the invoice did not wait.
     pub(super) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         match (invoice.extension.awaited.is_some(), invoice.has_entries()) {
             (true, true) => self.change_money(invoice, MoneyChangeCause::Answer, |_, _| {}),
@@ -109,7 +119,9 @@ impl Ledger {
         }
     }
 
-    /// Part of the first change of money after the first statement.
+    /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
+    /// those without one, marks for review those that do not fit, and records an unexplained
+    /// shortfall. `change_money` calls it once, after the first statement.
     pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         let Some(awaited) = changed.extension.awaited.take() else {
@@ -123,8 +135,8 @@ impl Ledger {
         }
     }
 
-    /// An operator says that an early entry belongs to this debt. A transfer of 30 then leaves 50 of
-    /// 80 due.
+    /// Counts an early entry that is in review, because an operator says that it belongs to this
+    /// debt. A transfer of 30 then leaves 50 of 80 due.
     pub(crate) fn confirm_early_entry(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -152,11 +164,14 @@ impl Ledger {
 }
 
 impl Invoice {
-    /// Whether something waits for the first statement.
+    /// Whether an entry, a hold or a cancellation has arrived for this id, and waits for the debt
+    /// to be stated.
     pub fn awaits_debt(&self) -> bool {
         self.extension.awaited.is_some()
     }
 
+    /// Notes which owner and customer the debt is expected to have, unless it is stated already.
+    /// The first value of each stays.
     fn await_debt(&mut self, awaited: &Awaited) {
         if self.submission.is_none() {
             let known = self.extension.awaited.get_or_insert_default();
@@ -170,7 +185,9 @@ impl Invoice {
         }
     }
 
-    /// "The rest was transferred" came after a payment of 30. For a debt of 80 that transfer is 50.
+    /// Sets the first early entry that has no amount to what the other entries leave unpaid. For
+    /// example, "the rest was transferred" came after a payment of 30. For a debt of 80 that
+    /// transfer is 50.
     fn size_entries_for_the_rest(&mut self) {
         let is_rest = |it: &Entry| it.amount.is_none() && !it.struck && !it.own;
         let mut others = self.clone();
@@ -181,8 +198,10 @@ impl Invoice {
         }
     }
 
-    /// An application has recorded 30 for its invoice 17, and a table states its own invoice 17. Only
-    /// a person knows whether that is one debt.
+    /// Marks for review each early entry that may belong to another debt, or exceeds this one.
+    ///
+    /// For example, an application has recorded 30 for its invoice 17, and a table states its own
+    /// invoice 17. Only a person knows whether that is one debt.
     fn question_early_entries(&mut self, awaited: &Awaited) {
         let Some(submission) = self.submission.clone() else {
             return;
@@ -198,7 +217,8 @@ impl Invoice {
             owner != Some(Owner::Source) && self.balance().credited <= submission.amount.get();
         let entries = self.entries().into_owned();
         for (nth, entry) in entries.iter().enumerate() {
-            // No worker charges a row before it is due. A restored table has given the id to a new debt.
+            // No worker charges a row before it is due. So an earlier payment of ours means that a
+            // restored table has given the id to a new debt.
             let is_older = owner == Some(Owner::Source)
                 && self.stated().and_then(|it| it.has_due_date) == Some(true)
                 && entry.own
@@ -219,9 +239,12 @@ impl Invoice {
         }
     }
 
-    /// We charged 55 after a deposit of 30, and the debt says 80. A restore may have lost its
-    /// correction to 85, so the 5 are not refunded without a question. Nor is a payment of a cancelled
-    /// invoice, whose requeue may be lost.
+    /// Whether this entry is a payment of ours for more than the debt explains. An operator must
+    /// then look at it before anything is refunded.
+    ///
+    /// For example, we charged 55 after a deposit of 30, and the debt says 80. A restore may have
+    /// lost its correction to 85, so the 5 may not be an excess. The same holds for our payment of
+    /// a cancelled invoice, whose requeue may be lost.
     pub(super) fn is_above_debt(&self, entry: &Entry) -> bool {
         let (Some(stated), Some(submission), true) =
             (self.extension.stated, &self.submission, entry.own)
@@ -240,7 +263,8 @@ impl Invoice {
             || (amount != submission.amount.get() && amount > before.sums().lacking())
     }
 
-    /// The owner has repeated the debt on purpose, so an excess is to be refunded.
+    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
+    /// purpose. An excess is then to be refunded.
     pub(super) fn confirm_debt(&mut self) {
         for entry in self.entries_mut() {
             entry
@@ -249,8 +273,10 @@ impl Invoice {
         }
     }
 
-    /// A payment of ours took all that was due then. We charged 6 and the debt is 10, so a restore
-    /// has lost a transfer or credit note of 4. Those 4 are never charged.
+    /// Records as the gap, which is never charged, what is still unpaid after our newest payment.
+    ///
+    /// Each payment of ours took all that was due then. If we charged 6 and the debt is 10, a
+    /// restore has lost a transfer or credit note of 4. Those 4 are the gap.
     fn open_gap(&mut self) {
         let entries = self.entries();
         let charged = entries.iter().filter(|it| {
@@ -275,7 +301,8 @@ impl Invoice {
             AmountMinor::new(self.sums().lacking().saturating_sub(lost_since)).ok();
     }
 
-    /// A transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
+    /// Lowers the gap, the unexplained shortfall, to what is still unpaid, and never raises it. A
+    /// transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
     pub(super) fn narrow_gap(&mut self) {
         if let Some(gap) = self.extension.gap {
             self.extension.gap = AmountMinor::new(gap.get().min(self.sums().lacking())).ok();

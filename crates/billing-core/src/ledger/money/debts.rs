@@ -1,4 +1,6 @@
-//! The one rule that states or corrects a debt, for files, tables and the HTTP API.
+//! States and corrects debts, by one rule for files, tables and the HTTP API. To *state* a debt is
+//! to create the invoice with its customer, amount and currency, or to replace that version by a
+//! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{StateDebt, SubmitInvoice};
@@ -15,7 +17,8 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
-/// Refusals of an amount or a currency. They say nothing about the payment method.
+/// The decline codes that refuse an amount or a currency. They say nothing about the payment
+/// method.
 const AMOUNT_REFUSALS: &[&str] = &[
     "amount_not_chargeable",
     "amount_too_large",
@@ -28,6 +31,8 @@ const AMOUNT_REFUSALS: &[&str] = &[
 ];
 
 impl Ledger {
+    /// Creates or corrects an invoice for an operator or an application, and then counts the
+    /// entries that arrived before it. A table uses `report_row` instead.
     pub(crate) fn state_debt(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
         if debt.owner == Owner::Source {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
@@ -51,7 +56,8 @@ impl Ledger {
         })
     }
 
-    /// A submission that corrects nothing.
+    /// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
+    /// another amount, currency or customer is refused.
     pub(crate) fn submit(&mut self, submit: &SubmitInvoice) -> Result<Reply, Rejection> {
         let known = self.invoice(&submit.invoice);
         match known.and_then(|invoice| invoice.submission.as_ref()) {
@@ -60,7 +66,8 @@ impl Ledger {
         }
     }
 
-    /// Never refuses the first statement. The caller must then admit the entries that have waited.
+    /// Stores the first version of a debt, or a correction that the sender may make. Never refuses
+    /// the first version. The caller must then call `admit_early_entries`.
     pub(crate) fn apply_statement(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -114,7 +121,8 @@ impl Ledger {
         Ok(Reply::Corrected)
     }
 
-    /// Refuses a correction that the state of the invoice rules out.
+    /// Refuses a correction that the state of the invoice rules out. `differs` is the rejection for
+    /// another customer or currency on an invoice that has received money.
     fn check_correctable(
         &self,
         invoice: &Invoice,
@@ -128,16 +136,18 @@ impl Ledger {
         let fall = known.amount.get().saturating_sub(submit.amount.get());
         let is_only_lower =
             is_same_payer && fall > 0 && submit.due_at.is_none_or(|at| at == known.due_at);
-        // We charged 60 after 80 was corrected to 60, and a restore has lost that correction.
-        // With a gap nothing is due, so a higher amount only widens it.
+        // A PAID invoice accepts a correction that changes only its unexplained shortfall
+        // (`Balance::gap`). For example, we charged 60 after 80 was corrected to 60, and a restore
+        // has lost that correction. Nothing is due, so a higher amount only widens the gap.
         let gap = invoice.balance().gap;
         let changes_gap = is_same_payer && gap > 0 && fall <= gap;
-        // A charge of 80 is running. For a debt of 85 it would leave a rest of 5.
+        // While a charge runs, the amount may only fall. Raising 80 to 85 would leave a rest of 5.
         let is_running = invoice.unresolved_attempt().is_some();
         let is_late =
             (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower);
-        // Until charges are allowed after a restore, a correction repeats one of the lost log. There
-        // 80 fell to 50 before our debit of 80 succeeded, so 30 are to be refunded.
+        // Until charges are allowed after a restore, a late correction is accepted, because it
+        // repeats one of the lost log. For example, 80 fell to 50 there before our debit of 80
+        // succeeded, so 30 are to be refunded.
         if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }
@@ -153,8 +163,9 @@ impl Ledger {
             // The holder is about to charge the recorded amount.
             return Err(self.held_by_other(invoice));
         }
-        // Ana has paid 30 of 80. Ben's debt must not fall to 50 by her money. After a restore the 30
-        // may be Ben's own, from the time after the lost correction.
+        // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
+        // debt must not fall to 50 by her money. The exception is a new customer after a restore:
+        // the 30 may be Ben's own, from the time after the lost correction.
         let has_money = !invoice.entries().is_empty()
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
@@ -165,7 +176,8 @@ impl Ledger {
         }
     }
 
-    /// Corrects a debt that has attempts, entries or an order.
+    /// Corrects a debt that has attempts, entries or a charge request. Withdraws the open attempt,
+    /// and ends a charge request that waits for its attempt.
     fn correct_late(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -173,7 +185,7 @@ impl Ledger {
         submit: &SubmitInvoice,
     ) {
         let now = self.scalars.now;
-        // A call that has asked for 80 must not get a charge of 85.
+        // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
         self.end_request(invoice);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
@@ -187,7 +199,8 @@ impl Ledger {
             ledger.close_object(invoice);
         });
         let changed = invoice.change();
-        // A deposit of 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
+        // If we have charged nothing yet, the application may ask again. For example, a deposit of
+        // 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
         if changed.entries().iter().all(|it| !it.own) {
             changed.reopen_order();
         }
@@ -200,8 +213,11 @@ impl Ledger {
         }
     }
 
-    /// The provider has refused 0.30 as too small, so the same card may pay 30.00. A card that lacked
-    /// 80 may pay 40 at once. A stolen card and a returned debit stay refused.
+    /// Forgets the declines that a new amount makes obsolete, and requeues an operator's invoice
+    /// that failed because its amount was refused.
+    ///
+    /// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
+    /// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
     fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
         let is_about_amount = |code: &DeclineCode| AMOUNT_REFUSALS.contains(&code.as_str());
         let changed = invoice.change();
@@ -224,10 +240,12 @@ impl Ledger {
 }
 
 impl StateDebt {
-    /// Whether the sender means to replace this statement, and may.
+    /// Whether this command is a deliberate correction of `stated`. An application must name the
+    /// current revision. An operator must set `correct_attempted`, and own the debt.
     fn replaces(&self, stated: Stated) -> bool {
         match self.owner {
-            // 80 became 85, and then 70. A late copy of the first correction must not charge 85.
+            // The revision stops a delayed copy. If 80 became 85 and then 70, a late copy of the
+            // first correction must not charge 85.
             Owner::Api => {
                 self.replaces_revision == stated.revision || !rule!(CorrectionNamesRevision)
             }
@@ -248,21 +266,23 @@ impl InvoiceHandle {
 }
 
 impl Invoice {
-    /// None: no owner has stated the debt.
+    /// Returns the owner and the revision of the debt, or None if it was never submitted.
     pub fn stated(&self) -> Option<Stated> {
         self.extension.stated.or_else(|| self.stated_by_release_3())
     }
 
+    /// Returns who may correct the debt, or None if it was never submitted.
     pub fn owner(&self) -> Option<Owner> {
         self.stated().map(|stated| stated.owner)
     }
 
-    /// Whether an application has stated the debt, and has not asked for a charge.
+    /// Whether an application owns the invoice, and has not requested a charge yet. No worker
+    /// charges such an invoice.
     pub fn waits_for_order(&self) -> bool {
         self.extension.order.is_none() && self.owner() == Some(Owner::Api)
     }
 
-    /// Refuses a table for an application's invoice, and the reverse.
+    /// Refuses a table's command on an application's invoice, and an application's on a table's.
     pub(crate) fn check_owner(&self, sender: Owner) -> Result<(), Rejection> {
         match (self.owner(), sender) {
             // Only a worker that reads the row knows whether it is still owed.
@@ -277,8 +297,11 @@ impl Invoice {
         }
     }
 
-    /// Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must find her payment
-    /// before it charges Ben, so the ledger forgets no payer.
+    /// Returns the invoice's former customers as they will be once `next` is its customer. Refuses
+    /// the change if there would be too many, because the ledger must not forget one.
+    ///
+    /// For example, Ana's debt of 80 goes to Ben, and Ana then pays it in the shop. A worker must
+    /// find her payment before it charges Ben.
     fn former_payers_after(&self, next: &CustomerId) -> Result<Vec<FormerPayer>, Rejection> {
         let mut former = self.extension.former_payers.clone().unwrap_or_default();
         former.retain(|it| it.customer != *next);
@@ -295,17 +318,18 @@ impl Invoice {
         Ok(former)
     }
 
-    /// Whether it has no attempt, entry or order.
+    /// Whether the invoice has never had an attempt, and has no entry and no charge request.
     pub(super) fn is_untouched(&self) -> bool {
         self.number_last == 0 && !self.has_entries() && self.extension.order.is_none()
     }
 
+    /// Whether the invoice is PAID or CANCELLED.
     pub(super) fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Paid | Phase::Cancelled)
     }
 
-    /// Attempts and entries leave out an amount that equals the invoice's. A payment of 80 must stay
-    /// 80 when the debt becomes 85.
+    /// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
+    /// amount. A payment of 80 must stay 80 when the debt becomes 85.
     fn pin_amounts(&mut self, amount: AmountMinor) {
         for attempt in self.attempts.iter_mut().filter(|it| it.terms.is_some()) {
             attempt.extension.amount.get_or_insert(amount);

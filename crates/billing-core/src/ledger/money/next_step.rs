@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::ledger::record::state::{Invoice, Phase};
 
 impl Ledger {
-    /// None: the invoice needs no decision.
+    /// Returns what a person must do next about the invoice, or None if it needs no decision.
     pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<NextStep> {
         let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
             let (entry, other_invoice) = (entry.cloned(), other.cloned());

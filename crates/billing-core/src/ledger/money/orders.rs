@@ -1,5 +1,8 @@
-//! Charges that an application requests, and attempts in which the customer pays. Decides when a
-//! request gets an attempt; the attempt itself follows the usual rules. See docs/internals/orders.md.
+//! Decides when an application's charge request gets an attempt, and opens the attempts in which
+//! the customer pays in the browser. The attempts then follow the usual rules.
+//!
+//! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
+//! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
 
 use crate::command::{
     BeginCharge, NotCharged, OpenCustomerAttempt, Outcome, ProviderAccount, RequestCharge,
@@ -24,6 +27,10 @@ use crate::reply::{AttemptState, Reply};
 use crate::rule;
 
 impl Ledger {
+    /// Stores an application's charge request, so that a worker makes one attempt. Creates the
+    /// invoice if it is new. Replies "unchanged" if the request gets no attempt.
+    ///
+    /// With `only_amount`, the request gets an attempt only while exactly that amount is due.
     pub(crate) fn request_charge(
         &mut self,
         request: &RequestCharge,
@@ -32,7 +39,8 @@ impl Ledger {
         let id = &request.submit.invoice;
         let known = self.invoice(id);
         if known.is_some_and(|it| it.submission.is_none() && !it.is_lease_only()) {
-            // Entries have waited for this statement. After it the command cannot be refused.
+            // Entries have waited for this debt, so it is stated first. That changes the ledger, so
+            // the command cannot be refused afterwards.
             self.state_debt(&request.statement())?;
             return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
         }
@@ -59,7 +67,8 @@ impl Ledger {
         })
     }
 
-    /// Whether the request gets an attempt.
+    /// Whether the charge request gets a new attempt. Refuses a request that contradicts the
+    /// invoice, or that needs an attempt while its account may not charge.
     pub(crate) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
         let id = &request.submit.invoice;
         if let Some(known) = self.invoice(id)
@@ -70,7 +79,8 @@ impl Ledger {
         self.check_may_charge(id, &request.account).map(|()| true)
     }
 
-    /// False: the invoice has the answer to this request, or an attempt that will bring one.
+    /// Whether a known invoice needs a new attempt for this request. It does not if it has the
+    /// answer already, or an attempt that will bring one.
     fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
         let (now, id) = (self.scalars.now, &invoice.id);
         if let Some(submission) = &invoice.submission
@@ -129,6 +139,8 @@ impl Ledger {
         Ok(true)
     }
 
+    /// Stores the charge request on the invoice, and makes the invoice due at once, ahead of
+    /// others.
     pub(crate) fn place_order(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -163,15 +175,19 @@ impl Ledger {
         Reply::Submitted { unchanged: false }
     }
 
-    /// Ends a request whose attempt has not begun.
+    /// Ends a charge request whose attempt has not begun. The invoice becomes FAILED if only its
+    /// application retries.
     pub(crate) fn end_request(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.is_requested() && invoice.change().answer_order() {
             self.close_invoice(invoice, Phase::Failed, What::Failed);
         }
     }
 
-    /// A first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`. The record keeps
-    /// its attempt number, because the provider remembers the key.
+    /// Removes the debt that a charge request for an unknown customer has created, so that its id
+    /// can be used again. The record keeps its attempt number, because the provider remembers the
+    /// key.
+    ///
+    /// For example, a first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`.
     pub(crate) fn take_debt_back(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         (changed.submission, changed.notes) = (None, None);
@@ -183,8 +199,12 @@ impl Ledger {
         self.append_audit(What::DebtTakenBack, id, FencingToken::NONE, None);
     }
 
-    /// A call named a card that has expired, and the customer has a new default. The method changes
-    /// only between attempts: 80 may still come from the old card while an attempt is unresolved.
+    /// Retries an invoice with the customer's default payment method, in place of the one that the
+    /// charge request named. For example, that card has expired, and the customer has a new
+    /// default.
+    ///
+    /// The method changes only between attempts: while one is unresolved, 80 may still come from
+    /// the old card.
     pub(crate) fn retry_with_default_method(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -209,6 +229,8 @@ impl Ledger {
         Ok(reply)
     }
 
+    /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
+    /// open one more time. Needs no lease. The invoice is WAITING meanwhile.
     pub(crate) fn open_customer_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -281,9 +303,11 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Must follow every rule that can end an attempt and leave the invoice open. After a customer
-    /// attempt the earlier state returns. An application that retries by itself expects no later
-    /// charge, so its invoice fails.
+    /// Updates the charge request and the status once no attempt is unresolved. Every rule that can
+    /// end an attempt and leave the invoice open must call it.
+    ///
+    /// After a customer attempt, the invoice returns to its earlier state. An application that
+    /// retries by itself expects no later charge, so its invoice becomes FAILED.
     pub(crate) fn after_attempt(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.unresolved_attempt().is_some() {
             return;
@@ -304,7 +328,9 @@ impl Ledger {
         }
     }
 
-    /// Remembers why the attempt that ends now did not charge the order's method.
+    /// Stores the decline of the unresolved attempt with the requested payment method, so that a
+    /// repeated request gets the decline and no new attempt. Does nothing if the attempt did not
+    /// use that method.
     pub(crate) fn note_decline(
         &self,
         invoice: &mut InvoiceHandle,
@@ -334,6 +360,7 @@ impl Ledger {
         });
     }
 
+    /// Returns the invoice's charge request as clients see it, or None if it has none.
     pub(crate) fn order_view(&self, invoice: &Invoice) -> Option<OrderView> {
         let (order, now) = (invoice.extension.order.as_deref()?, self.scalars.now);
         let requested = invoice.is_requested() || order.stage == OrderStage::Charging;
@@ -350,7 +377,7 @@ impl Ledger {
 }
 
 impl RequestCharge {
-    /// The debt that the request states, if it is the first one.
+    /// Returns the command that creates the invoice of this request.
     pub(crate) fn statement(&self) -> StateDebt {
         let submit = SubmitInvoice {
             due_at: None,
@@ -361,11 +388,12 @@ impl RequestCharge {
 }
 
 impl Invoice {
-    /// The wait after the decline of the unresolved attempt. None: no further attempt.
+    /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
+    /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
     ///
-    /// A card lacks 80, and its owner clicks "try again" seven times in a minute. Each click repeats
-    /// the first wait, so all scheduled retries remain. Every attempt counts for the limits of the
-    /// networks: 15 repeats, and the two of a debit's schedule.
+    /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
+    /// click repeats the first wait, so all scheduled retries remain. Every attempt still counts
+    /// for the limits of the networks: 15 repeats, and the two of a debit's schedule.
     pub(crate) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
         let early = self.extension.early_attempts.unwrap_or_default();
         let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
@@ -378,7 +406,8 @@ impl Invoice {
         waits.after(self.retries.saturating_sub(spared))
     }
 
-    /// Counts an attempt that has ended without a charge. `counted`: a bank was asked.
+    /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
+    /// false for an attempt that uses up no retry, for example because no bank was asked.
     pub(crate) fn count_failure(&mut self, counted: bool) {
         self.retries += u32::from(counted);
         if let Some(early) = &mut self.extension.early_attempts {
@@ -386,7 +415,8 @@ impl Invoice {
         }
     }
 
-    /// Gives the invoice all of its attempts again.
+    /// Restarts the retry schedule: the invoice is due now, has all its attempts again, and forgets
+    /// its declined payment methods.
     pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
         (self.retries, self.next_try) = (0, now);
         self.extension.early_attempts = None;
@@ -395,7 +425,8 @@ impl Invoice {
         }
     }
 
-    /// Whether only a charge call knows of this debt, and its outcome is that the customer is unknown.
+    /// Whether the outcome says that the provider does not know the customer, and nothing but the
+    /// charge request has created or touched this debt. `take_debt_back` then removes the debt.
     pub(crate) fn is_for_unknown_customer(&self, outcome: &Outcome) -> bool {
         let Self {
             extension, object, ..
@@ -411,30 +442,33 @@ impl Invoice {
             && !self.has_withdrawn_attempt()
     }
 
-    /// Whether a request waits for its attempt to begin.
+    /// Whether a charge request waits for its attempt to begin.
     pub fn is_requested(&self) -> bool {
         let order = self.extension.order.as_ref();
         self.phase == Phase::Ready && order.is_some_and(|it| it.stage == OrderStage::Requested)
     }
 
-    /// Whether it is FAILED, or will be again after its customer attempt.
+    /// Whether the invoice is FAILED, or will be again if its customer attempt ends unpaid.
     pub fn has_failed(&self) -> bool {
         let before = self.extension.before_customer;
         self.phase == Phase::Failed || before.is_some_and(|it| it.was_failed)
     }
 
+    /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.
     pub fn has_customer_attempt(&self) -> bool {
         self.unresolved_attempt()
             .is_some_and(Attempt::is_by_customer)
     }
 
-    /// A test worker's order must never be charged with a live key.
+    /// Refuses another provider account or mode than that of the invoice's charge request. A
+    /// request to a test worker must never be charged with a live key.
     pub(crate) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
         let order = self.extension.order.as_deref();
         order.map_or(Ok(()), |it| it.account.check_same(&self.id, presented))
     }
 
-    /// A worker begins an attempt with the order's method.
+    /// Notes in the charge request, if any, that a worker has begun an attempt. Forgets the earlier
+    /// decline of the payment method that the attempt uses.
     pub(crate) fn begin_order(&mut self) {
         let is_requested = self.is_requested();
         if let Some(order) = &mut self.extension.order {
@@ -448,7 +482,8 @@ impl Invoice {
         }
     }
 
-    /// Ends the request. Returns whether the invoice must fail, because only its application retries.
+    /// Marks the charge request as answered. Returns whether the invoice must become FAILED,
+    /// because only its application retries.
     pub(super) fn answer_order(&mut self) -> bool {
         self.extension.order.as_mut().is_some_and(|order| {
             order.stage = OrderStage::Answered;
@@ -456,7 +491,8 @@ impl Invoice {
         })
     }
 
-    /// After a review in which no money went back, the application may ask again.
+    /// Lets the application request a charge again after a review, if the invoice is open and no
+    /// money went back.
     pub(super) fn reopen_order(&mut self) {
         if matches!(self.phase, Phase::Ready | Phase::Failed)
             && !self.has_lost_money()
@@ -467,7 +503,8 @@ impl Invoice {
         }
     }
 
-    /// Once the money is settled, the ledger forgets the order's personal data.
+    /// Sets the invoice's phase, and updates its charge request. For PAID and CANCELLED, the ledger
+    /// forgets the request's personal data and declines.
     pub(crate) fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;
         let Some(order) = &mut self.extension.order else {
@@ -488,13 +525,15 @@ impl Invoice {
 }
 
 impl Order {
-    /// False for a retry with the customer's default, which may have changed since the request.
+    /// Whether the attempt uses `method`. A retry with the customer's default may not, because the
+    /// default may have changed since the request.
     fn charges_its_method(&self) -> bool {
         !(self.is_default && self.stage == OrderStage::Retrying)
     }
 }
 
 impl Attempt {
+    /// Whether the customer confirms this attempt's payment, and no worker does.
     pub fn is_by_customer(&self) -> bool {
         self.extension.by_customer.is_some()
     }
@@ -503,7 +542,8 @@ impl Attempt {
         self.terms.as_ref().is_some_and(|it| it.follows_order())
     }
 
-    /// Whether it is a customer attempt that had an object, and was opened in the last 24 hours.
+    /// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
+    /// cancellation of its provider object.
     fn is_recent_cancelled_customer_attempt(&self, now: ClusterTime) -> bool {
         let valid_for_ms = self.terms.as_ref().map_or(0, |it| it.valid_for.get());
         self.is_by_customer()

@@ -1,5 +1,7 @@
-//! Invoices that come from a user's table. The row says what is open, and which payments that amount
-//! counts. The ledger never guesses whether it counts another one.
+//! Follows the invoices that come from a user's database table, which is called their source.
+//!
+//! A worker reports each row: its open amount, and which payments that amount already counts. The
+//! ledger never guesses whether it counts another payment. A row is *closed* if it owes nothing.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
@@ -16,6 +18,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
+/// Refuses a report that lists more payments than an invoice can have.
 pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
@@ -24,12 +27,14 @@ pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
 }
 
 impl Ledger {
-    /// The names of sources that are tied to a table.
+    /// Returns the registered sources: the names that are tied to a table.
     #[must_use]
     pub fn sources(&self) -> &[RegisteredSource] {
         self.extension.sources.as_deref().unwrap_or_default()
     }
 
+    /// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
+    /// the command names that table as the one to replace.
     pub(crate) fn register_source(
         &mut self,
         register: &RegisterSource,
@@ -56,11 +61,14 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
+    /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
+    /// invoice that belongs to an application or to another table.
     pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
         check_bounds(report)?;
         self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
             invoice.check_owner(Owner::Source)?;
-            // Two databases have an invoice 17 of 80. The payment of one must not pay the other.
+            // An invoice stays with its source. If two databases have an invoice 17 of 80, the
+            // payment of one must not pay the other.
             if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
                 invoice.check_source(&report.source)?;
             }
@@ -89,7 +97,8 @@ impl Ledger {
             .any(|it| it.name == *source && it.former_name.as_ref() == reported)
     }
 
-    /// Stores what the row of a stated debt shows. `reply`: the answer to the statement.
+    /// Stores what the row of a submitted invoice shows, and lets the balance decide if that can
+    /// change what is due. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
     pub(crate) fn follow_row(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -152,7 +161,8 @@ impl Ledger {
 }
 
 impl Entry {
-    /// Begins or ends the question whether the row counts this entry.
+    /// Marks this entry for review if the row may or may not count it, and clears the mark once the
+    /// report settles that.
     fn compare_with(&mut self, report: &ReportRow, has_new_amount: bool) {
         match &self.kind {
             EntryKind::Dispute { .. } => {
@@ -179,7 +189,7 @@ impl Entry {
 }
 
 impl Invoice {
-    /// The last open amount of its row.
+    /// Returns the last open amount of the invoice's row, or None if it has no row.
     pub fn row_open(&self) -> Option<AmountMinor> {
         let submitted = self.submission.as_ref().map(|submission| submission.amount);
         self.extension.row.as_ref()?.open.or(submitted)
@@ -196,8 +206,12 @@ impl Invoice {
         }
     }
 
-    /// Whether the report's amount is a remainder beside the stated debt, and no statement. After an
-    /// attempt for 80, a row of 50 may count a payment of 30. Refuses another customer or currency.
+    /// Whether the report's amount is only what remains open, and so must not replace the debt.
+    /// That holds for a closed row, and once the invoice has an attempt or an entry. For example,
+    /// after an attempt for 80, a row of 50 may count a payment of 30.
+    ///
+    /// In that case it refuses another customer or currency, and another amount while the invoice
+    /// has credit notes.
     pub(crate) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
         let is_fixed = !self.is_untouched() || report.closed;
         let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
@@ -216,8 +230,9 @@ impl Invoice {
         Ok(true)
     }
 
-    /// Notes which disputes and struck payments the amount of an open row includes. Any change of the
-    /// row says so, except for a part of our own payment: a worker may have failed to book that.
+    /// Notes which disputes and struck payments the amount of an open row includes. After any
+    /// change of the row's sums it includes them all, except a loss on our own payment: a worker
+    /// may have failed to write that to the table, so the row must list it.
     fn note_counted_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
         let entries = self.entries_mut();
         let own = entries.iter().filter(|it| it.own && !it.struck);
@@ -230,7 +245,7 @@ impl Invoice {
                 None => entry.loss_counted || has_new_sums,
             };
         }
-        // The application has booked it by itself.
+        // The row's total has risen, so the application has written the loss to the table itself.
         if self.sums().whole > whole_before {
             for entry in self.entries_mut() {
                 entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
@@ -238,7 +253,8 @@ impl Invoice {
         }
     }
 
-    /// The payment of which this entry is a dispute, if billingd has not made that payment.
+    /// Returns the payment that this entry disputes, if billingd has not made that payment and the
+    /// dispute is not struck.
     fn outside_payment_disputed_by<'a>(&self, entry: &'a Entry) -> Option<&'a Reference> {
         let EntryKind::Dispute { payment } = &entry.kind else {
             return None;
@@ -247,8 +263,11 @@ impl Invoice {
         (is_outside && !entry.struck).then_some(payment)
     }
 
-    /// A row of 80 is paid, and then asks for 50 again, which a transfer pays. Only now does the
-    /// ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they may include it.
+    /// Marks a dispute for review if the sums of a closed row may include it already.
+    ///
+    /// For example, a row of 80 is paid, and then asks for 50 again, which a transfer pays. Only
+    /// now does the ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they
+    /// may include it.
     pub(super) fn question_disputes_of_paid_row(&mut self) {
         if !self.has_closed_row() || self.is_of_release_3() {
             return;
@@ -267,7 +286,8 @@ impl Invoice {
         }
     }
 
-    /// A closed row keeps its last open amount, which says whether its payments cover it.
+    /// Returns the row to store after this report. A closed row keeps its last open amount, which
+    /// says whether its payments cover it.
     fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
         let known = self.extension.row.as_deref();
         let submitted = self.submission.as_ref().map(|submission| submission.amount);
@@ -301,8 +321,10 @@ impl Invoice {
         }
     }
 
-    /// A row shows payments and disputes only some time after the ledger. So it changes a
-    /// PAID invoice only if it says that a payment was not owed, or that it had counted a lost one.
+    /// Whether the invoice is PAID and this row must not change it.
+    ///
+    /// A row shows payments and disputes only some time after the ledger. So it changes a PAID
+    /// invoice only if it says that a payment was not owed, or that it had counted a lost one.
     fn ignores(&self, row: &Row) -> bool {
         if self.phase != Phase::Paid {
             return false;

@@ -1,5 +1,9 @@
-//! One payment for several invoices. The ledger stops the invoices that it could be meant for, and
-//! only an operator splits it. These rules change several invoices, so they run after the command.
+//! Allocates one payment to several invoices. The part that goes to another invoice is a *share*.
+//!
+//! The ledger puts the invoices that a payment could be meant for into REVIEW, and only an operator
+//! splits the payment. An *offer* is such a payment, as its own invoice stores it. A *question* is
+//! the mark on an invoice that waits for the split. These rules change several invoices, so most of
+//! them run after the command, in `follow_shared_payments`.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
@@ -16,16 +20,19 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
-/// A payment, and the invoice on which it is recorded.
+/// The invoice on which a payment is recorded, and the payment's id.
 type RecordedPayment = (InvoiceId, Reference);
 
 impl Ledger {
+    /// Records an entry that may arrive before its debt, or name several invoices. If a payment
+    /// names other open invoices, they go to REVIEW until an operator splits it.
     pub(crate) fn record_money(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
         let (record, others) = (&money.record, &money.other_invoices);
         if others.len() > LISTED_INVOICES_MAX {
             return Err(invalid("other_invoice_ids", "at most 16 ids"));
         }
-        // 130 lists two invoices, and was recorded when only the second was known. It counts once.
+        // A payment counts once, so a repeat goes to the invoice that has it. For example, 130
+        // lists two invoices, and was recorded when only the second was known.
         let has_it = |id: &&InvoiceId| self.offer(id, &record.id).is_some();
         let mut record = record.clone();
         record.invoice = others
@@ -46,7 +53,9 @@ impl Ledger {
         Ok(status.map_or(reply, |status| Reply::Status { status }))
     }
 
-    /// A payment of 50 lists invoices of 80 and 50. Neither is charged until an operator has decided.
+    /// Puts the open invoices that a payment lists into REVIEW, and with them the payment's own
+    /// invoice if that is open. For example, a payment of 50 lists invoices of 80 and 50. Neither
+    /// is charged until an operator has decided.
     fn review_listed_invoices<'a>(
         &mut self,
         payment: &RecordedPayment,
@@ -68,7 +77,8 @@ impl Ledger {
         });
     }
 
-    /// Remembers money from outside, which may overpay its invoice.
+    /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
+    /// overpay its invoice.
     pub(super) fn note_money_in(&mut self, invoice: &Invoice, entry: &Entry) {
         if entry.is_from_outside() {
             let payment = (invoice.id.clone(), entry.id.clone());
@@ -76,7 +86,8 @@ impl Ledger {
         }
     }
 
-    /// Remembers a change of money that can concern other invoices.
+    /// Notes for `follow_shared_payments` that the money of an invoice with shared payments has
+    /// changed.
     pub(super) fn note_shared_change(&mut self, invoice: &Invoice) {
         if let Some(sharing) = &invoice.extension.sharing {
             let payments = sharing.received.iter().chain(&sharing.questions);
@@ -85,7 +96,8 @@ impl Ledger {
         }
     }
 
-    /// Carries the changes of the last command to the other invoices.
+    /// Carries the effects of the last command to other invoices: starts and ends their reviews,
+    /// and passes disputes on to their shares.
     pub(crate) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.review_covered_invoices(&payment);
@@ -108,7 +120,9 @@ impl Ledger {
         }
     }
 
-    /// A payment of 130 names an invoice of 80. The customer's open invoices of up to 50 stop.
+    /// Puts into REVIEW each related invoice that the excess of this payment could pay in full. For
+    /// example, a payment of 130 names an invoice of 80. The customer's open invoices of up to 50
+    /// go to REVIEW.
     fn review_covered_invoices(&mut self, payment: &RecordedPayment) {
         let overpaid = self.invoice(&payment.0).filter(|it| it.excess() > 0);
         let others = overpaid
@@ -119,6 +133,7 @@ impl Ledger {
         }
     }
 
+    /// Puts `other` into REVIEW if the excess of this payment could pay all that is due on it.
     fn review_if_covered(&mut self, other: &InvoiceId, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
@@ -133,10 +148,12 @@ impl Ledger {
         }
     }
 
-    /// The customer's undecided overpayments that may be meant for a debt which is stated only now.
+    /// Returns the customer's undecided overpayments that may be meant for a debt which is stated
+    /// only now.
     ///
-    /// The customer pays 130 on an invoice of 80, and a job then states one of 50: that one stops.
-    /// If January's 80 were just paid twice, February's 80 go on, unless they were due by then.
+    /// For example, the customer pays 130 on an invoice of 80, and a job then states one of 50. The
+    /// 130 may be meant for it. If January's 80 were just paid twice, they are not meant for
+    /// February's 80, unless those were due by then.
     fn earlier_excesses(&self, id: &InvoiceId) -> Vec<RecordedPayment> {
         let Some((new, bill)) = self
             .invoice(id)
@@ -164,8 +181,8 @@ impl Ledger {
         payments
     }
 
-    /// The other invoices of the same customer, and the invoices that its payments list. Every
-    /// node has the same ones in memory, and finds them in the same order.
+    /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
+    /// Every node has the same ones in memory, and finds them in the same order.
     fn related_invoices<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
         let customer = invoice
             .submission
@@ -180,7 +197,7 @@ impl Ledger {
         others.filter_map(|id| self.invoice(id))
     }
 
-    /// The other invoices that wait for a decision about this payment.
+    /// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
     pub(super) fn invoices_awaiting_split<'a>(
         &'a self,
         holder: &'a Invoice,
@@ -195,7 +212,8 @@ impl Ledger {
         self.invoice(holder)?.offers().find(|offer| offer.id == *id)
     }
 
-    /// Puts an open invoice into REVIEW. False: it is unknown, or nothing is due.
+    /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
+    /// changes nothing, if the invoice is unknown or nothing is due on it.
     fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
         if self.invoice(id).is_none_or(|it| it.balance().due == 0) {
             return false;
@@ -213,7 +231,8 @@ impl Ledger {
         true
     }
 
-    /// Ends a question. An invoice that is still open goes on as before it.
+    /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
+    /// as before the review.
     fn end_split_review(&mut self, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
         if !invoice.awaits_split(payment) {
             return;
@@ -234,7 +253,8 @@ impl Ledger {
         invoice.change().reopen_order();
     }
 
-    /// The 50 too much were refunded, kept or given away, so no other invoice can get them.
+    /// Ends the reviews for a payment that has nothing left to split, or that no other invoice
+    /// waits for. For example, its excess of 50 was refunded, kept or given away.
     fn end_idle_questions(&mut self, payment: &RecordedPayment, lists_others: bool) {
         let (holder, id) = payment;
         let Some(paid) = self.invoice(holder) else {
@@ -261,7 +281,9 @@ impl Ledger {
         });
     }
 
-    /// 50 of a payment of 130 go to another invoice, as a transfer with the payment's id.
+    /// Moves a part of a payment to another invoice, as an operator has decided, and ends that
+    /// invoice's wait for the split. For example, 50 of a payment of 130 go to the other invoice,
+    /// as a transfer with the payment's id.
     pub(crate) fn split_payment(&mut self, split: &SplitPayment) -> Result<Reply, Rejection> {
         let payment = (split.invoice.clone(), split.payment.clone());
         let share = self.share_to_record(split)?;
@@ -301,7 +323,8 @@ impl Ledger {
         })
     }
 
-    /// Makes every check of a split. None: it moves no money, or is a repeat.
+    /// Checks a split, and returns the transfer to record on the receiving invoice. Returns None if
+    /// the split moves no money, or is a repeat.
     fn share_to_record(&self, split: &SplitPayment) -> Result<Option<RecordEntry>, Rejection> {
         let (invoice, id) = (split.invoice.clone(), &split.payment);
         let from = self
@@ -351,8 +374,11 @@ impl Ledger {
         Ok(Some(share))
     }
 
-    /// The bank takes 100 of 130 back, of which 50 went to another invoice. The first invoice loses
-    /// its 80, and the other one 20. A share that an operator strikes returns to the first invoice.
+    /// Passes the disputes of a split payment on to its shares. The payment's own invoice loses its
+    /// part first. A share that an operator has struck returns to that invoice.
+    ///
+    /// For example, the bank takes 100 of 130 back, of which 50 went to another invoice. The first
+    /// invoice loses its 80, and the other one 20.
     fn follow_losses(&mut self, (holder, id): &RecordedPayment, shares: &[(InvoiceId, u64)]) {
         let Some(paid) = self.invoice(holder) else {
             return;
@@ -389,7 +415,8 @@ impl Ledger {
         }
     }
 
-    /// Takes `lost` from a share, in all. False: the share was struck before.
+    /// Records disputes on a share until they add up to `lost`, or strikes the share if it cannot.
+    /// Returns false if the share was struck before.
     fn lower_share(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -440,12 +467,13 @@ impl Entry {
 }
 
 impl Invoice {
-    /// The first payment about which an operator must decide before this invoice is charged.
+    /// Returns the first payment that an operator must split before this invoice is charged.
     pub fn share_question(&self) -> Option<&RecordedPayment> {
         self.extension.sharing.as_ref()?.questions.first()
     }
 
-    /// A transfer of 50 has paid this invoice of 50 meanwhile, so it can take no share.
+    /// Ends the invoice's wait for shares of other invoices' payments once nothing is unpaid. For
+    /// example, a transfer of 50 has paid this invoice of 50 meanwhile.
     pub(super) fn end_idle_share_questions(&mut self) {
         if self.share_question().is_some() && self.sums().lacking() == 0 {
             let id = self.id.clone();
@@ -453,18 +481,19 @@ impl Invoice {
         }
     }
 
-    /// How much of this payment an operator has given to other invoices.
+    /// Returns how much of this payment an operator has given to other invoices.
     pub fn moved_from(&self, id: &Reference) -> u64 {
         let offers = self.offers().filter(|offer| offer.id == *id);
         offers.flat_map(|it| &it.shares).map(|share| share.1).sum()
     }
 
-    /// The invoice with the payment of which this entry is a share.
+    /// Returns the invoice that has the whole payment, if the entry `id` is a share of one.
     pub fn split_from(&self, id: &Reference) -> Option<InvoiceId> {
         let mut received = self.extension.sharing.iter().flat_map(|it| &it.received);
         received.find(|it| it.1 == *id).map(|it| it.0.clone())
     }
 
+    /// Returns this invoice's payments that are, or may be, shared with other invoices.
     pub(super) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
         self.extension.sharing.iter().flat_map(|it| &it.offered)
     }
@@ -487,13 +516,13 @@ impl Invoice {
         !self.charges.is_empty() && !self.is_settled() && self.excess() > 0
     }
 
-    /// The money above the debt. Unlike the sum to refund, it includes payments in question.
+    /// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
     fn excess(&self) -> u64 {
         let balance = self.balance();
         balance.paid.saturating_sub(balance.refunded + balance.owed)
     }
 
-    /// How much of this payment has gone neither back nor to another invoice.
+    /// Returns how much of this payment was not refunded, disputed or given to another invoice.
     fn left_of(&self, id: &Reference) -> u64 {
         self.entry(id).filter(|it| !it.struck).map_or(0, |entry| {
             let (refunded, disputed) = self.taken_from(&self.entries(), &entry);
@@ -518,7 +547,8 @@ impl Invoice {
         &mut offered[at]
     }
 
-    /// Removes an empty value, which would keep the invoice out of the archive.
+    /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
+    /// keep the invoice out of the archive.
     fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
         let sharing = self.extension.sharing.get_or_insert_default();
         change(sharing);

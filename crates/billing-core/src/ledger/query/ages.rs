@@ -7,12 +7,12 @@ use crate::limits::PAGE_MAX;
 use crate::reply::{InvoiceStatus, Looked};
 
 impl Ledger {
-    /// Since when the invoices with this status have waited. The earliest time on all pages belongs
-    /// to the oldest invoice.
+    /// Returns a page of the times since which the invoices with this status have waited. The
+    /// earliest time on all pages belongs to the oldest invoice.
     ///
     /// The ledger does not store when a status began. A PENDING invoice counts from its due date,
     /// unless it waits for a retry. A PROCESSING one counts from the grant of its lease. The others
-    /// count from the begin of their last attempt, or from their due date if they have none. PAID
+    /// count from the start of their last attempt, or from their due date if they have none. PAID
     /// and CANCELLED invoices do not wait.
     #[must_use]
     pub fn waiting_since(

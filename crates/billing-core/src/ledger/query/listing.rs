@@ -1,5 +1,6 @@
-//! What lists and sums know of an invoice: its customer, its payments and its amounts. A node
-//! derives the same from each archived record. Nothing here is part of the replicated state.
+//! Derives an invoice's listing: the keys by which searches find it, and the amounts that it adds
+//! to the ledger's sums. A node derives the same from each archived record. Nothing here is part of
+//! the replicated state.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,21 +13,22 @@ use crate::ids::{CustomerId, InvoiceId, Reference};
 use crate::ledger::record::state::Invoice;
 use crate::reply::InvoiceStatus;
 
-/// The invoices behind one sum. An amount that is due is in exactly one of `Open`, `Declined` and
-/// `InDoubt`.
+/// A kind of amount that the ledger sums over its invoices. An amount that is due is in exactly one
+/// of `Open`, `Declined` and `InDoubt`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Group {
     /// Payments and transfers, less refunds and disputes.
     Collected,
     /// The part of `Collected` that was paid in test mode.
     CollectedInTest,
+    /// What is due, and neither declined nor in doubt.
     Open,
-    /// FAILED, or PENDING after a decline.
+    /// What is due on FAILED invoices, and on PENDING ones after a decline.
     Declined,
-    /// IN_DOUBT or REVIEW.
+    /// What is due on IN_DOUBT and REVIEW invoices.
     InDoubt,
     ToRefund,
-    /// See [`crate::Balance::gap`].
+    /// Unexplained shortfalls: see [`crate::Balance::gap`].
     Gap,
     /// Entries that wait for their debt, in the currency of the first one that names any.
     Awaiting,
@@ -72,7 +74,7 @@ impl Sums {
         self.0.get(&(currency, group)).copied().unwrap_or_default()
     }
 
-    /// The currencies with a total above zero, in alphabetical order.
+    /// Returns the currencies with a total above zero, in alphabetical order.
     #[must_use]
     pub fn currencies(&self) -> Vec<Currency> {
         let mut currencies: Vec<_> = self.0.keys().map(|(currency, _)| *currency).collect();
@@ -117,6 +119,7 @@ pub struct Listing {
 }
 
 impl Listing {
+    /// Derives the listing of an invoice.
     pub(crate) fn of(invoice: &Invoice) -> Self {
         let references = invoice.charges.iter().map(|charge| &charge.reference);
         Self {
@@ -127,6 +130,7 @@ impl Listing {
         }
     }
 
+    /// Returns every key by which a search finds the invoice.
     pub fn keys(&self) -> impl Iterator<Item = SearchKey> {
         let customer = self.customer.iter().cloned().map(SearchKey::Customer);
         let references = self.references.iter().cloned().map(SearchKey::Reference);
@@ -135,7 +139,7 @@ impl Listing {
         customer.chain(references).chain(groups)
     }
 
-    /// What the invoice adds to each of its groups.
+    /// Returns what the invoice adds to each of its groups.
     pub fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> + use<> {
         self.amounts.into_iter().flat_map(|(currency, amounts)| {
             let amounts = Group::ALL.into_iter().zip(amounts.map(u128::from));
@@ -145,6 +149,7 @@ impl Listing {
         })
     }
 
+    /// Whether a search by this key finds the invoice.
     pub(crate) fn has(&self, key: &SearchKey) -> bool {
         match key {
             SearchKey::Customer(customer) => self.customer.as_ref() == Some(customer),
@@ -236,7 +241,7 @@ pub(crate) struct Listings {
     pub by_key: CowMap<SearchKey, CowMap<InvoiceId, ()>>,
     /// The largest amount due comes first.
     pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
-    /// The invoices with an undecided excess.
+    /// By customer, the invoices with an overpayment that is neither refunded, kept nor split.
     pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
     pub sums: Sums,
 }

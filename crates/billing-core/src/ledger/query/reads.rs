@@ -19,20 +19,21 @@ use crate::reply::{
 };
 use crate::rule;
 
-/// Which invoices a list has. An invoice must match every field that is set.
+/// Selects the invoices of a list. An invoice must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InvoiceFilter {
     pub status: Option<InvoiceStatus>,
     pub customer: Option<CustomerId>,
-    /// Of a recorded payment.
+    /// The id of a recorded payment.
     pub reference: Option<Reference>,
-    /// Of any attempt.
+    /// The provider of any attempt.
     pub provider: Option<ProviderId>,
     pub group: Option<(Currency, Group)>,
 }
 
 impl InvoiceFilter {
-    /// The key that selects the fewest invoices. None: no index helps with this filter.
+    /// Returns the search key that selects the fewest invoices, or None if no index helps with this
+    /// filter.
     #[must_use]
     pub fn key(&self) -> Option<SearchKey> {
         let reference = self.reference.clone().map(SearchKey::Reference);
@@ -45,7 +46,7 @@ impl InvoiceFilter {
         Some(SearchKey::Group(currency, group))
     }
 
-    /// False: every invoice that matches is in memory.
+    /// Whether an archived invoice can match. If not, every invoice that matches is in memory.
     #[must_use]
     pub fn may_be_archived(&self) -> bool {
         let settled = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
@@ -72,19 +73,21 @@ impl InvoiceFilter {
 }
 
 impl Ledger {
+    /// Returns the cluster time as of the last applied log entry.
     #[must_use]
     pub fn now(&self) -> ClusterTime {
         self.scalars.now
     }
 
-    /// The wall time of the newest stamp.
+    /// Returns the wall time of the last applied log entry.
     #[must_use]
     pub fn wall(&self) -> WallTime {
         self.scalars.wall
     }
 
-    /// The earlier of the two wall times that may be right. Decides whether something is due, and
-    /// is the start of every new deadline.
+    /// Returns the earliest wall time that may be right. It differs from [`Ledger::wall_latest`]
+    /// only after the leader's clock has jumped, or while the nodes disagree. It decides whether
+    /// something is due, and every new deadline counts from it.
     pub(crate) fn wall_earliest(&self) -> WallTime {
         let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
         if !rule!(WallJumpNotTrusted) {
@@ -93,29 +96,34 @@ impl Ledger {
         WallTime(self.scalars.wall.0.saturating_sub(ahead_ms))
     }
 
-    /// The later of the two wall times that may be right. Decides whether something must stop.
+    /// Returns the latest wall time that may be right. It decides whether something must stop, such
+    /// as the sending of a key.
     pub(crate) fn wall_latest(&self) -> WallTime {
         let behind_ms = self.scalars.wall_jumped_ms.min(0).unsigned_abs();
         self.scalars.wall.plus(behind_ms)
     }
 
+    /// Returns the newest fencing token. Every later grant gets a higher one.
     #[must_use]
     pub fn token_last(&self) -> FencingToken {
         self.scalars.token_last
     }
 
-    /// None: not bootstrapped.
+    /// Returns the ledger's id, or None before the bootstrap.
     #[must_use]
     pub fn ledger_id(&self) -> Option<&LedgerId> {
         self.scalars.ledger_id.as_ref()
     }
 
-    /// The release that every node understands. Its commands may be used.
+    /// Returns the cluster version: the newest release that every node understands. The leader may
+    /// propose that release's commands.
     #[must_use]
     pub fn release_in_use(&self) -> u32 {
         self.release
     }
 
+    /// Whether attempts may begin. After a restore, or a bootstrap that may follow earlier charges,
+    /// an operator must allow them first.
     #[must_use]
     pub fn charges_allowed(&self) -> bool {
         self.scalars.charges_allowed
@@ -133,8 +141,8 @@ impl Ledger {
         self.extension.tested.is_some()
     }
 
-    /// The provider objects that workers must cancel, of one account or of all, ordered by invoice id
-    /// from the first one above `after`.
+    /// Returns a page of the provider objects that workers must cancel, of one account or of all.
+    /// The page is ordered by invoice id, and begins above `after`.
     #[must_use]
     pub fn objects_to_close(
         &self,
@@ -165,26 +173,28 @@ impl Ledger {
         })
     }
 
-    /// How long no lease is granted after a bootstrap or restore. 0: leases are granted.
+    /// Returns how long the ledger still grants no lease after a bootstrap or restore, or 0.
     #[must_use]
     pub fn grants_in_ms(&self) -> u64 {
         self.scalars.now.ms_until(self.scalars.grants_from)
     }
 
-    /// Number of unexpected charges since the bootstrap.
+    /// Returns the number of unexpected charges since the bootstrap.
     #[must_use]
     pub fn charge_alarms(&self) -> u64 {
         self.scalars.charge_alarms
     }
 
-    /// Paused providers with the reason. [`ALL_PROVIDERS`] if all charges are paused.
+    /// Returns the paused providers, each with the reason. [`ALL_PROVIDERS`] comes first if all
+    /// charges are paused.
     pub fn paused_providers(&self) -> impl Iterator<Item = (&ProviderId, &Evidence)> {
         let all = self.charges_paused.iter().map(|(all, why)| (all, why));
         let named = self.paused.iter();
         all.chain(named.filter(|(provider, _)| provider.as_str() != ALL_PROVIDERS))
     }
 
-    /// None: unknown. An id that is only leased has a view without a bill.
+    /// Returns an invoice as clients see it, or None if it is unknown or archived. An id that is
+    /// only leased has a view without a bill.
     #[must_use]
     pub fn invoice_view(&self, id: &InvoiceId) -> Option<InvoiceView> {
         self.invoice_if(&InvoiceFilter::default(), id)
@@ -197,15 +207,15 @@ impl Ledger {
         Some(self.view(invoice))
     }
 
-    /// The current lease; None: free.
+    /// Returns the invoice's current lease, or None if it is free.
     #[must_use]
     pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
         self.invoice(id)
             .and_then(|invoice| self.lease_view(invoice))
     }
 
-    /// Current leases, of one holder or of all, ordered by invoice id from the first one above
-    /// `after`.
+    /// Returns a page of the current leases, of one holder or of all. The page is ordered by
+    /// invoice id, and begins above `after`.
     #[must_use]
     pub fn leases(
         &self,
@@ -236,13 +246,14 @@ impl Ledger {
         self.sessions.len() as u64
     }
 
-    /// Requests that wait in queues.
+    /// Returns the number of requests that wait for a lease.
     #[must_use]
     pub fn waiters_count(&self) -> u64 {
         self.index.waiter_deadlines.len() as u64
     }
 
-    /// Invoices in memory that match the filter, ordered by id from the first one above `after`.
+    /// Returns a page of the invoices in memory that match the filter. The page is ordered by id,
+    /// and begins above `after`.
     #[must_use]
     pub fn invoices(
         &self,
@@ -264,8 +275,8 @@ impl Ledger {
         }
     }
 
-    /// Shows the records that `show` selects. Reads at most [`PAGE_MAX`] records, because no entry
-    /// is applied meanwhile.
+    /// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
+    /// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
     pub(super) fn scan<'a, T>(
         &self,
         ids: impl Iterator<Item = &'a InvoiceId>,
@@ -288,7 +299,7 @@ impl Ledger {
         }
     }
 
-    /// All record ids in order, from the first one above `after`.
+    /// Returns the ids of all records in memory in order, from the first one above `after`.
     pub(crate) fn ids_after<'a>(
         &'a self,
         after: Option<&InvoiceId>,
@@ -298,14 +309,15 @@ impl Ledger {
         merge_sorted(named, leased.iter_after(after))
     }
 
-    /// Number of PENDING invoices whose back-off is not over.
+    /// Returns the number of PENDING invoices that are in no queue for claims, mostly because their
+    /// back-off is not over.
     #[must_use]
     pub fn pending_retries(&self) -> u64 {
         let pending = self.index.count(InvoiceStatus::Pending);
         pending.saturating_sub(self.index.due.len() as u64)
     }
 
-    /// Number of records in each status, archived or not, including zeros.
+    /// Returns the number of records in each status, archived or not, including zeros.
     #[must_use]
     pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {
         let archived = &self.archive.totals.counts;
@@ -315,8 +327,8 @@ impl Ledger {
         })
     }
 
-    /// Invoices with an unresolved attempt and no lease, ordered by id from the first one above
-    /// `after`.
+    /// Returns the IN_DOUBT invoices, which have an unresolved attempt and no lease. They are
+    /// ordered by id, and begin above `after`.
     #[must_use]
     pub fn in_doubt(&self, after: Option<&InvoiceId>, limit: usize) -> Vec<InvoiceView> {
         let filter = InvoiceFilter {
@@ -326,21 +338,22 @@ impl Ledger {
         self.invoices(&filter, after, limit).rows
     }
 
-    /// The audit records of an invoice, oldest first, as far as they are kept.
+    /// Returns the invoice's audit records that are in memory, oldest first.
     #[must_use]
     pub fn history(&self, id: &InvoiceId) -> Vec<AuditRecord> {
         self.audit.of_invoice(id, u64::MAX).collect()
     }
 
-    /// The newest `limit` audit records of an invoice below the index `before`, newest first.
+    /// Returns the invoice's newest `limit` audit records in memory below the index `before`,
+    /// newest first.
     #[must_use]
     pub fn history_before(&self, id: &InvoiceId, before: u64, limit: usize) -> Vec<AuditRecord> {
         let records = self.audit.of_invoice(id, before).rev();
         records.take(limit).collect()
     }
 
-    /// Audit records from `index` on (0: from the oldest one), and the hash of the record before
-    /// them.
+    /// Returns up to `limit` audit records from `index` on, and the hash of the record before them.
+    /// An index of 0 starts at the oldest record in memory.
     #[must_use]
     pub fn audit(&self, index: u64, limit: usize) -> (Vec<AuditRecord>, ChainHash) {
         let records: Vec<AuditRecord> = self.audit.from(index).take(limit.min(PAGE_MAX)).collect();
@@ -350,7 +363,7 @@ impl Ledger {
         (records, anchor.unwrap_or(self.audit.head()))
     }
 
-    /// The hash of the record before `index`; None: not kept.
+    /// Returns the hash of the audit record before `index`, or None if the ledger no longer has it.
     #[must_use]
     pub fn audit_hash_before(&self, index: u64) -> Option<ChainHash> {
         if index == self.audit.first_index() {
@@ -359,20 +372,20 @@ impl Ledger {
         self.audit.hash_of(index.checked_sub(1)?)
     }
 
-    /// The index of the newest record; 0: there is none.
+    /// Returns the index of the newest audit record, or 0 if there is none.
     #[must_use]
     pub fn audit_last_index(&self) -> u64 {
         self.audit.last_index()
     }
 
-    /// The index of the oldest kept record.
+    /// Returns the index of the oldest audit record in memory.
     #[must_use]
     pub fn audit_first_index(&self) -> u64 {
         self.audit.first_index()
     }
 
-    /// Grants and ends of leases among the next `max` audit records, from index `from` on. If
-    /// `from` is above the newest record, there are none and `next_index` is `from`.
+    /// Returns the grants and ends of leases among the next `max` audit records, from index `from`
+    /// on. If `from` is above the newest record, there are none and `next_index` is `from`.
     ///
     /// # Errors
     /// [`Rejection::IndexPurged`] if the record at `from` is no longer kept, since events would be
@@ -408,6 +421,8 @@ impl Ledger {
         })
     }
 
+    /// Returns the invoice's customer, amount and due date as submitted, or None if it was never
+    /// submitted.
     pub(super) fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
         let submission = invoice.submission.as_ref()?;
         Some(Bill {
@@ -429,6 +444,7 @@ impl Ledger {
         })
     }
 
+    /// Builds the view that clients get of a record.
     pub(crate) fn view(&self, invoice: &Invoice) -> InvoiceView {
         let review = match invoice.phase {
             Phase::Review(reason) => Some(reason),

@@ -9,8 +9,8 @@ use crate::ledger::Ledger;
 use crate::reply::InvoiceView;
 
 impl Ledger {
-    /// The sums of all invoices, archived or not. None: the ledger was read from a snapshot, and
-    /// needs [`Ledger::sums_with`] once.
+    /// Returns the sums of all invoices, archived or not. Returns None if the ledger was read from
+    /// a snapshot with archived invoices, and needs [`Ledger::sums_with`] once.
     #[must_use]
     pub fn sums(&self) -> Option<Sums> {
         Some(self.plus_sums_in_memory(self.archive.sums()?))
@@ -29,7 +29,8 @@ impl Ledger {
         archived
     }
 
-    /// Up to `max` declined invoices of a currency, the one with the largest amount due first.
+    /// Returns up to `max` declined invoices of a currency, the one with the largest amount due
+    /// first.
     #[must_use]
     pub fn largest_declined(&self, currency: Currency, max: usize) -> Vec<InvoiceView> {
         let before_first = (currency, Reverse(u64::MAX), None);
@@ -41,7 +42,8 @@ impl Ledger {
             .collect()
     }
 
-    /// Up to `max` customers of invoices in memory whose id begins with `prefix`, in order.
+    /// Returns up to `max` customer ids that begin with `prefix`, in order. Only invoices in memory
+    /// count.
     #[must_use]
     pub fn customers(&self, prefix: &CustomerId, max: usize) -> Vec<CustomerId> {
         let by_key = &self.index.listings.by_key;

@@ -1,8 +1,8 @@
-//! Invoices that were settled long ago. Each node keeps their records on disk. The ledger keeps only
-//! a short key for each, so that it never takes a paid invoice for a new one.
+//! Moves old PAID and CANCELLED invoices out of memory. Each node keeps their records on disk. The
+//! ledger keeps only a short key for each, so that it never takes a paid invoice for a new one.
 //!
-//! The ledger reads no disk. A command on an archived invoice is answered with
-//! [`Reply::RecordNeeded`], and the leader repeats it together with the record, as
+//! The ledger reads no disk. It answers a command on an archived invoice with
+//! [`Reply::RecordNeeded`], and the leader repeats the command together with the record, as
 //! [`Command::WithRecords`]. So every replica puts back the same record at the same log entry.
 
 use std::sync::{Arc, OnceLock};
@@ -21,7 +21,7 @@ use crate::rejection::Rejection;
 use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
 use crate::rule;
 
-/// More would delay the log entry. The next one continues.
+/// How many invoices one log entry archives. More would delay it, so the next entry continues.
 const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 
 /// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million
@@ -29,7 +29,7 @@ const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 const NUMBER_BITS: u32 = 40;
 const NUMBER_MASK: u128 = (1 << NUMBER_BITS) - 1;
 
-/// The archived invoices.
+/// The keys and totals of the archived invoices.
 #[derive(Clone, Default)]
 pub(crate) struct Archive {
     keys: KeySet,
@@ -74,7 +74,7 @@ impl Archive {
         self.keys.len()
     }
 
-    /// The number of the invoice's record. None: the invoice is not archived.
+    /// Returns the number of the invoice's archived record, or None if it is not archived.
     pub fn number(&self, id: &InvoiceId) -> Option<u64> {
         if self.keys.is_empty() {
             return None;
@@ -84,6 +84,7 @@ impl Archive {
         (key & !NUMBER_MASK == bits).then_some((key & NUMBER_MASK) as u64)
     }
 
+    /// Whether the invoice is archived, and its current record has this number.
     pub fn contains(&self, id: &InvoiceId, number: u64) -> bool {
         self.keys.contains(id_bits(id) | u128::from(number))
     }
@@ -96,7 +97,7 @@ impl Archive {
         }
     }
 
-    /// False: there is no such key.
+    /// Removes the key of an archived record. Returns false if there is no such key.
     fn remove(&mut self, id: &InvoiceId, number: u64, status: InvoiceStatus) -> bool {
         let key = id_bits(id) | u128::from(number);
         let removed = self.keys.remove(key);
@@ -107,7 +108,8 @@ impl Archive {
         removed
     }
 
-    /// None: not known until [`Archive::learn_sums`] is called.
+    /// Returns the sums of the archived invoices. After a snapshot with archived invoices was read,
+    /// returns None until [`Archive::learn_sums`] is called.
     pub fn sums(&self) -> Option<Sums> {
         let mut sums = self.sums_since.clone();
         if let Some(at_load) = &self.sums_at_load {
@@ -116,6 +118,8 @@ impl Archive {
         Some(sums)
     }
 
+    /// Takes the sums of the invoices that are archived now, which the node has read from its disk.
+    /// Every clone of this ledger then knows its own sums.
     pub fn learn_sums(&self, now: &Sums) {
         if let Some(at_load) = &self.sums_at_load {
             let mut sums = now.clone();
@@ -124,7 +128,7 @@ impl Archive {
         }
     }
 
-    /// All keys in order, for a snapshot.
+    /// Returns all keys in order, for a snapshot.
     pub fn keys(&self) -> impl Iterator<Item = u128> {
         self.keys.iter_from(0)
     }
@@ -149,7 +153,7 @@ impl Archive {
     }
 }
 
-/// A record as it is stored: the invoice, its notes, and its extensions if it has any.
+/// Encodes a record for the archive: the invoice, its notes, and its extensions if it has any.
 fn pack(invoice: &Invoice) -> Vec<u8> {
     let packed = match invoice.extensions() {
         None => postcard::to_allocvec(&(invoice, &invoice.notes)),
@@ -159,6 +163,7 @@ fn pack(invoice: &Invoice) -> Vec<u8> {
     packed.expect("a record is packed into memory")
 }
 
+/// Decodes what `pack` wrote. Returns None unless the bytes are an invoice that can be archived.
 fn unpack(record: &[u8]) -> Option<Invoice> {
     let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
         postcard::take_from_bytes(record).ok()?;
@@ -183,7 +188,8 @@ impl ArchivedInvoice {
         })
     }
 
-    /// What the index of the archive has of a record. None: these bytes are no archived record.
+    /// Returns the id, status, search keys and sums of an archived record, for the node's index.
+    /// Returns None if the bytes are no archived record.
     #[must_use]
     pub fn listing(record: &[u8]) -> Option<(InvoiceId, InvoiceStatus, Listing)> {
         let invoice = unpack(record)?;
@@ -192,7 +198,7 @@ impl ArchivedInvoice {
 }
 
 impl ArchivedRecord {
-    /// Whether the command names this invoice.
+    /// Whether the command reads the invoice of this record.
     #[must_use]
     pub fn is_read_by(&self, command: &Command) -> bool {
         let invoice = unpack(&self.record).map(|invoice| invoice.id);
@@ -208,7 +214,7 @@ impl Ledger {
             && self.records_needed(command).next().is_some()
     }
 
-    /// The numbers of the archived records that this command needs.
+    /// Returns the numbers of the archived records that this command needs.
     pub fn records_needed<'a>(&'a self, command: &'a Command) -> impl Iterator<Item = u64> + 'a {
         let archived = |id: &InvoiceId| match self.invoices.contains(id) {
             true => None,
@@ -217,6 +223,7 @@ impl Ledger {
         command.invoices_read().filter_map(archived)
     }
 
+    /// Puts the archived records of a command back into memory, and then runs the command.
     pub(crate) fn with_records(&mut self, with: &WithRecords) -> Result<Reply, Rejection> {
         for record in &with.records {
             self.put_back(record)?;
@@ -250,8 +257,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Moves the oldest settled invoices out of memory, as far as more than `Totals::kept` are in
-    /// it. Only once every node understands that.
+    /// Moves the oldest PAID and CANCELLED invoices out of memory while more than `Totals::kept`
+    /// are in it. Does nothing before release 2 is in use.
     pub(crate) fn archive_settled(&mut self) {
         let put_back = std::mem::take(&mut self.context.put_back);
         if !self.has(Addition::Archive) {
@@ -293,14 +300,15 @@ impl Ledger {
         }
     }
 
-    /// The number of the newest archived record. 0: there is none.
+    /// Returns the number of the newest archived record, or 0 if there is none.
     #[must_use]
     pub fn archive_last(&self) -> u64 {
         self.archive.totals.last
     }
 
-    /// The numbers from 1 to `last` that belong to no archived invoice: it was put back into memory
-    /// or has a newer record, or this ledger has not archived it yet. Reads all keys.
+    /// Returns the record numbers from 1 to `last` that belong to no archived invoice. The invoice
+    /// was put back into memory or has a newer record, or this ledger has not archived it yet.
+    /// Reads all keys.
     pub fn records_not_in_use(&self, last: u64) -> impl Iterator<Item = u64> + use<> {
         // One bit for each number.
         let mut in_use = vec![0_u64; (last / 64 + 1) as usize];
@@ -313,19 +321,20 @@ impl Ledger {
         (1..=last).filter(move |number| in_use[(number / 64) as usize] >> (number % 64) & 1 == 0)
     }
 
-    /// How many invoices are archived.
+    /// Returns how many invoices are archived.
     #[must_use]
     pub fn archived_count(&self) -> u64 {
         self.archive.len() as u64
     }
 
-    /// The number of the invoice's archived record. None: the invoice is in memory or unknown.
+    /// Returns the number of the invoice's archived record, or None if the invoice is in memory or
+    /// unknown.
     #[must_use]
     pub fn archived_number(&self, id: &InvoiceId) -> Option<u64> {
         self.archive.number(id)
     }
 
-    /// An archived invoice. None: these bytes are no archived record.
+    /// Returns an archived record as clients see it, or None if the bytes are no archived record.
     #[must_use]
     pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
         self.archived_if(&InvoiceFilter::default(), record)

@@ -63,14 +63,15 @@ pub enum NotCanonical {
 }
 
 impl AuditRecord {
-    /// The bytes that are hashed together with the previous record: the index and the other fields,
-    /// packed with postcard.
+    /// Returns the bytes that are hashed together with the previous record's hash: the index and
+    /// the other fields, packed with postcard.
     #[must_use]
     pub fn canonical(&self) -> Vec<u8> {
         // Fails only for a sequence of unknown length, which no record has.
         postcard::to_allocvec(&(self.index, self.fields())).expect("a record is written to memory")
     }
 
+    /// Borrows the fields that the log stores: all but the index and the hash.
     pub(crate) fn fields(&self) -> RecordFields<'_> {
         RecordFields {
             at: self.at,
@@ -83,7 +84,8 @@ impl AuditRecord {
         }
     }
 
-    /// Reads canonical bytes. They do not include the record's hash.
+    /// Decodes what [`AuditRecord::canonical`] returned. The bytes do not include the record's
+    /// hash, so the caller passes it.
     pub fn from_canonical(bytes: &[u8], hash: ChainHash) -> Result<AuditRecord, NotCanonical> {
         let unreadable = |error: postcard::Error| NotCanonical::Unreadable(error.to_string());
         let (index, fields) = postcard::from_bytes(bytes).map_err(unreadable)?;
@@ -100,7 +102,7 @@ impl AuditRecord {
     }
 }
 
-/// The hash of a record, over the previous hash and the record's canonical bytes.
+/// Computes the hash of a record, over the previous hash and the record's canonical bytes.
 #[must_use]
 pub fn chain_hash(previous: &ChainHash, canonical: &[u8]) -> ChainHash {
     hash_of(&[previous, canonical].concat())
@@ -141,7 +143,7 @@ pub fn verify_chain(records: &[AuditRecord], anchor: ChainHash) -> Result<ChainH
     Ok(previous)
 }
 
-/// What happened, with the details that no other field of the record has.
+/// The event of an audit record, with the details that no other field of the record has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum What {
     Bootstrapped {
@@ -201,7 +203,9 @@ pub enum What {
     Requeued {
         reason: Option<Evidence>,
     },
+    /// A charge attempt was opened.
     Begun,
+    /// A lease holder has continued the open attempt.
     TakenOver,
     ObjectAttached {
         object: ObjectId,
@@ -216,6 +220,7 @@ pub enum What {
         finality: Finality,
         proven: bool,
     },
+    /// A look-up found no payment. `counts`: it was late enough to end the attempt.
     LookedUpNone {
         counts: bool,
     },
@@ -232,6 +237,7 @@ pub enum What {
         verdict: Verdict,
         evidence: Evidence,
     },
+    /// The time that the provider or the customer had for the payment is over.
     WaitingEnded,
     PutInReview {
         reason: ReviewReason,
@@ -314,15 +320,16 @@ pub enum What {
         source: SourceId,
         identity: Reference,
     },
-    /// Retries charge the customer's default method, and no longer the one of the order.
+    /// Retries charge the customer's default method, and no longer the one of the charge request.
     DefaultMethodChosen,
-    /// The provider does not know the customer of the call that stated the debt.
+    /// The ledger has removed the debt, because the provider does not know the customer of the call
+    /// that created it.
     DebtTakenBack,
 }
 
 impl What {
-    /// The holder whose lease was granted or ended. None: this record is not about a lease. Every
-    /// grant and every end has a record of its own.
+    /// Returns whether the event grants or ends a lease, and the holder. Returns None for other
+    /// events. Every grant and every end has a record of its own.
     #[must_use]
     pub fn lease(&self) -> Option<(LeaseEventKind, &HolderId)> {
         match self {
@@ -378,7 +385,7 @@ impl What {
         }
     }
 
-    /// The kind of record, for programs and people. Never change one.
+    /// Returns the name of the event, for programs and people. A released name never changes.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -436,7 +443,7 @@ impl What {
         }
     }
 
-    /// The details for people. May be empty.
+    /// Returns the event's details as a text for people. It may be empty.
     #[must_use]
     pub fn detail(&self) -> String {
         match self {

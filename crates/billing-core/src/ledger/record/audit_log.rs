@@ -1,5 +1,5 @@
-//! The newest audit records, and the hash before the oldest one. Up to a million records are kept,
-//! so they are stored packed: about 100 bytes each instead of 300.
+//! Keeps the newest audit records in memory, with the hash before the oldest one. Up to a million
+//! records are kept, so they are stored packed: about 100 bytes each instead of 300.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -115,7 +115,8 @@ impl AuditChunk {
 }
 
 impl AuditLog {
-    /// An empty log. Its first record will have the index `first` and follow `anchor`.
+    /// Creates an empty log. Its first record will have the index `first` and follow the hash
+    /// `anchor`.
     pub fn starting_at(first: u64, anchor: ChainHash) -> Self {
         Self {
             last: first.saturating_sub(1),
@@ -129,10 +130,12 @@ impl AuditLog {
         self.last
     }
 
+    /// Returns the hash of the newest record.
     pub fn head(&self) -> ChainHash {
         self.head
     }
 
+    /// Returns the hash before the oldest record in memory.
     pub fn anchor(&self) -> ChainHash {
         self.anchor
     }
@@ -183,12 +186,13 @@ impl AuditLog {
         Some(archived)
     }
 
+    /// Returns the index of the oldest record in memory.
     pub fn first_index(&self) -> u64 {
         self.last + 1 - self.kept as u64
     }
 
-    /// Chunk and position of a record. Only the last chunk may be incomplete, because whole chunks
-    /// are dropped.
+    /// Returns the chunk of a record and its position there. Only the last chunk may be incomplete,
+    /// because whole chunks are dropped.
     fn place(&self, index: u64) -> Option<(usize, usize)> {
         let nth = usize::try_from(index.checked_sub(self.first_index())?).ok()?;
         Some((nth / AUDIT_CHUNK_RECORDS, nth % AUDIT_CHUNK_RECORDS))
@@ -199,16 +203,18 @@ impl AuditLog {
         self.chunks.get(chunk)?.get(nth, index - nth as u64)
     }
 
+    /// Returns the hash of the record at `index`, or None if that is not in memory.
     pub fn hash_of(&self, index: u64) -> Option<ChainHash> {
         let (chunk, nth) = self.place(index)?;
         self.chunks.get(chunk)?.hashes.get(nth).copied()
     }
 
+    /// Returns the records in memory from `index` on.
     pub fn from(&self, index: u64) -> impl Iterator<Item = AuditRecord> {
         (index.max(self.first_index())..=self.last).map_while(|index| self.get(index))
     }
 
-    /// The records of an invoice below the index `before`.
+    /// Returns the records of an invoice below the index `before`, oldest first.
     pub fn of_invoice<'a>(
         &'a self,
         invoice: &'a InvoiceId,
@@ -225,7 +231,7 @@ impl AuditLog {
             .filter(move |record| record.index < before && record.invoice.as_ref() == Some(invoice))
     }
 
-    /// The packed records, chunk by chunk, for a snapshot.
+    /// Returns the packed records, chunk by chunk, for a snapshot.
     pub fn packed(&self) -> impl Iterator<Item = &[u8]> {
         self.chunks.iter().map(|chunk| chunk.packed.as_slice())
     }
@@ -243,7 +249,8 @@ impl AuditLog {
 }
 
 impl ArchivedAudit {
-    /// Whether records of this invoice may be among them. `filter` is [`ArchivedAudit::filter`].
+    /// Whether a chunk of archived records may have some of this invoice. `filter` is the chunk's
+    /// Bloom filter, [`ArchivedAudit::filter`].
     #[must_use]
     pub fn may_hold(filter: &[u8], invoice: &InvoiceId) -> bool {
         filter_bits(invoice).into_iter().all(|(word, bit)| {
@@ -255,7 +262,7 @@ impl ArchivedAudit {
         })
     }
 
-    /// The invoices that the records are about. None: these bytes are no audit records.
+    /// Returns the invoices that the records are about, or None if the bytes are no audit records.
     #[must_use]
     pub fn invoices(records: &[u8]) -> Option<BTreeSet<InvoiceId>> {
         let (_, mut packed) = records.split_first_chunk::<32>()?;
@@ -268,7 +275,8 @@ impl ArchivedAudit {
         Some(invoices)
     }
 
-    /// The hash before the first record, and the records. None: these bytes are no audit records.
+    /// Decodes archived records, of which the first has the index `first`. Returns the hash before
+    /// them and the records, or None if the bytes are no audit records.
     #[must_use]
     pub fn read(first: u64, records: &[u8]) -> Option<(ChainHash, Vec<AuditRecord>)> {
         let (anchor, packed) = records.split_first_chunk::<32>()?;

@@ -1,5 +1,6 @@
-//! The state hash: computed from the sum of the digests of all records. A changed record is hashed
-//! when the hash is read or when many records have changed, so several changes cost one digest.
+//! Computes the state hash, by which replicas are compared, from the sum of the digests of all
+//! records. A changed record is hashed only when the hash is read or when many records have
+//! changed, so several changes cost one digest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::ledger::Ledger;
 /// Hashing this many records takes about a millisecond.
 const STALE_MAX: usize = 4_096;
 
-/// Records that have changed since `Ledger::digests` was updated. Some may be removed by now.
+/// The records that have changed since `Ledger::digests` was updated. Some may be removed by now.
 #[derive(Clone, Default)]
 pub(crate) struct StaleDigests {
     pub invoices: Vec<InvoiceId>,
@@ -21,8 +22,8 @@ pub(crate) struct StaleDigests {
 }
 
 impl Ledger {
-    /// Equal on every replica that has applied the same log, even after snapshots and restarts.
-    /// Takes a millisecond at most.
+    /// Returns a hash of the replicated state. It is equal on every replica that has applied the
+    /// same log, even after snapshots and restarts. Takes a millisecond at most.
     #[must_use]
     pub fn state_hash(&self) -> [u8; 32] {
         let mut scratch = Vec::new();
@@ -47,12 +48,14 @@ impl Ledger {
         self.hash_over(sum)
     }
 
-    /// Like [`Ledger::state_hash`], but the next call does not hash the same changes again.
+    /// Like [`Ledger::state_hash`], but keeps the new digests, so the next call does not hash the
+    /// same changes again.
     pub fn state_hash_kept(&mut self) -> [u8; 32] {
         self.rehash_stale();
         self.hash_over(self.digests)
     }
 
+    /// Returns the state hash for this sum of digests. Adds the values that belong to no record.
     pub(super) fn hash_over(&self, digests: u128) -> [u8; 32] {
         let mut bytes = Vec::with_capacity(512);
         let small = (&self.config, &self.scalars, &self.paused);
@@ -73,6 +76,7 @@ impl Ledger {
         *blake3::hash(&bytes).as_bytes()
     }
 
+    /// Updates `Ledger::digests` if at least [`STALE_MAX`] records have changed.
     pub(crate) fn rehash_if_many(&mut self) {
         let stale = &self.stale;
         if stale.invoices.len() + stale.sessions.len() + stale.requests >= STALE_MAX {

@@ -25,10 +25,12 @@ pub(crate) struct Index {
     /// Record ids by status. PENDING and PAID are only counted, because nearly all records have one
     /// of them.
     pub by_status: [RecentSet<InvoiceId>; InvoiceStatus::ALL.len()],
+    /// The PENDING invoices whose back-off is over, in the order in which workers claim them.
     pub due: LaneQueues<DueKey>,
     /// PAID and CANCELLED invoices, by the last token that was granted for them. They are archived in
     /// this order.
     pub settled: CowMap<(FencingToken, InvoiceId), ()>,
+    /// The IN_DOUBT invoices that a worker can continue, by the time from which it may.
     pub in_doubt: LaneQueues<(ClusterTime, InvoiceId)>,
     /// Invoices whose provider object a worker must cancel.
     pub closing: CowMap<InvoiceId, ()>,
@@ -43,7 +45,7 @@ pub(crate) struct Index {
     pub listings: Listings,
 }
 
-/// Whether `Index::by_status` contains the ids with this status.
+/// Whether `Index::by_status` contains the ids of the invoices with this status.
 pub(crate) fn is_listed(status: InvoiceStatus) -> bool {
     match status {
         InvoiceStatus::Pending | InvoiceStatus::Paid => false,
@@ -58,12 +60,13 @@ pub(crate) fn is_listed(status: InvoiceStatus) -> bool {
 }
 
 impl Index {
-    /// Only for a status with `is_listed`.
+    /// Returns the ids with this status. Only for a status for which [`is_listed`] is true.
     pub fn listed(&self, status: InvoiceStatus) -> &RecentSet<InvoiceId> {
         debug_assert!(is_listed(status));
         &self.by_status[status as usize]
     }
 
+    /// Returns the number of records in memory with this status.
     pub fn count(&self, status: InvoiceStatus) -> u64 {
         self.counts[status as usize]
     }
@@ -109,6 +112,7 @@ impl Index {
         move_in_time(&mut self.invoice_deadlines, id, old.deadline, new.deadline);
     }
 
+    /// Indexes an ended session by the time of its end, so that the oldest is forgotten first.
     pub fn add_ended(&mut self, ended: &EndedSession) {
         let index = match ended.how {
             EndedKind::Opened => &mut self.ended_opened,
@@ -119,10 +123,12 @@ impl Index {
         index.insert((ended.at, ended.id), ());
     }
 
+    /// Counts one more session or lease with this TTL. The shortest TTL sets the tick interval.
     pub fn count_ttl(&mut self, ttl: TtlMs) {
         *self.ttls.entry(ttl).or_insert(0) += 1;
     }
 
+    /// Counts one session or lease with this TTL less.
     pub fn discount_ttl(&mut self, ttl: TtlMs) {
         if let Some(count) = self.ttls.get_mut(&ttl) {
             *count -= 1;
@@ -151,7 +157,7 @@ fn move_in_time(
     }
 }
 
-/// Invoices that wait for a worker: a queue for each lane that has any.
+/// The invoices that wait for a worker, in one queue for each [`Lane`] that has any.
 #[derive(Clone)]
 pub(crate) struct LaneQueues<K>(BTreeMap<Lane, CowMap<K, InvoiceId>>);
 
@@ -162,7 +168,7 @@ impl<K> Default for LaneQueues<K> {
 }
 
 impl<K: Ord + Clone> LaneQueues<K> {
-    /// From queues that are not empty.
+    /// Wraps the queues of a snapshot. None of them may be empty.
     pub fn new(lanes: BTreeMap<Lane, CowMap<K, InvoiceId>>) -> Self {
         Self(lanes)
     }
@@ -176,7 +182,7 @@ impl<K: Ord + Clone> LaneQueues<K> {
         lanes.flat_map(|(lane, queue)| queue.iter().map(move |entry| (lane, entry)))
     }
 
-    /// The first `max` invoices of the lanes that `takes` selects, in one order.
+    /// Returns the first `max` invoices of the lanes that `serves_lane` selects, merged by key.
     pub fn first(&self, max: usize, serves_lane: impl Fn(&Lane) -> bool) -> Vec<(&K, &InvoiceId)> {
         let queues = self.0.iter().filter(|(lane, _)| serves_lane(lane));
         let mut first: Vec<_> = queues.flat_map(|(_, it)| it.iter().take(max)).collect();
@@ -204,17 +210,20 @@ impl<K: Ord + Clone> LaneQueues<K> {
 }
 
 impl Lane {
+    /// Hashes the name of a table for [`Lane::source`]. Returns 0 only for None.
     pub fn of_source(source: Option<&SourceId>) -> u64 {
         source.map_or(0, |source| hash_bytes(source.as_str().as_bytes()) | 1)
     }
 
+    /// Hashes a provider account for [`Lane::account`]. Never returns 0.
     pub fn of_account(provider: &ProviderId, account: &AccountId, live: bool) -> u64 {
         hash_bytes(format!("{provider} {account} {live}").as_bytes()) | 1
     }
 }
 
 impl Invoice {
-    /// Whether the record is small enough to travel in one log entry. Nearly all are.
+    /// Whether the record can be archived: it is small enough for one log entry, has no unresolved
+    /// attempt, and shares no payment. Nearly all settled records can.
     fn fits_archive(&self) -> bool {
         let struck = self.notes.as_ref().map_or(0, |notes| notes.struck.len());
         let entries = self.extension.entries.as_ref().map_or(0, Vec::len);
@@ -250,8 +259,8 @@ impl Invoice {
         }
     }
 
-    /// When a worker may claim this IN_DOUBT invoice. None: only an operator or a webhook can end
-    /// the attempt.
+    /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator or a
+    /// webhook can end the attempt.
     fn in_doubt_claimable_at(&self, attempt: &Attempt) -> Option<ClusterTime> {
         let sendable = attempt.state == AttemptState::Open && self.next_try < attempt.not_after;
         // A payment can be cancelled at the provider at any time.
@@ -265,7 +274,7 @@ impl Invoice {
         }
     }
 
-    /// The index entries that this record should have now.
+    /// Returns the index entries that this record should have at the time `now`.
     pub fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {

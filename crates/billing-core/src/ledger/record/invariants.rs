@@ -1,5 +1,5 @@
-//! The invariants I1 to I11 of docs/internals/ledger.md. A broken one is a bug in this crate, and
-//! the caller must stop.
+//! Checks the invariants I1 to I11 of docs/internals/ledger.md. A broken one is a bug in this
+//! crate, and the caller must stop.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
-//! Lends one invoice to a rule. The invoice is looked up once, and its indexes are updated when the
-//! rule returns, so a rule can neither miss the record nor forget an index.
+//! Lends one invoice to a rule, as an [`InvoiceHandle`]. The invoice is looked up once, and its
+//! indexes are updated when the rule returns, so a rule can neither miss the record nor forget an
+//! index.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,11 +12,11 @@ use crate::ledger::query::listing::Listing;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
-/// An invoice that is out of the ledger's table while a rule runs. The rule must not look it up by
-/// its id.
+/// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
+/// the rule must not look it up by its id.
 pub(crate) struct InvoiceHandle {
     invoice: Arc<Invoice>,
-    /// Set at the first change, with the listing until then.
+    /// Set at the first change, to the search keys and sums that the invoice had before.
     changed: Option<Listing>,
 }
 
@@ -28,15 +29,16 @@ impl Deref for InvoiceHandle {
 }
 
 impl InvoiceHandle {
-    /// The record, for a change. The call itself is part of the replicated state: an archived
-    /// invoice gets a new number after it, even if no field changed.
+    /// Returns the record for a change, and marks it as changed. The call itself affects the
+    /// replicated state: an archived invoice gets a new record number after it, even if no field
+    /// changed.
     pub fn change(&mut self) -> &mut Invoice {
         let invoice = &self.invoice;
         self.changed.get_or_insert_with(|| Listing::of(invoice));
         Arc::make_mut(&mut self.invoice)
     }
 
-    /// The unresolved attempt, for a change.
+    /// Returns the unresolved attempt for a change.
     ///
     /// # Panics
     /// If there is none. The rule must have checked that.
@@ -45,6 +47,7 @@ impl InvoiceHandle {
         attempt.expect("the rule has found an unresolved attempt")
     }
 
+    /// Returns the successful reply with the invoice's current status.
     pub fn status_reply(&self) -> Result<Reply, Rejection> {
         let status = self.status();
         Ok(Reply::Status { status })
@@ -57,7 +60,8 @@ fn not_found(id: &InvoiceId) -> Result<Reply, Rejection> {
 }
 
 impl Ledger {
-    /// Runs a command on an invoice, or on an id that is only leased.
+    /// Runs `rule` on an invoice, or on an id that is only leased. Refuses an unknown id with
+    /// `NotFound`.
     pub(crate) fn on_record<C>(
         &mut self,
         id: &InvoiceId,
@@ -68,8 +72,9 @@ impl Ledger {
             .unwrap_or_else(|| not_found(id))
     }
 
-    /// Runs a command on an invoice. An id with a reported charge counts as an invoice, and an id
-    /// that is only leased does not.
+    /// Runs `rule` on an invoice. Refuses an unknown id, and one that is only leased, with
+    /// `NotFound`. An id with a reported charge, or one that waits for its debt, counts as an
+    /// invoice.
     pub(crate) fn on_invoice<C>(
         &mut self,
         id: &InvoiceId,
@@ -85,7 +90,8 @@ impl Ledger {
         result.flatten().unwrap_or_else(|| not_found(id))
     }
 
-    /// Runs a command that creates the invoice if it is missing, and is then never refused.
+    /// Runs `rule` on an invoice, and creates the record if it is missing. The rule must not refuse
+    /// the command for a new record, because the empty record would stay.
     pub(crate) fn on_invoice_or_new<C>(
         &mut self,
         id: &InvoiceId,
@@ -95,7 +101,7 @@ impl Ledger {
         self.with_invoice_or_new(id, |ledger, invoice| rule(ledger, invoice, command))
     }
 
-    /// None: the ledger has no record with this id in memory.
+    /// Runs `rule` on a record and returns its result, or None if the id has no record in memory.
     #[must_use]
     pub(crate) fn with_invoice<T>(
         &mut self,
@@ -107,7 +113,8 @@ impl Ledger {
         Some(self.lend(InvoiceHandle { invoice, changed }, rule))
     }
 
-    /// For an id from a session, a queue or an index.
+    /// Runs `rule` on a record that must exist, because its id comes from a session, a queue or an
+    /// index.
     ///
     /// # Panics
     /// If the record is missing. That is a bug in this crate, and the node must stop.
@@ -120,7 +127,8 @@ impl Ledger {
             .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
     }
 
-    /// Creates the record if it is missing. The rule must then put something into it.
+    /// Runs `rule` on a record, and creates the record if it is missing. The rule must then put
+    /// something into it.
     pub(crate) fn with_invoice_or_new<T>(
         &mut self,
         id: &InvoiceId,
@@ -142,6 +150,8 @@ impl Ledger {
         result
     }
 
+    /// Puts the record back into the table, updates its indexes, and marks it for the state hash if
+    /// it has changed.
     fn give_back(&mut self, mut taken: InvoiceHandle) {
         // Time alone can change the index entries.
         let wanted = taken.index_entries(self.scalars.now);

@@ -33,8 +33,9 @@ use crate::release::Formats;
 use crate::reply::{ArchivedAudit, ArchivedInvoice};
 use crate::rule;
 
-/// A ledger is written in the oldest format that holds its state, so that nodes of two releases can
-/// exchange snapshots until the upgrade is finished. An older binary refuses a newer format.
+/// The newest format. A ledger is written in the oldest format that holds its state, so that nodes
+/// of two releases can exchange snapshots until the upgrade is finished. An older binary refuses a
+/// newer format.
 pub(super) const FORMAT: u16 = Formats::NEWEST.ledger;
 pub(crate) const FORMAT_OLDEST: u16 = Formats::OLDEST.ledger;
 
@@ -202,7 +203,7 @@ impl Ledger {
     /// The newest format that [`Ledger::write_to`] writes.
     pub const FORMAT: u16 = FORMAT;
 
-    /// The format in which [`Ledger::write_to`] writes this ledger.
+    /// Returns the format in which [`Ledger::write_to`] writes this ledger.
     #[must_use]
     pub fn format(&self) -> u16 {
         self.format
@@ -315,19 +316,20 @@ impl Ledger {
     }
 }
 
-/// A record that is not in memory.
+/// An archived invoice or chunk of audit records, as a backup has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Archived {
     Invoice(ArchivedInvoice),
     Audit(ArchivedAudit),
 }
 
-/// postcard would need 19 bytes for most keys.
+/// Encodes a key of the archive in 16 bytes. postcard would need 19 for most keys.
 fn fixed_width(key: u128) -> [u8; 16] {
     key.to_le_bytes()
 }
 
-/// Also returns the number of archived invoices whose records were read.
+/// Reads a snapshot or backup. Returns the ledger, and the number of archived invoices whose
+/// records it read.
 fn read_parts(
     from: &mut impl Read,
     archived: &mut dyn FnMut(Archived) -> io::Result<()>,
@@ -428,7 +430,7 @@ fn read_parts(
     }
 }
 
-/// The record of a part that has only one.
+/// Decodes a part that must have exactly one record.
 fn only_record<T: DeserializeOwned>(mut body: &[u8], what: &str) -> Result<T, BadSnapshot> {
     let record = read_record(&mut body)?;
     match body {

@@ -30,15 +30,17 @@ pub(crate) struct Session {
     pub ttl: TtlMs,
     /// None: an implicit session whose request still waits. The waiter's deadline ends it.
     pub deadline: Option<ClusterTime>,
+    /// The ledger has created the session for one request of a client without a session. It ends
+    /// with that request's lease.
     pub implicit: bool,
-    /// Answers below this seq are no longer kept.
+    /// Answers to requests with a lower `seq` are no longer kept.
     pub floor: u64,
     /// Answered requests by seq. Each has its own digest, so a new one does not cause all to be
     /// hashed again.
     pub answered: CowMap<u64, Request>,
     /// Requests that wait in a queue, by seq.
     pub waiting: CowMap<u64, Request>,
-    /// Derived.
+    /// Derived: the leases that the session holds.
     #[serde(skip)]
     pub leases: CowMap<FencingToken, InvoiceId>,
     /// Derived: the digest of this session that `Ledger::digests` includes. Requests have their
@@ -97,6 +99,7 @@ impl Keyed for Invoice {
 }
 
 impl Session {
+    /// Returns the request with this sequence number, whether it is answered or waits.
     pub fn request(&self, seq: Seq) -> Option<&Request> {
         let seq = seq.get();
         self.answered.get(&seq).or_else(|| self.waiting.get(&seq))
@@ -114,7 +117,7 @@ impl Session {
         self.answered.values().chain(self.waiting.values())
     }
 
-    /// Requests that `Ledger::digests` does not include yet.
+    /// Returns the requests that `Ledger::digests` does not include yet.
     pub fn unhashed(&self) -> impl Iterator<Item = &Request> {
         let before = self.unhashed_from.checked_sub(1);
         let answered = self.answered.iter_after(before.as_ref());
@@ -123,7 +126,7 @@ impl Session {
             .filter(|request| request.digest.is_none())
     }
 
-    /// The part of the session that its own digest covers.
+    /// Returns the fields that the session's own digest covers.
     pub fn hashed(&self) -> impl Serialize + '_ {
         (
             &self.id,
@@ -148,6 +151,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// Whether the request waits in an invoice's queue.
     pub fn is_queued(&self) -> bool {
         match self.answer {
             Answer::Queued { .. } => true,
@@ -159,11 +163,13 @@ impl Request {
         }
     }
 
+    /// Returns the fields that the request's digest covers.
     pub fn hashed(&self, session: SessionId) -> impl Serialize + '_ {
         (session, self.seq, &self.body, &self.answer)
     }
 }
 
+/// The contents of a request, by which the ledger tells a retry from a reused sequence number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RequestBody {
     Acquire {
@@ -174,10 +180,11 @@ pub(crate) enum RequestBody {
     Claim {
         max: ClaimMax,
     },
-    /// Withdrawn before it arrived. It is refused when it does.
+    /// The client released the request before it arrived. It is refused when it does.
     NeverSeen,
 }
 
+/// The answer that a session keeps for a retry of its request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Queued {
@@ -192,11 +199,12 @@ pub(crate) enum Answer {
     },
     Refused(Box<Rejection>),
     Withdrawn,
-    /// Since release 4: the waiter's caller is gone. A repeat of the request takes this place again.
+    /// Since release 4: the waiter's client has disconnected. A retry of the request takes this
+    /// place in the queue again.
     Absent(QueuePlace),
 }
 
-/// Where a request stands in its queue, and until when it waits.
+/// A request's deadline and its position in a queue. The lowest ticket is served first.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct QueuePlace {
     pub deadline: ClusterTime,
@@ -211,6 +219,7 @@ pub(crate) struct EndedSession {
     pub how: EndedKind,
 }
 
+/// What an ended session was. Decides the answer to a late request with its id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum EndedKind {
     /// A session that a client had opened.
@@ -242,10 +251,14 @@ pub(crate) struct Invoice {
     pub retries: u32,
     /// Leases that ended while the current attempt had no answer. Each one doubles the back-off.
     pub doubts: u32,
+    /// No attempt begins or continues before this time.
     pub next_try: ClusterTime,
-    /// The provider needs time until then.
+    /// The unresolved attempt waits for the provider or the customer until then.
     pub waiting_until: Option<ClusterTime>,
+    /// The newest provider object. It belongs to the invoice, so later attempts confirm the same
+    /// one.
     pub object: Option<Box<ProviderObject>>,
+    /// The recorded payments and transfers that are not struck.
     pub charges: Vec<Charge>,
     /// The last settlement by a lease holder. A repeat of it is answered, not refused.
     pub last_settlement: Option<Box<LastSettlement>>,
@@ -273,7 +286,7 @@ pub(crate) struct Invoice {
     pub touched: u64,
 }
 
-/// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash have
+/// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash keep
 /// them beside the invoice, and only if a field is set.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) struct Extensions {
@@ -286,10 +299,11 @@ pub(crate) struct Extensions {
 pub(crate) struct Notes {
     /// Why the last attempt failed or no attempt was made yet.
     pub reason: Option<Detail>,
-    /// Payments that an operator has struck. A late report of one of them changes nothing.
+    /// Payments that were struck, which means voided. A late report of one of them changes nothing.
     pub struck: Vec<Reference>,
 }
 
+/// The debt: who owes how much, and from when.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Submission {
     pub customer: CustomerId,
@@ -311,21 +325,25 @@ pub(crate) enum Phase {
     Cancelled,
 }
 
+/// A session's exclusive right to work on an invoice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub token: FencingToken,
     pub session: SessionId,
     pub granted_at: ClusterTime,
     pub granted_wall: WallTime,
+    /// None: the lease lasts as long as its session.
     pub own: Option<OwnTtl>,
 }
 
+/// A TTL of one lease, in addition to its session's.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct OwnTtl {
     pub ttl: TtlMs,
     pub deadline: ClusterTime,
 }
 
+/// A request in the queue of a leased invoice.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiter {
     pub session: SessionId,
@@ -334,6 +352,8 @@ pub(crate) struct Waiter {
     pub deadline: ClusterTime,
 }
 
+/// The provider's single-use object for a payment, such as a PaymentIntent. It charges at most
+/// once, however often it is confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ProviderObject {
     pub id: ObjectId,
@@ -343,6 +363,8 @@ pub(crate) struct ProviderObject {
     pub cancelled: bool,
 }
 
+/// A recorded payment, with the attempt that made it. A missing amount or currency stands for the
+/// invoice's.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Charge {
     pub reference: Reference,
@@ -351,13 +373,16 @@ pub(crate) struct Charge {
     pub currency: Option<Currency>,
 }
 
+/// Identifies a reported outcome, so that the ledger recognizes a retry of the report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastSettlement {
     pub token: FencingToken,
     pub number: AttemptNumber,
+    /// The digest of the outcome.
     pub outcome: u128,
 }
 
+/// One try to charge an invoice. Its number is part of its idempotency key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Attempt {
     pub number: AttemptNumber,
@@ -365,9 +390,11 @@ pub(crate) struct Attempt {
     pub opened_by: FencingToken,
     /// The token of the last BeginCharge.
     pub token: FencingToken,
+    /// BeginCharge was called again, so several gates may have sent requests with the key.
     pub taken_over: bool,
     /// None: known only from a reported charge. Such an attempt is never open.
     pub terms: Option<Arc<Terms>>,
+    /// No gate may send the key after this time, or after `not_after_wall`.
     pub not_after: ClusterTime,
     pub not_after_wall: WallTime,
     pub decline: Option<Decline>,
@@ -401,6 +428,7 @@ pub(crate) enum Proof {
     ObjectCancelled {
         object: ObjectId,
     },
+    /// An operator has found that nothing was charged.
     Person {
         at: ClusterTime,
         evidence: Evidence,
@@ -413,6 +441,7 @@ pub(crate) enum Proof {
 }
 
 impl Attempt {
+    /// Whether the ledger still lacks proof that the attempt did or did not charge the customer.
     pub fn is_unresolved(&self) -> bool {
         match self.state {
             AttemptState::Open | AttemptState::Closing | AttemptState::Withdrawn => true,
@@ -431,28 +460,31 @@ impl Attempt {
         self.terms.as_ref().is_some_and(|terms| terms.sticky)
     }
 
+    /// Whether the provider can be asked if this attempt has charged the customer.
     pub fn can_look_up(&self) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.can_look_up)
     }
 
-    /// After this time, no request with this key can still take effect.
+    /// Returns the cluster time after which no request with this key can still take effect.
     pub fn in_flight_until(&self) -> ClusterTime {
         self.not_after.plus(self.in_flight_ms())
     }
 
+    /// Like [`Attempt::in_flight_until`], in wall time.
     pub fn in_flight_until_wall(&self) -> WallTime {
         self.not_after_wall.plus(self.in_flight_ms())
     }
 
-    /// Whether a look-up under a lease granted at this time counts if it finds no payment. Both
-    /// clocks must have passed the limit.
+    /// Whether a look-up that finds no payment proves that the attempt did not charge. It does if
+    /// its lease was granted after the last request could take effect, by both clocks.
     pub fn look_up_counts(&self, granted_at: ClusterTime, granted_wall: WallTime) -> bool {
         self.can_look_up()
             && granted_at > self.in_flight_until()
             && granted_wall > self.in_flight_until_wall()
     }
 
-    /// How long the key may still be sent. Both clocks limit it.
+    /// Returns how long a gate may still send the key, by the stricter of the two clocks. Returns 0
+    /// unless the attempt is open.
     pub fn send_within_ms(&self, now: ClusterTime, wall: WallTime) -> u64 {
         match self.state {
             AttemptState::Open if !rule!(WallClockLimitsKeyToo) => now.ms_until(self.not_after),
@@ -497,7 +529,7 @@ pub(crate) type DueKey = (WallTime, std::cmp::Reverse<Priority>, u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexEntries {
     pub status: Option<InvoiceStatus>,
-    /// The record is more than a lease.
+    /// The record outlasts its lease: it is more than an id that is only leased.
     pub lasting: bool,
     /// For PENDING invoices whose back-off is over.
     pub due: Option<DueKey>,
@@ -513,12 +545,13 @@ pub(crate) struct IndexEntries {
     pub closing: bool,
 }
 
-/// Which workers can charge an invoice. Names are hashed, and 0 stands for none.
+/// What a worker needs to charge an invoice: its table, its provider account and a new enough
+/// version. Each lane has its own queue for claims. Names are hashed, and 0 stands for any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lane {
     /// The invoice's table.
     pub source: u64,
-    /// The provider account of the unresolved attempt, or else of the order.
+    /// The provider account of the unresolved attempt, or else of the charge request.
     pub account: u64,
     /// A worker of release 2 would charge the wrong amount or payment method.
     pub newer_worker: bool,
@@ -552,7 +585,8 @@ impl Invoice {
         }
     }
 
-    /// The digest for the state hash. A record has the same digest in every release that can read it.
+    /// Returns the record's digest for the state hash. It is the same in every release that can
+    /// read the record.
     pub fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
         match (&self.notes, self.extensions()) {
             (None, None) => digest(Tag::Invoice, self, scratch),
@@ -561,13 +595,14 @@ impl Invoice {
         }
     }
 
-    /// The first release that can read the extensions. None: no field is set.
+    /// Returns the first release that can read the extensions, or None if no field is set.
     pub fn extensions_release(&self) -> Option<u32> {
         let attempts = self.attempts.iter().map(|it| it.extension.min_release());
         attempts.fold(self.extension.min_release(), Ord::max)
     }
 
-    /// None: no field is set.
+    /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
+    /// set.
     pub fn extensions(&self) -> Option<Extensions> {
         self.extensions_release()?;
         let attempts = self.attempts.iter();
@@ -580,7 +615,8 @@ impl Invoice {
         })
     }
 
-    /// Adds what [`Invoice::extensions`] returned. False: `stored` is not of this invoice.
+    /// Restores what [`Invoice::extensions`] returned. Returns false if `stored` does not fit this
+    /// invoice.
     #[must_use]
     pub fn extend(&mut self, stored: &Extensions) -> bool {
         self.extension = stored.invoice.clone();
@@ -591,7 +627,7 @@ impl Invoice {
         self.extensions().as_ref() == Some(stored)
     }
 
-    /// The token of the current lease; NONE: not leased.
+    /// Returns the token of the current lease, or NONE if the invoice is free.
     pub fn lease_token(&self) -> FencingToken {
         self.lease
             .as_ref()
@@ -602,7 +638,8 @@ impl Invoice {
         self.notes.get_or_insert_default()
     }
 
-    /// The next holder may work on the invoice at once.
+    /// Ends the back-off and the wait for the provider, so that the next holder may work on the
+    /// invoice at once.
     pub fn end_waits(&mut self, now: ClusterTime) {
         self.waiting_until = None;
         self.doubts = 0;
@@ -615,6 +652,7 @@ impl Invoice {
             .find(|attempt| attempt.number == number)
     }
 
+    /// Returns the attempt that has not ended yet. An invoice has at most one.
     pub fn unresolved_attempt(&self) -> Option<&Attempt> {
         self.attempts
             .iter()
@@ -629,7 +667,7 @@ impl Invoice {
             .find(|attempt| attempt.is_unresolved())
     }
 
-    /// The unresolved attempt, for a command that is refused without one.
+    /// Returns the unresolved attempt, or the rejection `NoOpenAttempt`.
     pub fn require_unresolved_attempt(&self) -> Result<&Attempt, Rejection> {
         self.unresolved_attempt()
             .ok_or_else(|| Rejection::NoOpenAttempt {
@@ -637,7 +675,8 @@ impl Invoice {
             })
     }
 
-    /// The unresolved attempt, which must have this key.
+    /// Returns the unresolved attempt. Refuses if there is none, or if the key has another attempt
+    /// number.
     pub fn attempt_with_key(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
         let attempt = self.require_unresolved_attempt()?;
         if attempt.number != key.number {
@@ -649,6 +688,7 @@ impl Invoice {
         Ok(attempt)
     }
 
+    /// Returns the status that users see. It follows from the phase, the lease and the attempt.
     pub fn status(&self) -> InvoiceStatus {
         match self.phase {
             Phase::Paid => InvoiceStatus::Paid,
@@ -666,7 +706,8 @@ impl Invoice {
         }
     }
 
-    /// The record has no debt, money or attempt: its id is leased, or [hidden](Self::is_hidden).
+    /// Whether the record has no debt, money or attempt: its id is only leased, or
+    /// [hidden](Self::is_hidden).
     pub fn is_lease_only(&self) -> bool {
         self.submission.is_none()
             && self.phase == Phase::Ready
@@ -675,12 +716,14 @@ impl Invoice {
             && self.extension.awaited.is_none()
     }
 
-    /// Nothing needs the record any more.
+    /// Whether the record can be removed: it has no debt, money, lease or waiter, and never had an
+    /// attempt.
     pub fn is_unneeded(&self) -> bool {
         self.is_vacant() && self.number_last == 0
     }
 
-    /// The record only keeps the attempt number of a debt that was taken back. No reader sees it.
+    /// Whether the record only keeps the attempt number of a removed debt: see `take_debt_back`. No
+    /// read shows such a record.
     pub fn is_hidden(&self) -> bool {
         self.number_last > 0 && self.is_vacant()
     }
@@ -689,17 +732,20 @@ impl Invoice {
         self.is_lease_only() && self.lease.is_none() && self.queue.is_empty()
     }
 
+    /// Returns the terms of the newest attempt that has any.
     pub fn last_terms(&self) -> Option<Arc<Terms>> {
         let mut newest_first = self.attempts.iter().rev();
         newest_first.find_map(|attempt| attempt.terms.clone())
     }
 
+    /// Returns the recorded provider object unless it is cancelled. It may have been paid.
     pub fn uncancelled_object(&self) -> Option<&ProviderObject> {
         self.object.as_deref().filter(|object| !object.cancelled)
     }
 
-    /// After this time, the unresolved attempt cannot charge the customer any more: no request is
-    /// in flight, and the provider has stopped working on it. None: there is no such attempt.
+    /// Returns the time after which the unresolved attempt cannot charge the customer any more: no
+    /// request is in flight, and the provider has stopped working on it. Returns None if there is
+    /// no such attempt.
     pub fn may_charge_until(&self) -> Option<ClusterTime> {
         let in_flight_until = self.unresolved_attempt()?.in_flight_until();
         Some(
@@ -708,8 +754,8 @@ impl Invoice {
         )
     }
 
-    /// When an unanswered attempt goes to REVIEW: it cannot charge any more, and the provider has
-    /// no look-up.
+    /// Returns when the unresolved attempt goes to REVIEW if it stays unanswered: once it cannot
+    /// charge any more. Returns None if there is no such attempt, or if a look-up can resolve it.
     pub fn review_at(&self) -> Option<ClusterTime> {
         self.may_charge_until()
             .filter(|_| !self.unresolved_attempt().is_some_and(Attempt::can_look_up))
