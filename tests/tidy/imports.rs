@@ -37,7 +37,8 @@ impl Modules {
             .collect();
         let reached: BTreeMap<_, _> = (self.0.keys())
             .map(|start| {
-                let (mut seen, mut next) = (BTreeSet::new(), vec![start]);
+                let mut seen = BTreeSet::new();
+                let mut next = vec![start];
                 while let Some(module) = next.pop() {
                     next.extend(imports[module].keys().filter(|to| seen.insert(*to)));
                 }
@@ -48,7 +49,8 @@ impl Modules {
         for (from, targets) in &imports {
             let first = reached[from].iter().find(|to| reached[*to].contains(from));
             for (to, names) in targets.iter().filter(|(to, _)| reached[to].contains(from)) {
-                let (from, to) = (from.join("::"), to.join("::"));
+                let from = from.join("::");
+                let to = to.join("::");
                 let circle = circles.entry(first).or_default();
                 circle.push(format!("{from} takes {names:?} from {to}"));
             }
@@ -98,7 +100,10 @@ impl Modules {
         let mut rest = code;
         while let Some(start) = rest.find(is_word) {
             rest = &rest[start..];
-            for written in path_tree(&mut rest).into_iter().filter(|it| it.len() > 1) {
+            for written in path_tree(&mut rest)
+                .into_iter()
+                .filter(|path| path.len() > 1)
+            {
                 let mut path = module.clone();
                 for part in &written {
                     match part.as_str() {
@@ -125,16 +130,16 @@ impl Modules {
         let (module, Some(name)) = (module.to_vec(), rest.first()) else {
             return (module.to_vec(), None);
         };
-        let statements = self.0[&module].split(';');
-        let uses = statements.filter_map(|statement| Some(statement.rsplit_once("use ")?.1));
+        let uses = self.0[&module]
+            .split(';')
+            .filter_map(|statement| Some(statement.rsplit_once("use ")?.1));
         for mut used in uses.flat_map(|used| self.paths(&module, used)) {
             let Some(last) = used.pop() else { continue };
             let defines = |code: &String| {
                 let kinds = ["struct", "enum", "trait", "type", "const", "fn"];
-                let mut words = code
-                    .split(|c| !is_word(c))
-                    .zip(code.split(|c| !is_word(c)).skip(1));
-                words.any(|(kind, defined)| defined == name && kinds.contains(&kind))
+                code.split(|c| !is_word(c))
+                    .zip(code.split(|c| !is_word(c)).skip(1))
+                    .any(|(kind, defined)| defined == name && kinds.contains(&kind))
             };
             let found = last == *name || last == "*" && self.0.get(&used).is_some_and(defines);
             if found && used != module {
@@ -176,9 +181,10 @@ fn path_tree(text: &mut &str) -> Vec<ItemPath> {
             }
         }
     }
-    let length = match text.starts_with('*') {
-        true => 1,
-        false => text.find(|c| !is_word(c)).unwrap_or(text.len()),
+    let length = if text.starts_with('*') {
+        1
+    } else {
+        text.find(|c| !is_word(c)).unwrap_or(text.len())
     };
     let (word, rest) = text.split_at(length);
     *text = rest;

@@ -566,13 +566,14 @@ fn no_file_refers_to_a_design_document() -> anyhow::Result<()> {
 
 /// Whether a Markdown page has a heading with this anchor, as GitHub derives it.
 fn has_heading(page: &str, anchor: &str) -> bool {
-    let mut headings = page.lines().filter(|line| line.starts_with('#'));
-    headings.any(|heading| {
-        let heading = heading.trim_start_matches('#').trim().to_lowercase();
-        let kept = |c: &char| c.is_alphanumeric() || [' ', '-', '_'].contains(c);
-        let heading: String = heading.chars().filter(kept).collect();
-        heading.replace(' ', "-") == anchor
-    })
+    page.lines()
+        .filter(|line| line.starts_with('#'))
+        .any(|heading| {
+            let heading = heading.trim_start_matches('#').trim().to_lowercase();
+            let kept = |c: &char| c.is_alphanumeric() || [' ', '-', '_'].contains(c);
+            let heading: String = heading.chars().filter(kept).collect();
+            heading.replace(' ', "-") == anchor
+        })
 }
 
 /// Checks the relative links of Markdown pages, and paths like docs/concepts.md in Rust comments.
@@ -583,17 +584,21 @@ fn links_lead_to_existing_files_and_headings() -> anyhow::Result<()> {
     for (path, text) in tracked_texts()? {
         let (folder, links): (_, Vec<&str>) = match path.extension().and_then(OsStr::to_str) {
             Some("md") => {
-                let links = text.split("](").skip(1);
-                let links = links.filter_map(|rest| rest.split(')').next());
-                let relative = links.filter(|link| !link.contains(':'));
+                let relative = text
+                    .split("](")
+                    .skip(1)
+                    .filter_map(|rest| rest.split(')').next())
+                    .filter(|link| !link.contains(':'));
                 (path.parent().unwrap_or(&path), relative.collect())
             }
             Some("rs") => {
-                let lines = text.lines().map(str::trim_start);
-                let comments = lines.filter(|line| line.starts_with("//"));
-                let links = comments.flat_map(|line| line.split("docs/").skip(1));
-                let links = links.filter_map(|rest| rest.split(no_path).next());
-                let links = links.map(|link| link.trim_end_matches('.'));
+                let links = text
+                    .lines()
+                    .map(str::trim_start)
+                    .filter(|line| line.starts_with("//"))
+                    .flat_map(|line| line.split("docs/").skip(1))
+                    .filter_map(|rest| rest.split(no_path).next())
+                    .map(|link| link.trim_end_matches('.'));
                 (Path::new("docs"), links.collect())
             }
             _ => continue,

@@ -40,14 +40,20 @@ impl World {
             wall_jumped_ms: 0,
         };
         let actor = Actor::new("worker").expect("short");
-        let batch: Vec<_> = commands.into_iter().map(|it| (actor.clone(), it)).collect();
+        let batch: Vec<_> = commands
+            .into_iter()
+            .map(|command| (actor.clone(), command))
+            .collect();
         let applied = self.ledger.apply(stamp, &batch);
         for archived in &applied.archived {
             self.archived.invoices += 1;
             self.archived.bytes += archived.record.len();
         }
-        let results = applied.results.into_iter();
-        results.map(|result| result.expect("accepted")).collect()
+        applied
+            .results
+            .into_iter()
+            .map(|result| result.expect("accepted"))
+            .collect()
     }
 }
 
@@ -157,16 +163,19 @@ fn main() {
         }),
     ]);
     let terms = Arc::new(Terms::manual());
-    let (memory, cpu) = (resident_mb(), cpu_ms());
+    let memory = resident_mb();
+    let cpu = cpu_ms();
     for from in (0..open).step_by(PER_ENTRY as usize) {
         world.apply((from..open.min(from + PER_ENTRY)).map(submit).collect());
     }
     report("open", open, memory, cpu);
-    let (memory, cpu) = (resident_mb(), cpu_ms());
+    let memory = resident_mb();
+    let cpu = cpu_ms();
     let tenth = (paid / 10).max(1);
     let mut cpu_of_tenths = Vec::new();
     for from in (open..open + paid).step_by(tenth as usize) {
-        let (began, end) = (cpu_ms(), (open + paid).min(from + tenth));
+        let began = cpu_ms();
+        let end = (open + paid).min(from + tenth);
         for from in (from..end).step_by(PER_ENTRY as usize) {
             pay(&mut world, from..end.min(from + PER_ENTRY), &terms);
         }
@@ -191,7 +200,8 @@ fn main() {
     );
     let hash = world.ledger.state_hash();
     drop(world);
-    let (memory, cpu) = (resident_mb(), cpu_ms());
+    let memory = resident_mb();
+    let cpu = cpu_ms();
     let read = Ledger::read_from(&mut bytes.as_slice()).expect("read back");
     println!(
         "read back in {} ms of CPU time, {} MB more memory",

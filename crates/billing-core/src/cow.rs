@@ -90,7 +90,9 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     /// Ok: the position of the key. Err: the position at which to insert it.
     fn search(&self, key: &K) -> Result<Position, Position> {
         let hint = self.hint.load(Ordering::Relaxed) as usize;
-        let (branch, leaf, slot) = (hint >> 32, hint >> 16 & 0xffff, hint & 0xffff);
+        let branch = hint >> 32;
+        let leaf = hint >> 16 & 0xffff;
+        let slot = hint & 0xffff;
         let guess = self
             .entries(branch, leaf)
             .and_then(|entries| entries.get(slot));
@@ -204,7 +206,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     /// Builds a map from entries in the order of their keys, without comparing them.
     pub fn from_sorted(entries: impl IntoIterator<Item = (K, V)>) -> Self {
         let mut entries = entries.into_iter().peekable();
-        let (mut branches, mut len) = (Vec::new(), 0);
+        let mut branches = Vec::new();
+        let mut len = 0;
         while entries.peek().is_some() {
             let mut leaves = Vec::new();
             while leaves.len() < BRANCH_MAX * 3 / 4 && entries.peek().is_some() {
@@ -329,7 +332,10 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
             Self::Few(few) => (few.as_slice(), [].as_slice()),
             Self::Many(tree) => ([].as_slice(), tree.branches.as_slice()),
         };
-        let (mut start, mut branch, mut leaf, mut slot) = (0, 0, 0, 0);
+        let mut start = 0;
+        let mut branch = 0;
+        let mut leaf = 0;
+        let mut slot = 0;
         if let Some(after) = after {
             start = few.partition_point(|(key, _)| key <= after);
             branch = part_for(branches, after, |branch| &branch.floor);
@@ -340,11 +346,10 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
             }
         }
         let skipped = move |nth: usize, skip: usize| if nth == 0 { skip } else { 0 };
-        let leaves = branches[branch..]
+        let many = branches[branch..]
             .iter()
             .enumerate()
-            .flat_map(move |(nth, branch)| &branch.leaves[skipped(nth, leaf)..]);
-        let many = leaves
+            .flat_map(move |(nth, branch)| &branch.leaves[skipped(nth, leaf)..])
             .enumerate()
             .flat_map(move |(nth, leaf)| &leaf.entries[skipped(nth, slot)..]);
         few[start..]
@@ -405,7 +410,8 @@ mod tests {
 
     #[test]
     fn a_map_matches_a_btree_map_and_its_clones_never_change() {
-        let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
+        let mut map = CowMap::default();
+        let mut model = BTreeMap::new();
         let mut random = Xoshiro256PlusPlus::seed_from_u64(7);
         let mut draw = |below: u64| random.random_range(0..below);
         let mut clones: Vec<(CowMap<u64, u64>, BTreeMap<u64, u64>)> = Vec::new();

@@ -66,9 +66,10 @@ macro_rules! extension {
                     $(#[cfg($only)])? $field: stored.get($tag).map_err(D::Error::custom)?,
                 )*};
                 // Dropping an unknown field would change the record.
-                match read.fields().map_err(D::Error::custom)? == stored {
-                    true => Ok(read),
-                    false => Err(D::Error::custom("an unknown tag, or another encoding")),
+                if read.fields().map_err(D::Error::custom)? == stored {
+                    Ok(read)
+                } else {
+                    Err(D::Error::custom("an unknown tag, or another encoding"))
                 }
             }
         }

@@ -146,8 +146,10 @@ mod tests {
         }
         let commands = busy_commands();
         let mut seeds: Vec<Vec<u8>> = commands.iter().map(pack).collect();
-        let commands = commands.into_iter();
-        let sent: Vec<(Actor, Command)> = commands.map(|one| (text("tester"), one)).collect();
+        let sent: Vec<(Actor, Command)> = commands
+            .into_iter()
+            .map(|one| (text("tester"), one))
+            .collect();
         seeds.push(pack(&sent));
         seeds.push(pack(&Stamp::default()));
         seeds.push(pack(&Rejection::NotFound {

@@ -216,7 +216,7 @@ impl InvoiceId {
     /// refused, such as the one in a shop's payment.
     #[must_use]
     pub fn respell(text: &str) -> String {
-        let is_odd_space = |it: char| it.is_whitespace() && !it.is_control();
+        let is_odd_space = |letter: char| letter.is_whitespace() && !letter.is_control();
         text.replace(is_odd_space, " ").nfc().collect()
     }
 
@@ -637,7 +637,9 @@ impl std::str::FromStr for IdempotencyKey {
 
 impl fmt::Display for IdempotencyKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ledger, number, invoice) = (&self.ledger, self.number, self.invoice.as_str());
+        let ledger = &self.ledger;
+        let number = self.number;
+        let invoice = self.invoice.as_str();
         if is_word(invoice) {
             write!(f, "{ledger}.{number}.{invoice}")
         } else {

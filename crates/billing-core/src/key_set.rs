@@ -94,7 +94,7 @@ impl KeySet {
         };
         run.recent.insert(slot, key);
         if run.recent.len() == RECENT_MAX {
-            let keys = Vec::from_iter(run.iter_from(0));
+            let keys: Vec<_> = run.iter_from(0).collect();
             let (lower, upper) = keys.split_at(if keys.len() > RUN_MAX { RUN_MAX / 2 } else { 0 });
             *run = Run::of(upper);
             if let Some(bound) = lower.last() {
@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn it_behaves_like_a_btree_set_and_a_clone_never_changes() {
-        let (mut set, mut wanted) = (KeySet::default(), BTreeSet::new());
+        let mut set = KeySet::default();
+        let mut wanted = BTreeSet::new();
         let mut clones = Vec::new();
         for step in 0..90_000 {
             let key = key(step);
@@ -150,7 +151,7 @@ mod tests {
                     .eq(wanted.range(next..).take(2).copied())
             );
             if step % 30_000 == 9_999 {
-                let keys = Vec::from_iter(wanted.iter().copied());
+                let keys: Vec<_> = wanted.iter().copied().collect();
                 clones.push((set.clone(), keys.clone()));
                 if step > 30_000 {
                     set = KeySet::from_sorted(&keys);

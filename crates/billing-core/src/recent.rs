@@ -50,9 +50,11 @@ impl<K: Keyed<Key = K> + Ord + Clone> RecentSet<K> {
 
     /// Returns the members in order, from the first one above `after`, or from the start.
     pub fn iter_after<'a>(&'a self, after: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K> {
-        let recent = self.recent.values();
-        let recent = recent.filter(|key| after.is_none_or(|after| *key > after));
-        let mut recent: Vec<&K> = recent.collect();
+        let mut recent: Vec<&K> = self
+            .recent
+            .values()
+            .filter(|key| after.is_none_or(|after| *key > after))
+            .collect();
         recent.sort_unstable();
         let sorted = self.sorted.iter_after(after).map(|(key, ())| key);
         merge_sorted(sorted, recent.into_iter())
@@ -64,7 +66,8 @@ pub(crate) fn merge_sorted<'a, K: Ord + 'a>(
     left: impl Iterator<Item = &'a K>,
     right: impl Iterator<Item = &'a K>,
 ) -> impl Iterator<Item = &'a K> {
-    let (mut left, mut right) = (left.peekable(), right.peekable());
+    let mut left = left.peekable();
+    let mut right = right.peekable();
     std::iter::from_fn(move || match (left.peek(), right.peek()) {
         (Some(first), Some(second)) => match first.cmp(second) {
             Ordering::Less => left.next(),
@@ -89,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_set_matches_a_btree_set_and_its_clones_never_change() {
-        let (mut set, mut model) = (RecentSet::default(), BTreeSet::new());
+        let mut set = RecentSet::default();
+        let mut model = BTreeSet::new();
         let mut clones = Vec::new();
         for step in 0..9_000_u64 {
             let number = step * 7_919 % 10_007;

@@ -154,8 +154,11 @@ impl<T: Keyed + Clone> Table<T> {
     /// Returns all records, in an order that depends on earlier insertions and removals. Sort them
     /// before the order can affect replicated state.
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        let buckets = self.pages.iter().flat_map(|page| page.iter());
-        buckets.flatten().map(|known| &known.record)
+        self.pages
+            .iter()
+            .flat_map(|page| page.iter())
+            .flatten()
+            .map(|known| &known.record)
     }
 }
 
@@ -201,7 +204,8 @@ mod tests {
 
     #[test]
     fn keys_with_equal_hashes_are_distinguished() {
-        let (mut table, mut model) = (Table::default(), BTreeMap::new());
+        let mut table = Table::default();
+        let mut model = BTreeMap::new();
         for step in 0..4_000_u64 {
             let key = step * 7_919 % 23;
             if step % 5 < 3 {

@@ -31,14 +31,14 @@ impl Command {
             Self::BeginPayment(payment) => Self::BeginCharge(payment.begin),
             Self::RecordEntry(record) => record.in_second_release()?,
             // The older releases read the reason from its sentence.
-            Self::CancelDebt(it) if !it.even_if_unknown => {
-                Self::WithdrawInvoice(it.cancel).in_release(release)?
+            Self::CancelDebt(debt) if !debt.even_if_unknown => {
+                Self::WithdrawInvoice(debt.cancel).in_release(release)?
             }
             Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
-            Self::RequestAmount(it) => Self::RequestCharge(Box::new(it.request)),
+            Self::RequestAmount(amount) => Self::RequestCharge(Box::new(amount.request)),
             // They refuse an early transfer, and put an early payment into REVIEW.
-            Self::RecordMoney(it) if it.other_invoices.is_empty() => {
-                Self::RecordEntry(Box::new(it.record)).in_release(release)?
+            Self::RecordMoney(money) if money.other_invoices.is_empty() => {
+                Self::RecordEntry(Box::new(money.record)).in_release(release)?
             }
             // Waiting is safe for every command.
             _ => return None,
@@ -49,7 +49,8 @@ impl Command {
 
 impl RecordEntry {
     fn in_second_release(self) -> Option<Command> {
-        let (invoice, reference) = (self.invoice, self.id);
+        let invoice = self.invoice;
+        let reference = self.id;
         match (self.kind, self.key) {
             (EntryKind::Payment, Some(key)) => {
                 Some(Command::SettleCharge(Box::new(SettleCharge {

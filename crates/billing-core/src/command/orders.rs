@@ -72,9 +72,10 @@ pub struct PaymentDetails(Arc<str>);
 
 impl PaymentDetails {
     pub fn new(text: &str) -> Result<Self, OutOfBounds> {
-        match (1..=DETAILS_BYTES_MAX).contains(&text.len()) {
-            true => Ok(Self(Arc::from(text))),
-            false => Err(OutOfBounds::new("details", "at most 4096 bytes")),
+        if (1..=DETAILS_BYTES_MAX).contains(&text.len()) {
+            Ok(Self(Arc::from(text)))
+        } else {
+            Err(OutOfBounds::new("details", "at most 4096 bytes"))
         }
     }
 

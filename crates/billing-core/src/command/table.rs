@@ -17,73 +17,73 @@ command_table! {
         release: 1, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
-    OpenSession(it) {
+    OpenSession(open) {
         release: 1, work: New, calls: ["OpenSession" => Worker],
-        token: NONE, reads: (), sessions: it.session,
+        token: NONE, reads: (), sessions: open.session,
     }
-    KeepAlive(it) {
+    KeepAlive(keep) {
         release: 1, work: Ongoing, calls: ["KeepAlive" => Worker],
-        token: NONE, reads: (), sessions: it.session,
+        token: NONE, reads: (), sessions: keep.session,
     }
-    CloseSession(it) {
+    CloseSession(close) {
         release: 1, work: Ongoing, calls: ["CloseSession" => Worker],
-        token: NONE, reads: (), sessions: it.session,
+        token: NONE, reads: (), sessions: close.session,
     }
-    AcquireLease(it) {
+    AcquireLease(acquire) {
         release: 1, work: New, calls: ["AcquireLease" => Worker],
-        token: NONE, reads: it.invoice, sessions: it,
+        token: NONE, reads: acquire.invoice, sessions: acquire,
     }
-    WithdrawWaiter(it) {
+    WithdrawWaiter(withdraw) {
         release: 1, work: Ongoing, calls: [],
-        token: NONE, reads: (), sessions: it.session,
+        token: NONE, reads: (), sessions: withdraw.session,
     }
-    RenewLease(it) {
+    RenewLease(renew) {
         release: 1, work: Ongoing, calls: ["RenewLease" => Worker],
-        token: it.token, reads: it.invoice, sessions: (),
+        token: renew.token, reads: renew.invoice, sessions: (),
     }
     // An archived invoice has no lease, so a release reads no record.
-    ReleaseLease(it) {
-        release: it.min_release(), work: Ongoing, calls: ["ReleaseLease" => Worker],
-        token: it.token(), reads: (), sessions: it,
+    ReleaseLease(release) {
+        release: release.min_release(), work: Ongoing, calls: ["ReleaseLease" => Worker],
+        token: release.token(), reads: (), sessions: release,
     }
-    ClaimInvoices(it) {
+    ClaimInvoices(claim) {
         release: 1, work: New, calls: ["ClaimInvoices" => Worker],
-        token: NONE, reads: (), sessions: it.session,
+        token: NONE, reads: (), sessions: claim.session,
     }
-    SubmitInvoice(it) {
+    SubmitInvoice(submit) {
         release: 1, work: New, calls: [],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: submit.invoice, sessions: (),
     }
-    CancelInvoice(it) {
+    CancelInvoice(cancel) {
         release: 1, work: Ongoing, calls: ["CancelInvoice" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: cancel.invoice, sessions: (),
     }
-    RequeueInvoice(it) {
+    RequeueInvoice(requeue) {
         release: 1, work: Ongoing, calls: ["RequeueInvoice" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: requeue.invoice, sessions: (),
     }
-    BeginCharge(it) {
+    BeginCharge(begin) {
         release: 1, work: New, calls: ["BeginCharge" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
+        token: begin.token, reads: begin.invoice, sessions: (),
     }
-    AttachProviderObject(it) {
+    AttachProviderObject(attach) {
         release: 1, work: Ongoing, calls: ["AttachProviderObject" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
+        token: attach.token, reads: attach.invoice, sessions: (),
     }
-    SettleCharge(it) {
-        release: it.outcome.min_release().max(it.key.invoice.min_release()),
+    SettleCharge(settle) {
+        release: settle.outcome.min_release().max(settle.key.invoice.min_release()),
         work: Ongoing, calls: ["SettleCharge" => Gate],
-        token: it.token_needed(), reads: it.invoice, sessions: (),
+        token: settle.token_needed(), reads: settle.invoice, sessions: (),
     }
     // The verdict "not charged" allows a new charge without proof.
-    ResolveCharge(it) {
-        release: it.key.invoice.min_release(), work: Ongoing,
+    ResolveCharge(resolve) {
+        release: resolve.key.invoice.min_release(), work: Ongoing,
         calls: ["ResolveCharge" => NamedGate, "ResolveCharge with not_charged" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: resolve.invoice, sessions: (),
     }
-    ForceRelease(it) {
+    ForceRelease(force) {
         release: 1, work: Ongoing, calls: ["ForceRelease" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: force.invoice, sessions: (),
     }
     PauseProvider(_) {
         release: 1, work: Ongoing, calls: ["PauseProvider" => Operator],
@@ -97,133 +97,134 @@ command_table! {
         release: 1, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
-    AcquireLeases(it) {
+    AcquireLeases(acquires) {
         release: 1, work: New, calls: ["AcquireLeases" => Worker],
-        token: NONE, reads: *it, sessions: it,
+        token: NONE, reads: *acquires, sessions: acquires,
     }
-    RenewLeases(it) {
+    RenewLeases(renewals) {
         release: 1, work: Ongoing, calls: ["RenewLeases" => Worker],
-        token: NONE, reads: *it, sessions: (),
+        token: NONE, reads: *renewals, sessions: (),
     }
-    ReleaseLeases(it) {
-        release: it.iter().map(ReleaseLease::min_release).fold(1, u32::max),
+    ReleaseLeases(releases) {
+        release: releases.iter().map(ReleaseLease::min_release).fold(1, u32::max),
         work: Ongoing, calls: ["ReleaseLeases" => Worker],
-        token: NONE, reads: (), sessions: it,
+        token: NONE, reads: (), sessions: releases,
     }
     BootstrapWithin(_) {
         release: 1, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
-    SubmitOrCorrect(it) {
+    SubmitOrCorrect(submit) {
         release: 2, work: New, calls: ["SubmitInvoices" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: submit.invoice, sessions: (),
     }
-    PostponeInvoice(it) {
+    PostponeInvoice(postpone) {
         release: 2, work: Ongoing, calls: ["PostponeInvoice" => Gate],
-        token: it.token, reads: it.invoice, sessions: (),
+        token: postpone.token, reads: postpone.invoice, sessions: (),
     }
     // `billing-worker` sends it when the payers file changes. Without `only_waiting` it requeues.
-    RetryInvoice(it) {
+    RetryInvoice(retry) {
         release: 2, work: Ongoing,
         calls: ["RetryInvoice" => Gate, "RetryInvoice without only_waiting" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: retry.invoice, sessions: (),
     }
-    MarkInvoicePaid(it) {
+    MarkInvoicePaid(mark) {
         release: 2, work: Ongoing, calls: ["MarkInvoicePaid" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: mark.invoice, sessions: (),
     }
-    WithdrawInvoice(it) {
+    WithdrawInvoice(cancel) {
         release: 2, work: Ongoing, calls: ["WithdrawInvoice" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: cancel.invoice, sessions: (),
     }
-    StrikePayment(it) {
+    StrikePayment(strike) {
         release: 2, work: Ongoing, calls: ["StrikePayment" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: strike.invoice, sessions: (),
     }
-    ForgetObject(it) {
+    ForgetObject(forget) {
         release: 2, work: Ongoing, calls: ["ForgetProviderObject" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: forget.invoice, sessions: (),
     }
     // The method `PauseProvider` sends it too.
     PauseCharges(_) {
         release: 2, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
-    FinishUpgrade(it) {
-        release: it.release.max(2), work: Ongoing, calls: [],
+    FinishUpgrade(finish) {
+        release: finish.release.max(2), work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
     // Its command reads the records once they are in memory.
-    WithRecords(it) {
-        release: it.command.min_release().max(2), work: it.command.work(), calls: [],
-        token: it.command.token_needed(), reads: (), sessions: it.command,
+    WithRecords(with) {
+        release: with.command.min_release().max(2), work: with.command.work(), calls: [],
+        token: with.command.token_needed(), reads: (), sessions: with.command,
     }
-    StartRelease(it) {
-        release: it.release.max(3), work: Ongoing, calls: [],
+    StartRelease(start) {
+        release: start.release.max(3), work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
     // A payment is recorded from every client, also with a wrong token.
-    RecordEntry(it) {
-        release: it.key.iter().map(|key| key.invoice.min_release()).fold(3, u32::max),
+    RecordEntry(record) {
+        release: record.key.iter().map(|key| key.invoice.min_release()).fold(3, u32::max),
         work: Ongoing,
         calls: [
             "RecordEntry" => Gate,
             "RecordEntry by hand" => NamedGate,
             "RecordEntry of a dispute" => NamedGate
         ],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: record.invoice, sessions: (),
     }
-    ReportRow(it) {
-        release: 3, work: if it.closed { Ongoing } else { New }, calls: ["ReportRows" => NamedGate],
-        token: NONE, reads: it.submit.invoice, sessions: (),
+    ReportRow(report) {
+        release: 3, work: if report.closed { Ongoing } else { New },
+        calls: ["ReportRows" => NamedGate],
+        token: NONE, reads: report.submit.invoice, sessions: (),
     }
-    ClaimWork(it) {
+    ClaimWork(work) {
         release: 3, work: New, calls: ["ClaimWork" => Worker],
-        token: NONE, reads: (), sessions: it.claim.session,
+        token: NONE, reads: (), sessions: work.claim.session,
     }
-    BeginPayment(it) {
+    BeginPayment(payment) {
         release: 3, work: New, calls: ["BeginPayment" => Gate],
-        token: it.begin.token, reads: it.begin.invoice, sessions: (),
+        token: payment.begin.token, reads: payment.begin.invoice, sessions: (),
     }
-    RequestCharge(it) {
+    RequestCharge(request) {
         release: 3, work: New, calls: ["RequestCharge" => NamedGate],
-        token: NONE, reads: it.submit.invoice, sessions: (),
+        token: NONE, reads: request.submit.invoice, sessions: (),
     }
-    OpenCustomerAttempt(it) {
+    OpenCustomerAttempt(open) {
         release: 3, work: New, calls: ["OpenCustomerAttempt" => NamedGate],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: open.invoice, sessions: (),
     }
-    StateDebt(it) {
+    StateDebt(debt) {
         release: 4, work: New, calls: ["StateDebts" => NamedGate],
-        token: NONE, reads: it.submit.invoice, sessions: (),
+        token: NONE, reads: debt.submit.invoice, sessions: (),
     }
     // The method `RecordEntry` sends it. An invoice that shares a payment is never archived.
-    RecordMoney(it) {
+    RecordMoney(money) {
         release: 4, work: Ongoing, calls: [],
-        token: NONE, reads: it.record.invoice, sessions: (),
+        token: NONE, reads: money.record.invoice, sessions: (),
     }
-    CancelDebt(it) {
+    CancelDebt(debt) {
         release: 4, work: Ongoing, calls: ["CancelDebt" => NamedGate],
-        token: NONE, reads: it.cancel.invoice, sessions: (),
+        token: NONE, reads: debt.cancel.invoice, sessions: (),
     }
-    HoldInvoice(it) {
+    HoldInvoice(hold) {
         release: 4, work: Ongoing, calls: ["HoldInvoice" => Gate],
-        token: it.postpone.token, reads: it.postpone.invoice, sessions: (),
+        token: hold.postpone.token, reads: hold.postpone.invoice, sessions: (),
     }
-    SplitPayment(it) {
+    SplitPayment(split) {
         release: 4, work: Ongoing, calls: ["SplitPayment" => Operator],
-        token: NONE, reads: *it, sessions: (),
+        token: NONE, reads: *split, sessions: (),
     }
     RegisterSource(_) {
         release: 4, work: Ongoing, calls: ["RegisterSource" => NamedGate],
         token: NONE, reads: (), sessions: (),
     }
-    RetryWithDefaultMethod(it) {
+    RetryWithDefaultMethod(retry) {
         release: 4, work: Ongoing, calls: ["RetryWithDefaultMethod" => Operator],
-        token: NONE, reads: it.invoice, sessions: (),
+        token: NONE, reads: retry.invoice, sessions: (),
     }
-    RequestAmount(it) {
+    RequestAmount(exact) {
         release: 4, work: New, calls: [],
-        token: NONE, reads: it.request.submit.invoice, sessions: (),
+        token: NONE, reads: exact.request.submit.invoice, sessions: (),
     }
 }

@@ -264,9 +264,10 @@ impl Ledger {
                 SessionEffect::KeepAlive(_) | SessionEffect::Other => {}
             }
         }
-        let proposed = match rule!(ElapsedAddedToBase) {
-            true => stamp.proposed(),
-            false => time_before.plus(stamp.elapsed_ms),
+        let proposed = if rule!(ElapsedAddedToBase) {
+            stamp.proposed()
+        } else {
+            time_before.plus(stamp.elapsed_ms)
         };
         if rule!(TimeAdvancesBeforeKeepAlives) {
             self.advance(proposed);
@@ -286,9 +287,10 @@ impl Ledger {
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
-        let results = results.into_iter();
-        let results = results.map(|result| result.expect("one of the two loops sets each result"));
-        let results = results.collect();
+        let results = results
+            .into_iter()
+            .map(|result| result.expect("one of the two loops sets each result"))
+            .collect();
         self.archive_settled();
         self.finish(time_before);
         Applied {
@@ -337,40 +339,56 @@ impl Ledger {
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),
             Command::SubmitInvoice(submit) => self.submit(submit),
-            Command::SubmitOrCorrect(it) => {
-                self.state_debt(&StateDebt::new(it.clone(), Owner::Operator))
+            Command::SubmitOrCorrect(submit) => {
+                self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator))
             }
             Command::CancelDebt(debt) => self.cancel_debt(debt),
-            Command::HoldInvoice(it) => self.on_record(&it.postpone.invoice, it, Self::hold),
-            Command::PostponeInvoice(it) => self.on_invoice(&it.invoice, it, Self::postpone),
-            Command::RetryInvoice(it) => self.on_invoice(&it.invoice, it, Self::retry),
-            Command::RetryWithDefaultMethod(it) => {
-                self.on_invoice(&it.invoice, it, Self::retry_with_default_method)
+            Command::HoldInvoice(hold) => self.on_record(&hold.postpone.invoice, hold, Self::hold),
+            Command::PostponeInvoice(postpone) => {
+                self.on_invoice(&postpone.invoice, postpone, Self::postpone)
+            }
+            Command::RetryInvoice(retry) => self.on_invoice(&retry.invoice, retry, Self::retry),
+            Command::RetryWithDefaultMethod(retry) => {
+                self.on_invoice(&retry.invoice, retry, Self::retry_with_default_method)
             }
             Command::PauseCharges(pause) => Ok(self.pause_charges(pause)),
             Command::FinishUpgrade(finish) | Command::StartRelease(finish) => {
                 Ok(self.finish_upgrade(finish))
             }
             Command::WithRecords(with) => self.with_records(with),
-            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_paid),
-            Command::WithdrawInvoice(it) => {
-                self.on_invoice(&it.invoice, &it.into(), Self::withdraw_invoice)
+            Command::MarkInvoicePaid(mark) => self.on_invoice(&mark.invoice, mark, Self::mark_paid),
+            Command::WithdrawInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), Self::withdraw_invoice)
             }
-            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_entry),
-            Command::ForgetObject(it) => self.on_invoice(&it.invoice, it, Self::forget_object),
-            Command::CancelInvoice(it) => self.on_invoice(&it.invoice, &it.into(), Self::cancel),
-            Command::RequeueInvoice(it) => self.on_invoice(&it.invoice, it, Self::requeue),
-            Command::BeginCharge(it) => self.begin(it, None),
-            Command::BeginPayment(it) => self.begin(&it.begin, Some(it.amount)),
+            Command::StrikePayment(strike) => {
+                self.on_invoice(&strike.invoice, strike, Self::strike_entry)
+            }
+            Command::ForgetObject(forget) => {
+                self.on_invoice(&forget.invoice, forget, Self::forget_object)
+            }
+            Command::CancelInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), Self::cancel)
+            }
+            Command::RequeueInvoice(requeue) => {
+                self.on_invoice(&requeue.invoice, requeue, Self::requeue)
+            }
+            Command::BeginCharge(begin) => self.begin(begin, None),
+            Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
             Command::RequestCharge(request) => self.request_charge(request, None),
-            Command::RequestAmount(it) => self.request_charge(&it.request, Some(it.amount)),
-            Command::OpenCustomerAttempt(it) => {
-                self.on_invoice(&it.invoice, it, Self::open_customer_attempt)
+            Command::RequestAmount(exact) => {
+                self.request_charge(&exact.request, Some(exact.amount))
             }
-            Command::AttachProviderObject(it) => self.on_record(&it.invoice, it, Self::attach),
+            Command::OpenCustomerAttempt(open) => {
+                self.on_invoice(&open.invoice, open, Self::open_customer_attempt)
+            }
+            Command::AttachProviderObject(attach) => {
+                self.on_record(&attach.invoice, attach, Self::attach)
+            }
             Command::SettleCharge(settle) => self.settle(settle),
             Command::ResolveCharge(resolve) => self.resolve(resolve),
-            Command::ForceRelease(it) => self.on_record(&it.invoice, it, Self::force_release),
+            Command::ForceRelease(force) => {
+                self.on_record(&force.invoice, force, Self::force_release)
+            }
             Command::PauseProvider(pause) => self.pause_provider(pause),
             Command::AllowCharges(allow) => Ok(self.allow_charges(allow)),
             Command::Tick => Ok(Reply::Done),

@@ -95,10 +95,13 @@ impl Ledger {
         self.jump_tokens();
         self.scalars.charges_allowed = bootstrap.no_prior_charges;
         let now = self.scalars.now;
-        (self.scalars.grants_from, self.scalars.old_keys_until) = match bootstrap.no_prior_charges {
-            true => (now, now),
-            false => (now.plus(self.config.ttl_max.get()), FOREVER),
-        };
+        if bootstrap.no_prior_charges {
+            self.scalars.grants_from = now;
+            self.scalars.old_keys_until = now;
+        } else {
+            self.scalars.grants_from = now.plus(self.config.ttl_max.get());
+            self.scalars.old_keys_until = FOREVER;
+        }
         self.append_ledger_audit(What::Bootstrapped {
             ledger_id: bootstrap.ledger_id.clone(),
             no_prior_charges: bootstrap.no_prior_charges,
@@ -165,7 +168,8 @@ impl Ledger {
 
     /// Pauses or resumes the charges at one provider.
     pub(super) fn pause_provider(&mut self, pause: &PauseProvider) -> Result<Reply, Rejection> {
-        let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
+        let provider = pause.provider.clone();
+        let reason = pause.reason.clone();
         if !pause.paused {
             if self.paused.remove(&provider).is_some() {
                 self.append_ledger_audit(What::ProviderResumed { provider, reason });
@@ -184,13 +188,15 @@ impl Ledger {
 
     /// Pauses or resumes the charges at all providers.
     pub(super) fn pause_charges(&mut self, pause: &PauseProvider) -> Reply {
-        let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
+        let provider = pause.provider.clone();
+        let reason = pause.reason.clone();
         let wanted = pause.paused.then(|| (provider.clone(), reason.clone()));
         if self.charges_paused != wanted {
             self.charges_paused = wanted;
-            let what = match pause.paused {
-                true => What::ProviderPaused { provider, reason },
-                false => What::ProviderResumed { provider, reason },
+            let what = if pause.paused {
+                What::ProviderPaused { provider, reason }
+            } else {
+                What::ProviderResumed { provider, reason }
             };
             self.append_ledger_audit(what);
         }

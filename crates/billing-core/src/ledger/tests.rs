@@ -302,7 +302,8 @@ fn i5_detects_an_attempt_that_ended_without_sufficient_evidence() {
     detects_in("failed", "I5", |invoice| invoice.attempts[0].proof = None);
     detects_in("doubtful", "I5", |invoice| {
         // Much too early for a look-up to count.
-        let (at, wall) = (ClusterTime(5), WallTime(1_790_000_000_005));
+        let at = ClusterTime(5);
+        let wall = WallTime(1_790_000_000_005);
         invoice.attempts[0].state = AttemptState::Cancelled;
         invoice.attempts[0].proof = Some(Proof::LookedUp {
             granted_at: at,
@@ -351,7 +352,8 @@ fn i9_detects_a_field_that_another_node_may_not_know() {
 
 #[test]
 fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
-    let (paid, mut ledger) = (id("paid"), busy());
+    let paid = id("paid");
+    let mut ledger = busy();
     let finish = FinishUpgrade {
         release: 2,
         settled_kept: 1,
@@ -571,7 +573,8 @@ fn the_audit_log_drops_whole_chunks_and_keeps_the_chain() {
 fn pages_contain_every_record_once_and_match_the_counts() {
     let ledger = busy();
     for (status, count) in ledger.counts() {
-        let (mut seen, mut after) = (0, None);
+        let mut seen = 0;
+        let mut after = None;
         loop {
             let page = ledger.invoices(&with_status(status), after.as_ref(), 1);
             assert!(page.rows.iter().all(|view| view.status == status));
@@ -607,7 +610,8 @@ fn a_search_without_results_reads_one_page_at_a_time() {
     for n in 0..all {
         apply_one(&mut ledger, 1, submit(&format!("inv-{n:05}"))).unwrap();
     }
-    let (mut looks, mut after) = (0, None);
+    let mut looks = 0;
+    let mut after = None;
     loop {
         let page = ledger.invoices(&with_status(InvoiceStatus::Paid), after.as_ref(), 10);
         assert!(page.rows.is_empty());

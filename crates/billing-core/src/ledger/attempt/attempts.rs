@@ -39,9 +39,10 @@ impl Ledger {
 
     /// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
     pub(crate) fn check_charges_allowed(&self) -> Result<(), Rejection> {
-        match self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
-            true => Ok(()),
-            false => Err(Rejection::ChargesNotAllowed),
+        if self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
+            Ok(())
+        } else {
+            Err(Rejection::ChargesNotAllowed)
         }
     }
 
@@ -71,9 +72,10 @@ impl Ledger {
     ) -> Result<(), Rejection> {
         self.check_charges_allowed()?;
         self.check_not_paused(&account.provider)?;
-        match self.allows_mode(&account.provider, account.live) {
-            true => Ok(()),
-            false => Err(wrong_terms(id, "mode", "live", "test")),
+        if self.allows_mode(&account.provider, account.live) {
+            Ok(())
+        } else {
+            Err(wrong_terms(id, "mode", "live", "test"))
         }
     }
 
@@ -92,15 +94,19 @@ impl Ledger {
                 invoice: begin.invoice.clone(),
             })?;
         self.check_charges_allowed()?;
-        let (amount, due) = (amount.unwrap_or(submission.amount), invoice.balance().due);
-        let check_amount = || match amount.get() == due || !rule!(ChargeIsWhatIsDue) {
-            true => Ok(()),
-            false => Err(wrong_terms(
-                &begin.invoice,
-                "amount_minor",
-                &due.to_string(),
-                &amount.to_string(),
-            )),
+        let amount = amount.unwrap_or(submission.amount);
+        let due = invoice.balance().due;
+        let check_amount = || {
+            if amount.get() == due || !rule!(ChargeIsWhatIsDue) {
+                Ok(())
+            } else {
+                Err(wrong_terms(
+                    &begin.invoice,
+                    "amount_minor",
+                    &due.to_string(),
+                    &amount.to_string(),
+                ))
+            }
         };
         self.check_not_paused(&begin.terms.provider)?;
         let not_due = |due_in_ms: u64| Rejection::NotDue {
@@ -248,7 +254,8 @@ impl Ledger {
         begin: &BeginCharge,
         amount: AmountMinor,
     ) -> Result<AttemptNumber, Rejection> {
-        let (now, wall) = (self.scalars.now, self.wall_earliest());
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
         let number = invoice.next_number()?;
         let valid_for_ms = begin.terms.valid_for.get();
         let mut attempt = Attempt {
@@ -396,10 +403,13 @@ impl LedgerExtension {
     /// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
     /// counts as neither.
     pub(crate) fn note_mode(&mut self, terms: &Terms) {
-        match terms.live {
-            _ if terms.provider.as_str() == MANUAL => {}
-            true => self.live = Some(()),
-            false => self.tested = Some(()),
+        if terms.provider.as_str() == MANUAL {
+            return;
+        }
+        if terms.live {
+            self.live = Some(());
+        } else {
+            self.tested = Some(());
         }
     }
 }
@@ -468,9 +478,11 @@ fn check_same_terms(
     presented: &Terms,
 ) -> Result<(), Rejection> {
     ProviderAccount::from(recorded).check_same(invoice, &presented.into())?;
-    let (recorded, presented) = (&recorded.fingerprint, &presented.fingerprint);
+    let recorded = &recorded.fingerprint;
+    let presented = &presented.fingerprint;
     if recorded != presented {
-        let (recorded, presented) = (recorded.to_string(), presented.to_string());
+        let recorded = recorded.to_string();
+        let presented = presented.to_string();
         return Err(wrong_terms(invoice, "fingerprint", &recorded, &presented));
     }
     Ok(())

@@ -105,9 +105,10 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         mark: &MarkInvoicePaid,
     ) -> Result<Reply, Rejection> {
-        let (id, reference) = (&mark.invoice, &mark.reference);
+        let id = &mark.invoice;
+        let reference = &mark.reference;
         let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
-        if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
+        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
             return invoice.status_reply();
         }
         if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
@@ -170,14 +171,19 @@ impl Ledger {
     /// or None if there is no such object. The customer could otherwise still complete the payment
     /// of an earlier attempt in the browser.
     fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
-        let last = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+        let last = invoice
+            .attempts
+            .iter()
+            .rfind(|attempt| attempt.terms.is_some());
         let terms = invoice.last_terms();
         let unpaid =
             matches!(invoice.phase, Phase::Ready | Phase::Failed) && invoice.charges.is_empty();
         if terms.is_none() || !unpaid || invoice.uncancelled_object().is_none() {
             return Ok(None);
         }
-        let mut extension = last.map(|it| it.extension.clone()).unwrap_or_default();
+        let mut extension = last
+            .map(|attempt| attempt.extension.clone())
+            .unwrap_or_default();
         extension.was_pending = None;
         Ok(Some(Attempt {
             number: invoice.next_number()?,
@@ -202,7 +208,8 @@ impl Ledger {
         withdraw: &CancelDebt,
         number: AttemptNumber,
     ) -> Result<Reply, Rejection> {
-        let (id, now) = (&withdraw.cancel.invoice, self.scalars.now);
+        let id = &withdraw.cancel.invoice;
+        let now = self.scalars.now;
         let changed = invoice.change();
         changed.cancel_rest(withdraw.stop_reason, self.wall_latest());
         changed.phase = Phase::Ready;
@@ -225,7 +232,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         forget: &ForgetObject,
     ) -> Result<Reply, Rejection> {
-        let (id, now) = (&forget.invoice, self.scalars.now);
+        let id = &forget.invoice;
+        let now = self.scalars.now;
         let recorded = invoice.object.as_ref();
         let Some(object) = recorded.filter(|recorded| recorded.id == forget.object) else {
             return Err(Rejection::OtherObject {
@@ -247,7 +255,7 @@ impl Ledger {
                 reference: charge.reference.clone(),
             });
         }
-        let live = invoice.unresolved_attempt();
+        let unresolved = invoice.unresolved_attempt();
         let in_ms = invoice.may_charge_until().map_or(0, |at| now.ms_until(at));
         if in_ms > 0 {
             return Err(Rejection::TooEarly {
@@ -255,8 +263,8 @@ impl Ledger {
                 in_ms,
             });
         }
-        let number = live.map(|attempt| attempt.number);
-        let withdrawn = live.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
+        let number = unresolved.map(|attempt| attempt.number);
+        let withdrawn = unresolved.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
         let changed = invoice.change();
         changed.cancel_object();
         if let Some(attempt) = changed.unresolved_attempt_mut() {
@@ -301,7 +309,8 @@ impl Invoice {
         if self.struck(reference)
             && let Some(entries) = &mut self.extension.entries
         {
-            entries.retain(|it| it.id != *reference && it.kind.payment() != Some(reference));
+            entries
+                .retain(|entry| entry.id != *reference && entry.kind.payment() != Some(reference));
         }
         if let Some(notes) = &mut self.notes {
             notes.struck.retain(|struck| struck != reference);
@@ -314,7 +323,7 @@ impl Invoice {
         let number = self
             .charges
             .iter()
-            .find(|it| it.reference == *reference)?
+            .find(|charge| charge.reference == *reference)?
             .number;
         self.charges.retain(|charge| charge.reference != *reference);
         let made_another = self.charges.iter().any(|charge| charge.number == number);

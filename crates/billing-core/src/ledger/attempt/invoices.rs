@@ -51,12 +51,15 @@ impl Ledger {
         let known = changed
             .submission
             .as_ref()
-            .map(|it| (it.due_at, it.sequence));
-        self.scalars.sequence_last += u64::from(known.is_none());
+            .map(|submission| (submission.due_at, submission.sequence));
+        if known.is_none() {
+            self.scalars.sequence_last += 1;
+        }
         let (due_at, sequence) =
             known.unwrap_or((self.wall_earliest(), self.scalars.sequence_last));
-        let (customer, amount, currency) =
-            (submit.customer.clone(), submit.amount, submit.currency);
+        let customer = submit.customer.clone();
+        let amount = submit.amount;
+        let currency = submit.currency;
         changed.submission = Some(Submission {
             customer: customer.clone(),
             amount,

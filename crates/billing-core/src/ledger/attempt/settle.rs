@@ -55,7 +55,7 @@ impl Ledger {
                 if settle.token == FencingToken::NONE
                     && self
                         .invoice(id)
-                        .is_some_and(|it| self.keeps_late_decline(it)) =>
+                        .is_some_and(|invoice| self.keeps_late_decline(invoice)) =>
             {
                 self.on_record(id, settle, |ledger, invoice, settle| {
                     ledger.decline_withdrawn(invoice, settle, ended)
@@ -100,7 +100,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         settle: &SettleCharge,
     ) -> Result<Reply, Rejection> {
-        let (id, now) = (&settle.invoice, self.scalars.now);
+        let id = &settle.invoice;
+        let now = self.scalars.now;
         let outcome = digest(Tag::Outcome, &settle.outcome, &mut Vec::new());
         let this = LastSettlement {
             token: settle.token,
@@ -155,21 +156,21 @@ impl Ledger {
                 }
             }
             Outcome::LookedUp(_) => {
-                let lease =
-                    invoice
-                        .lease
-                        .as_ref()
-                        .map(|lease| match rule!(LookUpDatedByLeaseGrant) {
-                            true => (lease.granted_at, lease.granted_wall),
-                            false => (now, self.wall_earliest()),
-                        });
-                let counts =
-                    lease
-                        .filter(|_| !waits_for_object(invoice))
-                        .filter(|(at, granted_wall)| {
-                            attempt.look_up_counts(*at, *granted_wall)
-                                || !rule!(EarlyLookUpProvesNothing)
-                        });
+                let counts = invoice
+                    .lease
+                    .as_ref()
+                    .map(|lease| {
+                        if rule!(LookUpDatedByLeaseGrant) {
+                            (lease.granted_at, lease.granted_wall)
+                        } else {
+                            (now, self.wall_earliest())
+                        }
+                    })
+                    .filter(|_| !waits_for_object(invoice))
+                    .filter(|(at, granted_wall)| {
+                        attempt.look_up_counts(*at, *granted_wall)
+                            || !rule!(EarlyLookUpProvesNothing)
+                    });
                 let what = What::LookedUpNone {
                     counts: counts.is_some(),
                 };
@@ -248,7 +249,7 @@ impl Ledger {
     fn keeps_late_decline(&self, invoice: &Invoice) -> bool {
         let attempt = invoice.unresolved_attempt();
         (invoice.has_withdrawn_attempt()
-            || attempt.is_some_and(|it| it.extension.was_pending.is_some()))
+            || attempt.is_some_and(|attempt| attempt.extension.was_pending.is_some()))
             && !invoice.has_customer_attempt()
             && self.has(Addition::LateDeclines)
             && rule!(WithdrawnDeclineCounts)
@@ -335,15 +336,19 @@ impl Ledger {
         proof: Proof,
         next: Option<NextAttempt>,
     ) {
-        let (now, config) = (self.scalars.now, &self.config);
+        let now = self.scalars.now;
+        let config = &self.config;
         let attempt = invoice.change_attempt();
         let by_customer = attempt.is_by_customer();
         let withdrawn = attempt.state == AttemptState::Withdrawn;
-        let declined = attempt.extension.wait_after_decline.take();
-        let declined = declined.map(|retry_in| NextAttempt {
-            retry_in,
-            counted: true,
-        });
+        let declined = attempt
+            .extension
+            .wait_after_decline
+            .take()
+            .map(|retry_in| NextAttempt {
+                retry_in,
+                counted: true,
+            });
         let next = declined.or(next);
         attempt.state = state;
         attempt.proof = Some(proof);
@@ -482,7 +487,7 @@ impl Ledger {
         };
         let early = invoice.entry(&charged.reference);
         if let Some(entry) =
-            early.filter(|it| it.question == Some(Question::OtherDebt) && !it.struck)
+            early.filter(|entry| entry.question == Some(Question::OtherDebt) && !entry.struck)
         {
             self.confirm_early_entry(invoice, &entry)?;
             self.append_audit(what, Some(id), FencingToken::NONE, None);
@@ -512,7 +517,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
     ) -> Result<Reply, Rejection> {
-        let (id, now) = (&resolve.invoice, self.scalars.now);
+        let id = &resolve.invoice;
+        let now = self.scalars.now;
         let attempt = invoice.attempt_with_key(&resolve.key)?;
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));

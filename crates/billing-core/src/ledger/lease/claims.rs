@@ -31,12 +31,13 @@ impl Ledger {
         if let Err(refused) = self
             .check_grants_allowed()
             .and_then(|()| self.check_lease_bound(claim.session))
-            .and_then(
-                |()| match work.is_some() && rule!(WorkerWaitsForAllowCharges) {
-                    true => self.check_charges_allowed(),
-                    false => Ok(()),
-                },
-            )
+            .and_then(|()| {
+                if work.is_some() && rule!(WorkerWaitsForAllowCharges) {
+                    self.check_charges_allowed()
+                } else {
+                    Ok(())
+                }
+            })
         {
             let kept = Answer::Refused(Box::new(refused.clone()));
             self.keep_answer(claim.session, claim.seq, body, kept);
@@ -65,7 +66,8 @@ impl Ledger {
     fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
         let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
         let own = work.map(|work| &work.account);
-        let account = own.map(|it| Lane::of_account(&it.provider, &it.account, it.live));
+        let account =
+            own.map(|account| Lane::of_account(&account.provider, &account.account, account.live));
         let may_begin = own.is_none_or(|own| self.allows_mode(&own.provider, own.live));
         move |lane| {
             let by_source = lane.source == 0 || lane.source == source || !rule!(ClaimsFollowSource);
@@ -81,21 +83,23 @@ impl Ledger {
     /// Returns up to `max` invoices that are due, those in doubt first. A claim of one may take an
     /// invoice in doubt, because workers with such small claims would otherwise never continue one.
     fn claimable(&self, max: usize, serves_lane: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
-        let (now, wall) = (self.scalars.now, self.wall_earliest());
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
         let doubt_max = (max / 2).max(1).min(max);
-        let doubt = self
+        let mut next: Vec<InvoiceId> = self
             .index
             .in_doubt
             .first(doubt_max, serves_lane)
-            .into_iter();
-        let doubt = doubt.take_while(|((due, _), _)| *due <= now);
-        let mut next: Vec<InvoiceId> = doubt.map(|(_, id)| id.clone()).collect();
+            .into_iter()
+            .take_while(|((due, _), _)| *due <= now)
+            .map(|(_, id)| id.clone())
+            .collect();
         let due = self
             .index
             .due
             .first(max - next.len(), serves_lane)
-            .into_iter();
-        let due = due.take_while(|((due_at, _, _), _)| *due_at <= wall);
+            .into_iter()
+            .take_while(|((due_at, _, _), _)| *due_at <= wall);
         next.extend(due.map(|(_, id)| id.clone()));
         next
     }
@@ -111,18 +115,20 @@ impl Ledger {
         leases: &[(InvoiceId, FencingToken)],
         serves_lane: &impl Fn(&Lane) -> bool,
     ) -> Claimed {
-        let still = leases.iter().filter_map(|(id, token)| {
-            let held = self.invoice(id)?;
-            let lease = self
-                .lease_view(held)
-                .filter(|lease| lease.token == *token)?;
-            Some(ClaimedInvoice {
-                lease,
-                bill: self.bill_to_charge(held)?,
-                open_attempt: self.open_attempt_view(held),
+        let leased: Vec<ClaimedInvoice> = leases
+            .iter()
+            .filter_map(|(id, token)| {
+                let held = self.invoice(id)?;
+                let lease = self
+                    .lease_view(held)
+                    .filter(|lease| lease.token == *token)?;
+                Some(ClaimedInvoice {
+                    lease,
+                    bill: self.bill_to_charge(held)?,
+                    open_attempt: self.open_attempt_view(held),
+                })
             })
-        });
-        let leased: Vec<ClaimedInvoice> = still.collect();
+            .collect();
         let next_due_in_ms = if leased.is_empty() {
             self.next_due_in_ms(serves_lane)
         } else {
@@ -137,13 +143,25 @@ impl Ledger {
     /// Returns how long until a claim may find an invoice, or None if the ledger expects none. The
     /// time may be too early, because some deadlines make no invoice due.
     fn next_due_in_ms(&self, serves_lane: &impl Fn(&Lane) -> bool) -> Option<u64> {
-        let (now, wall) = (self.scalars.now, self.wall_earliest());
-        let due = self.index.due.first(1, serves_lane).pop();
-        let due = due.map(|((due_at, _, _), _)| wall.ms_until(*due_at));
-        let doubt = self.index.in_doubt.first(1, serves_lane).pop();
-        let doubt = doubt.map(|((at, _), _)| now.ms_until(*at));
-        let deadline = self.index.invoice_deadlines.first();
-        let deadline = deadline.map(|((at, _), ())| now.ms_until(*at));
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
+        let due = self
+            .index
+            .due
+            .first(1, serves_lane)
+            .pop()
+            .map(|((due_at, _, _), _)| wall.ms_until(*due_at));
+        let doubt = self
+            .index
+            .in_doubt
+            .first(1, serves_lane)
+            .pop()
+            .map(|((at, _), _)| now.ms_until(*at));
+        let deadline = self
+            .index
+            .invoice_deadlines
+            .first()
+            .map(|((at, _), ())| now.ms_until(*at));
         [due, doubt, deadline].into_iter().flatten().min()
     }
 }

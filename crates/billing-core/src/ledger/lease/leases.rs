@@ -315,14 +315,16 @@ impl Ledger {
         session_id: SessionId,
         ttl: Option<TtlMs>,
     ) -> FencingToken {
-        let (now, wall) = (self.scalars.now, self.wall_earliest());
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
         let token = FencingToken(self.scalars.token_last.0 + 1);
         let Some(session) = self.session_mut(session_id) else {
             return FencingToken::NONE;
         };
         session.leases.insert(token, id.clone());
-        let (holder, implicit, session_ttl) =
-            (session.holder.clone(), session.implicit, session.ttl);
+        let holder = session.holder.clone();
+        let implicit = session.implicit;
+        let session_ttl = session.ttl;
         if implicit {
             self.set_deadline(session_id, now.plus(session_ttl.get()));
         }
@@ -393,11 +395,13 @@ impl Ledger {
                 current: lease.token,
             }),
             None if presented == invoice.token_last && presented != FencingToken::NONE => {
-                let (expired, invoice) = (invoice.last_expired, invoice.id.clone());
+                let expired = invoice.last_expired;
+                let invoice = invoice.id.clone();
                 let token = presented;
-                Err(match expired {
-                    true => Rejection::LeaseExpired { invoice, token },
-                    false => Rejection::LeaseEnded { invoice, token },
+                Err(if expired {
+                    Rejection::LeaseExpired { invoice, token }
+                } else {
+                    Rejection::LeaseEnded { invoice, token }
                 })
             }
             None => Err(Rejection::StaleToken {
@@ -426,10 +430,12 @@ impl Ledger {
         let ended = || lease_ended(renew);
         self.check_token(invoice, renew.token)?;
         let mut lease = invoice.lease.clone().ok_or_else(ended)?;
-        let (id, own) = (lease.session, lease.own);
+        let id = lease.session;
+        let own = lease.own;
         let session = self.session(id).ok_or_else(ended)?;
         if session.implicit {
-            let (before, ttl) = (session.ttl, renew.ttl.unwrap_or(session.ttl));
+            let before = session.ttl;
+            let ttl = renew.ttl.unwrap_or(session.ttl);
             self.index.discount_ttl(before);
             self.index.count_ttl(ttl);
             if let Some(session) = self.session_mut(id) {
@@ -550,10 +556,8 @@ impl Ledger {
         how: &LeaseEnd,
     ) -> Option<(SessionId, FencingToken)> {
         let now = self.scalars.now;
-        let (backoff_min, backoff_max) = (
-            self.config.doubt_backoff_ms_min,
-            self.config.doubt_backoff_ms_max,
-        );
+        let backoff_min = self.config.doubt_backoff_ms_min;
+        let backoff_max = self.config.doubt_backoff_ms_max;
         let invoice = invoice.change();
         let lease = invoice.lease.take()?;
         invoice.last_expired = matches!(how, LeaseEnd::SessionExpired | LeaseEnd::OwnTtlExpired);

@@ -204,8 +204,10 @@ impl Ledger {
             self.index.session_deadlines.remove(&(deadline, id));
             self.index.discount_ttl(session.ttl);
         }
-        let requests = session.requests().filter_map(|request| request.digest);
-        let gone = requests.fold(session.digest, u128::wrapping_add);
+        let gone = session
+            .requests()
+            .filter_map(|request| request.digest)
+            .fold(session.digest, u128::wrapping_add);
         self.digests = self.digests.wrapping_sub(gone);
     }
 

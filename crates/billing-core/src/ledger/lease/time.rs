@@ -26,15 +26,17 @@ impl Ledger {
     pub(crate) fn expire(&mut self) {
         let now = self.scalars.now;
         while let Some(((deadline, _), (session, seq))) = self.index.waiter_deadlines.first() {
-            let (session, seq) = (*session, *seq);
+            let session = *session;
+            let seq = *seq;
             if *deadline > now {
                 break;
             }
             self.time_out_waiter(session, seq);
         }
-        let due = match rule!(SessionsLastTheirTtl) {
-            true => now,
-            false => now.plus(1_000),
+        let due = if rule!(SessionsLastTheirTtl) {
+            now
+        } else {
+            now.plus(1_000)
         };
         while let Some(((deadline, session), ())) = self.index.session_deadlines.first() {
             let session = *session;

@@ -86,7 +86,9 @@ impl Ledger {
         else {
             return;
         };
-        let (deadline, ticket, invoice) = (*deadline, *ticket, invoice.clone());
+        let deadline = *deadline;
+        let ticket = *ticket;
+        let invoice = invoice.clone();
         self.index.waiter_deadlines.remove(&(deadline, ticket));
         self.with_existing_invoice(&invoice, |_, held| held.change().queue.remove(&ticket));
     }
@@ -270,9 +272,10 @@ impl Ledger {
     /// Returns the first waiter, or None if the invoice is leased or has no waiter.
     fn next_waiter(&self, id: &InvoiceId) -> Option<Waiter> {
         let invoice = self.invoice(id).filter(|free| free.lease.is_none())?;
-        let first = match rule!(FirstWaiterServedFirst) {
-            true => invoice.queue.first(),
-            false => invoice.queue.iter().last(),
+        let first = if rule!(FirstWaiterServedFirst) {
+            invoice.queue.first()
+        } else {
+            invoice.queue.iter().last()
         };
         first.map(|(_, waiter)| waiter.clone())
     }

@@ -41,9 +41,10 @@ impl Ledger {
     /// Runs a command under the rules of release 3, or of releases 1 and 2, whichever is in use.
     pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let had_balances = self.release >= BALANCES;
-        let result = match had_balances {
-            true => self.run_release_3(command),
-            false => self.run_release_2(command),
+        let result = if had_balances {
+            self.run_release_3(command)
+        } else {
+            self.run_release_2(command)
         };
         if !had_balances {
             self.derive_mode();

@@ -10,7 +10,10 @@ use crate::reply::ReviewReason;
 /// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
 impl From<&CancelInvoice> for CancelDebt {
     fn from(cancel: &CancelInvoice) -> Self {
-        let is_by_row = cancel.reason.iter().any(|it| it.as_str() == ROW_CLOSED);
+        let is_by_row = cancel
+            .reason
+            .iter()
+            .any(|reason| reason.as_str() == ROW_CLOSED);
         Self {
             cancel: cancel.clone(),
             stop_reason: is_by_row.then_some(StopReason::RowClosed),
@@ -43,7 +46,9 @@ impl Invoice {
 
     /// Converts a payment of a record that stores no entries into an entry of the balance.
     pub fn as_entry(&self, charge: &Charge) -> Entry {
-        let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
+        let terms = self
+            .attempt(charge.number)
+            .and_then(|attempt| attempt.terms.as_ref());
         let own = terms.is_some() || self.is_object(&charge.reference);
         let question = match self.phase {
             _ if self.submission.is_none() => Some(Question::NotSubmitted),
@@ -57,9 +62,10 @@ impl Invoice {
         let test_object = self.object.as_ref().is_some_and(|object| !object.live);
         Entry {
             id: charge.reference.clone(),
-            kind: match own || charge.amount.is_some() {
-                true => EntryKind::Payment,
-                false => EntryKind::Transfer,
+            kind: if own || charge.amount.is_some() {
+                EntryKind::Payment
+            } else {
+                EntryKind::Transfer
             },
             amount: charge.amount,
             currency: charge.currency,
@@ -83,10 +89,16 @@ impl Invoice {
         match self.phase {
             Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,
             Phase::Paid => {
-                let (submission, charge) = (self.submission.as_ref()?, self.charges.first()?);
-                let same_currency = charge.currency.is_none_or(|it| it == submission.currency);
-                let owed =
-                    charge.amount.unwrap_or(submission.amount).get() * u64::from(same_currency);
+                let submission = self.submission.as_ref()?;
+                let charge = self.charges.first()?;
+                let same_currency = charge
+                    .currency
+                    .is_none_or(|named| named == submission.currency);
+                let owed = if same_currency {
+                    charge.amount.unwrap_or(submission.amount).get()
+                } else {
+                    0
+                };
                 (!charge.pays(submission)).then_some(Decision::Accepted { owed })
             }
             Phase::Ready | Phase::Failed | Phase::Review(_) => {

@@ -16,25 +16,29 @@ impl Ledger {
     /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
     /// payments are recorded and struck.
     pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        if let Command::SettleCharge(it) = command
-            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &it.outcome
+        if let Command::SettleCharge(settle) = command
+            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &settle.outcome
         {
-            self.check_key(&it.invoice, &it.key)?;
-            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
-                ledger.record_whole(invoice, it.key.number, it.token, charged)
+            self.check_key(&settle.invoice, &settle.key)?;
+            return self.with_invoice_or_new(&settle.invoice, |ledger, invoice| {
+                ledger.record_whole(invoice, settle.key.number, settle.token, charged)
             });
         }
-        if let Command::ResolveCharge(it) = command
-            && let Verdict::Charged(charged) = &it.verdict
+        if let Command::ResolveCharge(resolve) = command
+            && let Verdict::Charged(charged) = &resolve.verdict
         {
-            self.check_key(&it.invoice, &it.key)?;
-            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
-                ledger.resolve_whole(invoice, it, charged)
+            self.check_key(&resolve.invoice, &resolve.key)?;
+            return self.with_invoice_or_new(&resolve.invoice, |ledger, invoice| {
+                ledger.resolve_whole(invoice, resolve, charged)
             });
         }
         match command {
-            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_whole),
-            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_whole),
+            Command::MarkInvoicePaid(mark) => {
+                self.on_invoice(&mark.invoice, mark, Self::mark_whole)
+            }
+            Command::StrikePayment(strike) => {
+                self.on_invoice(&strike.invoice, strike, Self::strike_whole)
+            }
             _ => self.run_release_3(command),
         }
     }
@@ -59,23 +63,23 @@ impl Ledger {
         }
         let changed = invoice.change();
         Bound::ChargesPerInvoice.check(changed.charges.len(), CHARGES_PER_INVOICE_MAX)?;
-        let live = changed.unresolved_attempt().map(|attempt| attempt.number);
+        let unresolved = changed.unresolved_attempt().map(|attempt| attempt.number);
         // The object belongs to the invoice: a report may still carry the key of the attempt that
         // created it.
         let object = changed
             .uncancelled_object()
             .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
-        let settled = live
-            .filter(|live| *live == number || object)
+        let settled = unresolved
+            .filter(|unresolved| *unresolved == number || object)
             .unwrap_or(number);
-        let foreseen = live == Some(settled);
+        let foreseen = unresolved == Some(settled);
         let charge = Charge::new(charged, settled);
         let verdict = match (&changed.submission, changed.phase) {
             _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
             (None, _) => Err(ReviewReason::NotSubmitted),
             (Some(submission), _) if !charge.pays(submission) => Err(ReviewReason::OtherSum),
             (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
-            (Some(_), Phase::Review(_)) if foreseen || live.is_none() => Ok(()),
+            (Some(_), Phase::Review(_)) if foreseen || unresolved.is_none() => Ok(()),
             (Some(_), Phase::Ready | Phase::Failed) if foreseen => Ok(()),
             (Some(_), Phase::Ready | Phase::Failed | Phase::Review(_) | Phase::Paid) => {
                 Err(ReviewReason::AttemptNotOpen)
@@ -132,9 +136,10 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         mark: &MarkInvoicePaid,
     ) -> Result<Reply, Rejection> {
-        let (id, reference) = (&mark.invoice, &mark.reference);
+        let id = &mark.invoice;
+        let reference = &mark.reference;
         let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
-        if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
+        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
             return invoice.status_reply();
         }
         Self::check_not_charged(invoice)?;
@@ -162,7 +167,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         strike: &StrikePayment,
     ) -> Result<Reply, Rejection> {
-        let (id, reference) = (&strike.invoice, &strike.reference);
+        let id = &strike.invoice;
+        let reference = &strike.reference;
         if invoice.struck(reference) {
             return invoice.status_reply();
         }
@@ -184,10 +190,8 @@ impl Ledger {
 
     fn close_by_payments(&mut self, invoice: &mut InvoiceHandle) {
         let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
-        let (open, payments) = (
-            invoice.unresolved_attempt().is_some(),
-            invoice.charges.as_slice(),
-        );
+        let open = invoice.unresolved_attempt().is_some();
+        let payments = invoice.charges.as_slice();
         match (open, payments, &invoice.submission) {
             (false, [], _) if was_cancelled => {
                 let what = What::InvoiceCancelled { reason: None };

@@ -14,23 +14,23 @@ impl Ledger {
     /// submitted and corrected.
     pub(super) fn run_release_3(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
-            Command::SubmitInvoice(it) => {
-                self.on_invoice_or_new(&it.invoice, it, Self::submit_once)
+            Command::SubmitInvoice(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, Self::submit_once)
             }
-            Command::SubmitOrCorrect(it) => {
-                self.on_invoice_or_new(&it.invoice, it, Self::submit_or_correct)
+            Command::SubmitOrCorrect(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, Self::submit_or_correct)
             }
-            Command::ReportRow(it) => {
-                check_bounds(it)?;
-                self.on_invoice_or_new(&it.submit.invoice, &**it, Self::take_over_row)
+            Command::ReportRow(report) => {
+                check_bounds(report)?;
+                self.on_invoice_or_new(&report.submit.invoice, &**report, Self::take_over_row)
             }
-            Command::RequestCharge(it) if !self.takes_request(it)? => Ok(UNCHANGED),
-            Command::RequestCharge(it) => {
-                self.with_invoice_or_new(&it.submit.invoice, |ledger, invoice| {
+            Command::RequestCharge(request) if !self.takes_request(request)? => Ok(UNCHANGED),
+            Command::RequestCharge(request) => {
+                self.with_invoice_or_new(&request.submit.invoice, |ledger, invoice| {
                     if invoice.submission.is_none() {
-                        ledger.store_submission(invoice, &it.statement().submit);
+                        ledger.store_submission(invoice, &request.statement().submit);
                     }
-                    Ok(ledger.place_order(invoice, it))
+                    Ok(ledger.place_order(invoice, request))
                 })
             }
             _ => self.run_rule(command),
@@ -47,9 +47,10 @@ impl Ledger {
         if report.closed {
             invoice.check_source(&report.source)?;
         }
-        let reply = match invoice.follows_row(report)? {
-            true => UNCHANGED,
-            false => self.submit_or_correct(invoice, &report.submit)?,
+        let reply = if invoice.follows_row(report)? {
+            UNCHANGED
+        } else {
+            self.submit_or_correct(invoice, &report.submit)?
         };
         Ok(self.follow_row(invoice, report, reply))
     }

@@ -19,7 +19,9 @@ impl Awaited {
     fn fits(&self, other: &Self) -> bool {
         let has_customer = self.customer.is_none()
             || other.customer.is_none()
-            || self.ids().any(|id| other.ids().any(|it| it == id));
+            || self
+                .ids()
+                .any(|id| other.ids().any(|other_id| other_id == id));
         self.owner.zip(other.owner).is_none_or(|(a, b)| a == b) && has_customer
     }
 
@@ -189,11 +191,11 @@ impl Invoice {
     /// example, "the rest was transferred" came after a payment of 30. For a debt of 80 that
     /// transfer is 50.
     fn size_entries_for_the_rest(&mut self) {
-        let is_rest = |it: &Entry| it.amount.is_none() && !it.struck && !it.own;
+        let is_rest = |entry: &Entry| entry.amount.is_none() && !entry.struck && !entry.own;
         let mut others = self.clone();
         others.entries_mut().retain(|entry| !is_rest(entry));
         let mut rest = AmountMinor::new(others.sums().lacking()).ok();
-        for entry in self.entries_mut().iter_mut().filter(|it| is_rest(it)) {
+        for entry in self.entries_mut().iter_mut().filter(|entry| is_rest(entry)) {
             entry.amount = rest.take();
         }
     }
@@ -206,7 +208,8 @@ impl Invoice {
         let Some(submission) = self.submission.clone() else {
             return;
         };
-        let (owner, customer) = (self.owner(), Some(submission.customer));
+        let owner = self.owner();
+        let customer = Some(submission.customer);
         let is_expected = awaited.fits(&Awaited {
             owner,
             customer,
@@ -220,7 +223,7 @@ impl Invoice {
             // No worker charges a row before it is due. So an earlier payment of ours means that a
             // restored table has given the id to a new debt.
             let is_older = owner == Some(Owner::Source)
-                && self.stated().and_then(|it| it.has_due_date) == Some(true)
+                && self.stated().and_then(|stated| stated.has_due_date) == Some(true)
                 && entry.own
                 && !self.is_counted(&entry.id)
                 && entry
@@ -229,7 +232,9 @@ impl Invoice {
             let fits = is_expected
                 && !is_older
                 && (entry.amount.is_some() || entry.own)
-                && entry.currency.is_none_or(|it| it == submission.currency)
+                && entry
+                    .currency
+                    .is_none_or(|named| named == submission.currency)
                 && (entry.kind != EntryKind::CreditNote || takes_credit);
             if entry.kind.payment().is_none() && !fits {
                 self.entries_mut()[nth].question = Some(Question::OtherDebt);
@@ -246,9 +251,10 @@ impl Invoice {
     /// lost its correction to 85, so the 5 may not be an excess. The same holds for our payment of
     /// a cancelled invoice, whose requeue may be lost.
     pub(super) fn is_above_debt(&self, entry: &Entry) -> bool {
-        let (Some(stated), Some(submission), true) =
-            (self.extension.stated, &self.submission, entry.own)
-        else {
+        if !entry.own {
+            return false;
+        }
+        let (Some(stated), Some(submission)) = (self.extension.stated, &self.submission) else {
             return false;
         };
         let amount = self.amount_of(entry);
@@ -258,7 +264,7 @@ impl Invoice {
         let mut before = self.clone();
         before
             .entries_mut()
-            .retain(|it| it.id != entry.id && it.at <= entry.at);
+            .retain(|other| other.id != entry.id && other.at <= entry.at);
         self.is_given_up()
             || (amount != submission.amount.get() && amount > before.sums().lacking())
     }
@@ -279,24 +285,28 @@ impl Invoice {
     /// restore has lost a transfer or credit note of 4. Those 4 are the gap.
     fn open_gap(&mut self) {
         let entries = self.entries();
-        let charged = entries.iter().filter(|it| {
-            let is_mistake = it.struck && self.taken_from(&entries, it).1 == 0;
-            it.own && !is_mistake && it.question != Some(Question::OtherDebt)
-        });
-        let Some(last) = charged
-            .max_by_key(|it| it.at)
+        let Some(last) = entries
+            .iter()
+            .filter(|entry| {
+                let is_mistake = entry.struck && self.taken_from(&entries, entry).1 == 0;
+                entry.own && !is_mistake && entry.question != Some(Question::OtherDebt)
+            })
+            .max_by_key(|entry| entry.at)
             .filter(|_| rule!(GapNeverCharged))
         else {
             return;
         };
         // That payment has made up for the disputes before it. The others are owed again.
-        let lost_since = entries.iter().filter(|it| match &it.kind {
-            EntryKind::Dispute { payment } => {
-                !it.struck && (*payment == last.id || it.at > last.at)
-            }
-            _ => false,
-        });
-        let lost_since = lost_since.map(|it| self.amount_of(it)).sum();
+        let lost_since = entries
+            .iter()
+            .filter(|entry| match &entry.kind {
+                EntryKind::Dispute { payment } => {
+                    !entry.struck && (*payment == last.id || entry.at > last.at)
+                }
+                _ => false,
+            })
+            .map(|entry| self.amount_of(entry))
+            .sum();
         self.extension.gap =
             AmountMinor::new(self.sums().lacking().saturating_sub(lost_since)).ok();
     }

@@ -28,14 +28,17 @@ impl BalanceSums {
 
 impl Entry {
     pub(crate) fn is_money_in(&self, currency: Currency) -> bool {
-        self.kind.is_money_in() && self.currency.is_none_or(|it| it == currency)
+        self.kind.is_money_in() && self.currency.is_none_or(|named| named == currency)
     }
 
     /// The part of this payment that was refunded because it was too much.
     pub(super) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
-        let refunds = entries.iter().filter(|it| !it.struck);
-        let refunds = refunds.filter(|it| it.kind.payment() == Some(&self.id));
-        refunds.map(|it| it.excess).sum()
+        entries
+            .iter()
+            .filter(|entry| !entry.struck)
+            .filter(|entry| entry.kind.payment() == Some(&self.id))
+            .map(|entry| entry.excess)
+            .sum()
     }
 }
 
@@ -50,7 +53,11 @@ impl Invoice {
     pub fn entries(&self) -> Cow<'_, [Entry]> {
         match &self.extension.entries {
             Some(entries) => Cow::Borrowed(entries),
-            None => self.charges.iter().map(|it| self.as_entry(it)).collect(),
+            None => self
+                .charges
+                .iter()
+                .map(|charge| self.as_entry(charge))
+                .collect(),
         }
     }
 
@@ -112,17 +119,21 @@ impl Invoice {
         let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
         let row = self.extension.row.as_ref();
         // A dispute of any payment opens the row again. The shop may then book our 80 by hand.
-        let is_dispute = |it: &Entry| matches!(it.kind, EntryKind::Dispute { .. }) && !it.struck;
+        let is_dispute =
+            |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. }) && !entry.struck;
         let is_part = Some(self.amount_of(payment)) < self.row_open().map(AmountMinor::get);
-        let may_be_unlisted = |row: &Row| match payment.own {
-            true => !self.is_of_release_3() && self.entries().iter().any(is_dispute),
-            // The shop books 2 on a row of 95, and voids the rest before a worker has read the 93.
-            false => row.remainder || (is_part && !self.is_of_release_3()),
+        let may_be_unlisted = |row: &Row| {
+            if payment.own {
+                !self.is_of_release_3() && self.entries().iter().any(is_dispute)
+            } else {
+                // The shop books 2 on a row of 95, and voids the rest before a worker has read the 93.
+                row.remainder || (is_part && !self.is_of_release_3())
+            }
         };
         row.is_some_and(|row| may_be_unlisted(row) && row.closed_by.is_some())
             && self
                 .closing()
-                .is_some_and(|it| is_before(it) || is_paid(it))
+                .is_some_and(|closing| is_before(closing) || is_paid(closing))
             && rule!(NoRefundByGuess)
     }
 
@@ -145,7 +156,8 @@ impl Invoice {
 
     /// What refunds and what disputes have taken from this payment.
     pub fn taken_from(&self, entries: &[Entry], payment: &Entry) -> (u64, u64) {
-        let (mut refunded, mut disputed) = (0, 0);
+        let mut refunded = 0;
+        let mut disputed = 0;
         for entry in entries.iter().filter(|entry| !entry.struck) {
             match &entry.kind {
                 EntryKind::Refund { payment: id } if *id == payment.id => {
@@ -163,7 +175,11 @@ impl Invoice {
 
     /// A payment less its disputes and the shares of other invoices.
     pub(super) fn net_paid(&self, entries: &[Entry], payment: &Entry) -> u64 {
-        let disputed = self.taken_from(entries, payment).1 * u64::from(rule!(DisputeIsOwedAgain));
+        let disputed = if rule!(DisputeIsOwedAgain) {
+            self.taken_from(entries, payment).1
+        } else {
+            0
+        };
         (self.amount_of(payment) - disputed).saturating_sub(self.moved_from(&payment.id))
     }
 
@@ -175,11 +191,18 @@ impl Invoice {
         let Some(submission) = &self.submission else {
             return BalanceSums::default();
         };
-        let (entries, row) = (self.entries(), self.extension.row.as_deref());
+        let entries = self.entries();
+        let row = self.extension.row.as_deref();
         let mut balance = Balance::default();
-        let (closed_by, is_given_up) = (self.closed_by(), self.is_given_up());
-        let (mut kept, mut counted, mut counted_at_close, mut counted_excess) = (0, 0, 0, 0);
-        let (mut perhaps_owed, mut perhaps_closed_with, mut is_debt_unsure) = (0, 0, false);
+        let closed_by = self.closed_by();
+        let is_given_up = self.is_given_up();
+        let mut kept = 0;
+        let mut counted = 0;
+        let mut counted_at_close = 0;
+        let mut counted_excess = 0;
+        let mut perhaps_owed = 0;
+        let mut perhaps_closed_with = 0;
+        let mut is_debt_unsure = false;
         let mut unbooked_disputes = 0;
         for entry in entries.iter() {
             let amount = self.amount_of(entry);
@@ -201,9 +224,10 @@ impl Invoice {
             let (refunded, disputed) = self.taken_from(&entries, entry);
             balance.disputed += disputed;
             let paid = self.net_paid(&entries, entry);
-            let excess = match rule!(RefundIsNotOwedAgain) {
-                true => entry.refunded_excess(&entries),
-                false => refunded,
+            let excess = if rule!(RefundIsNotOwedAgain) {
+                entry.refunded_excess(&entries)
+            } else {
+                refunded
             };
             // The table has subtracted it, so it is no part of the open amount.
             if row.is_some_and(|row| row.counted.contains(&entry.id))
@@ -224,9 +248,10 @@ impl Invoice {
             }
             // If the row counts it, it was owed. A refund must not rest on a guess.
             if entry.question == Some(Question::Uncounted) {
-                match self.may_have_closed_with(entry) {
-                    true => perhaps_closed_with += paid,
-                    false => perhaps_owed += paid,
+                if self.may_have_closed_with(entry) {
+                    perhaps_closed_with += paid;
+                } else {
+                    perhaps_owed += paid;
                 }
             } else if matches!(
                 entry.question,
@@ -293,7 +318,7 @@ impl Invoice {
         let entries = self.entries();
         let question = entries
             .iter()
-            .find_map(|it| it.question.filter(|_| !it.struck));
+            .find_map(|entry| entry.question.filter(|_| !entry.struck));
         let overpaid = balance.to_refund > 0 && rule!(OverpaymentReviewed);
         match question {
             _ if overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
@@ -312,16 +337,16 @@ impl Invoice {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
         let mut in_question = entries
             .iter()
-            .filter(|it| it.question.is_some() && !it.struck);
+            .filter(|entry| entry.question.is_some() && !entry.struck);
         in_question.clone().next().is_some()
-            && in_question.all(|it| it.kind.payment().is_some())
+            && in_question.all(|entry| entry.kind.payment().is_some())
             && self.share_question().is_none()
             && self.balance().to_refund == 0
     }
 
     /// Whether the bank has taken money back, or an operator has struck an entry.
     pub fn has_lost_money(&self) -> bool {
-        self.balance().disputed > 0 || self.entries().iter().any(|it| it.struck)
+        self.balance().disputed > 0 || self.entries().iter().any(|entry| entry.struck)
     }
 
     /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
@@ -345,7 +370,10 @@ impl Invoice {
 
     /// The recorded object, if it can still be paid.
     pub fn payable_object(&self) -> Option<&ProviderObject> {
-        let is_paid = self.charges.iter().any(|it| self.is_object(&it.reference));
+        let is_paid = self
+            .charges
+            .iter()
+            .any(|charge| self.is_object(&charge.reference));
         self.uncancelled_object().filter(|_| !is_paid)
     }
 

@@ -18,13 +18,13 @@ impl Invoice {
     pub fn give_up_rest(&mut self, by_row: bool) {
         if self.has_entries() {
             let sums = self.sums();
-            let kept = match self.awaits_debt() {
-                true => self
-                    .charges
+            let kept = if self.awaits_debt() {
+                self.charges
                     .iter()
-                    .map(|it| it.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
-                    .sum(),
-                false => sums.kept.min(sums.balance.owed),
+                    .map(|charge| charge.amount.map_or(AMOUNT_MINOR_MAX, AmountMinor::get))
+                    .sum()
+            } else {
+                sums.kept.min(sums.balance.owed)
             };
             if !self.is_cancelled() {
                 self.extension.kept_payments = None;
@@ -67,25 +67,32 @@ impl Invoice {
                 with_disputes: part + self.taken_from(&entries, payment).1,
             })
         };
-        let payments = entries
-            .iter()
-            .filter(|it| it.is_money_in(bill.currency) && !it.struck);
-        self.extension.kept_payments = Some(payments.filter_map(as_kept).collect());
+        self.extension.kept_payments = Some(
+            entries
+                .iter()
+                .filter(|entry| entry.is_money_in(bill.currency) && !entry.struck)
+                .filter_map(as_kept)
+                .collect(),
+        );
     }
 
     /// What banks have taken from the kept payments.
     pub(super) fn kept_and_disputed(&self) -> u64 {
         let entries = self.entries();
         let disputed = |kept: &KeptPayment| {
-            let payment = entries.iter().find(|it| it.id == kept.id)?;
+            let payment = entries.iter().find(|entry| entry.id == kept.id)?;
             let (refunded, disputed) = self.taken_from(&entries, payment);
             // The balance leaves out the refunds of a struck payment. A customer who has got 33
             // back by a refund and again by a dispute must not get them a third time.
             let left_out = if payment.struck { refunded } else { 0 };
             disputed.min(kept.with_disputes).checked_sub(left_out)
         };
-        let payments = self.extension.kept_payments.iter().flatten();
-        payments.filter_map(disputed).sum()
+        self.extension
+            .kept_payments
+            .iter()
+            .flatten()
+            .filter_map(disputed)
+            .sum()
     }
 
     /// Changes the kept sum by the disputes since [`Self::kept_and_disputed`] was `before`.

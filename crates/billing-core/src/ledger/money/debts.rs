@@ -43,10 +43,10 @@ impl Ledger {
             let is_asked = invoice
                 .entries()
                 .iter()
-                .any(|it| it.question == Some(Question::AboveDebt));
-            if is_asked && invoice.stated().is_some_and(|it| debt.replaces(it)) {
-                ledger.change_money(invoice, MoneyChangeCause::Other, |_, it| {
-                    it.change().confirm_debt()
+                .any(|entry| entry.question == Some(Question::AboveDebt));
+            if is_asked && invoice.stated().is_some_and(|stated| debt.replaces(stated)) {
+                ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
+                    invoice.change().confirm_debt()
                 });
             }
             if debt.owner == Owner::Api && !invoice.is_settled() {
@@ -170,9 +170,10 @@ impl Ledger {
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
         let is_repeat = !self.scalars.charges_allowed && known.currency == submit.currency;
-        match has_money && !is_same_payer && !is_repeat {
-            true => Err(differs),
-            false => Ok(()),
+        if has_money && !is_same_payer && !is_repeat {
+            Err(differs)
+        } else {
+            Ok(())
         }
     }
 
@@ -190,7 +191,7 @@ impl Ledger {
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
             invoice.change().extension.decision = None;
-            if invoice.phase == Phase::Paid && invoice.entries().iter().any(|it| it.own) {
+            if invoice.phase == Phase::Paid && invoice.entries().iter().any(|entry| entry.own) {
                 // `narrow_gap` lowers it to the part that no entry covers.
                 invoice.change().extension.gap = Some(submit.amount);
             }
@@ -201,7 +202,7 @@ impl Ledger {
         let changed = invoice.change();
         // If we have charged nothing yet, the application may ask again. For example, a deposit of
         // 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
-        if changed.entries().iter().all(|it| !it.own) {
+        if changed.entries().iter().all(|entry| !entry.own) {
             changed.reopen_order();
         }
         if before.customer != submit.customer {
@@ -222,15 +223,18 @@ impl Ledger {
         let is_about_amount = |code: &DeclineCode| AMOUNT_REFUSALS.contains(&code.as_str());
         let changed = invoice.change();
         if let Some(order) = &mut changed.extension.order {
-            order.declines.retain(|it| {
+            order.declines.retain(|decline| {
                 let lacked_funds =
-                    it.code.as_str() == "insufficient_funds" && it.retry_at.is_some();
-                !(is_about_amount(&it.code) || (is_lower && lacked_funds))
+                    decline.code.as_str() == "insufficient_funds" && decline.retry_at.is_some();
+                !(is_about_amount(&decline.code) || (is_lower && lacked_funds))
             });
         }
-        let decline = changed.attempts.last().and_then(|it| it.decline.as_ref());
+        let decline = changed
+            .attempts
+            .last()
+            .and_then(|attempt| attempt.decline.as_ref());
         // An application asks for the next attempt by itself.
-        if decline.is_some_and(|it| is_about_amount(&it.code))
+        if decline.is_some_and(|decline| is_about_amount(&decline.code))
             && changed.phase == Phase::Failed
             && changed.owner() == Some(Owner::Operator)
         {
@@ -304,7 +308,7 @@ impl Invoice {
     /// find her payment before it charges Ben.
     fn former_payers_after(&self, next: &CustomerId) -> Result<Vec<FormerPayer>, Rejection> {
         let mut former = self.extension.former_payers.clone().unwrap_or_default();
-        former.retain(|it| it.customer != *next);
+        former.retain(|payer| payer.customer != *next);
         if former.len() >= FORMER_PAYERS_MAX {
             return Err(invalid(
                 "customer_id",
@@ -331,7 +335,11 @@ impl Invoice {
     /// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
     /// amount. A payment of 80 must stay 80 when the debt becomes 85.
     fn pin_amounts(&mut self, amount: AmountMinor) {
-        for attempt in self.attempts.iter_mut().filter(|it| it.terms.is_some()) {
+        for attempt in self
+            .attempts
+            .iter_mut()
+            .filter(|attempt| attempt.terms.is_some())
+        {
             attempt.extension.amount.get_or_insert(amount);
         }
         for entry in self.entries_mut() {

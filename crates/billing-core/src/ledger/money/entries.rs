@@ -86,15 +86,19 @@ impl Invoice {
         id: &Reference,
         keyed: Option<ReportedAttempt>,
     ) -> Option<AttemptNumber> {
-        let live = self.unresolved_attempt()?.number;
+        let unresolved = self.unresolved_attempt()?.number;
         let object = self.uncancelled_object();
-        let by_key =
-            |keyed: ReportedAttempt| keyed.number == live && (keyed.as_outcome || object.is_none());
-        ((object.is_some() && self.is_object(id)) || keyed.is_some_and(by_key)).then_some(live)
+        let by_key = |keyed: ReportedAttempt| {
+            keyed.number == unresolved && (keyed.as_outcome || object.is_none())
+        };
+        ((object.is_some() && self.is_object(id)) || keyed.is_some_and(by_key))
+            .then_some(unresolved)
     }
 
     fn is_held_by(&self, keyed: Option<ReportedAttempt>) -> bool {
-        keyed.is_some_and(|it| it.token != FencingToken::NONE && it.token == self.lease_token())
+        keyed.is_some_and(|keyed| {
+            keyed.token != FencingToken::NONE && keyed.token == self.lease_token()
+        })
     }
 
     /// `made_by`: the attempt that has made the payment, if the ledger expected it.
@@ -109,10 +113,13 @@ impl Invoice {
         };
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
-        let last = self.attempts.iter().rfind(|it| it.terms.is_some());
+        let last = self
+            .attempts
+            .iter()
+            .rfind(|attempt| attempt.terms.is_some());
         let by_object = last
             .filter(|_| self.is_object(&entry.id))
-            .map(|it| it.number);
+            .map(|attempt| attempt.number);
         let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
         let asked = attempt.and_then(|number| self.attempt(number)?.extension.amount);
         let is_as_asked = self.amount_of(entry) == asked.unwrap_or(submission.amount).get();
@@ -166,7 +173,7 @@ impl Ledger {
                 .as_ref()
                 .and_then(|key| self.invoice(id)?.attempt(key.number));
             if attempt
-                .and_then(|it| it.terms.as_ref())
+                .and_then(|attempt| attempt.terms.as_ref())
                 .is_none_or(|terms| terms.live)
             {
                 return Err(invalid("test", "false: this ledger charges real money"));
@@ -222,7 +229,8 @@ impl Ledger {
             let payment = record.id.clone();
             let kind = EntryKind::Dispute { payment };
             let mut dispute = RecordEntry::new(&record.invoice, &lost.id, kind);
-            (dispute.amount, dispute.at) = (Some(lost.amount), lost.at);
+            dispute.amount = Some(lost.amount);
+            dispute.at = lost.at;
             // The payment is recorded, so the command cannot be refused any more.
             let _ = self.record_loss(invoice, &dispute, true);
         }
@@ -253,8 +261,10 @@ impl Ledger {
             return self.repeat_money_in(invoice, &entry.id, keyed, made_by);
         }
         invoice.check_entry_limit()?;
-        let live = invoice.unresolved_attempt().map(|attempt| attempt.number);
-        let ended = keyed.map(|it| it.number).filter(|it| Some(*it) != live);
+        let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
+        let ended = keyed
+            .map(|keyed| keyed.number)
+            .filter(|number| Some(*number) != unresolved);
         let number = match made_by.or(ended) {
             Some(number) => number,
             None => invoice.next_number()?,
@@ -262,7 +272,8 @@ impl Ledger {
         let is_the_rest = entry.kind == EntryKind::Transfer && entry.amount.is_none();
         entry.own = keyed.is_some() || invoice.is_object(&entry.id);
         let attempt = invoice.attempt(number);
-        entry.test |= attempt.is_some_and(|it| it.terms.as_ref().is_some_and(|terms| !terms.live));
+        entry.test |=
+            attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
         entry.amount = entry.amount.or_else(|| match (attempt, keyed) {
             (Some(attempt), _) => attempt.extension.amount,
             (None, Some(_)) => None,
@@ -298,7 +309,7 @@ impl Ledger {
             if made_by.is_some() {
                 changed.end_waits(ledger.scalars.now);
                 // The holder may name the object's payment by another id.
-                let is_outcome = ends_lease && keyed.is_some_and(|it| it.as_outcome);
+                let is_outcome = ends_lease && keyed.is_some_and(|keyed| keyed.as_outcome);
                 if is_outcome && changed.payable_object().is_some() {
                     changed.cancel_object();
                 }
@@ -345,24 +356,29 @@ impl Ledger {
         } else if let Some(number) = made_by
             && invoice
                 .attempt(number)
-                .is_some_and(|it| it.state != AttemptState::Open)
+                .is_some_and(|attempt| attempt.state != AttemptState::Open)
             && invoice
                 .entry(id)
-                .is_some_and(|it| it.kind.is_money_in() && !it.own)
+                .is_some_and(|entry| entry.kind.is_money_in() && !entry.own)
         {
             // It was recorded without its key, and that has withdrawn its own attempt.
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 let changed = invoice.change();
                 changed.settle_attempt(number, id);
                 changed.end_waits(ledger.scalars.now);
-                for entry in changed.entries_mut().iter_mut().filter(|it| it.id == *id) {
+                for entry in changed
+                    .entries_mut()
+                    .iter_mut()
+                    .filter(|entry| entry.id == *id)
+                {
                     entry.own = true;
                     entry
                         .question
                         .take_if(|question| *question == Question::Uncounted);
                 }
                 let reference = id.clone();
-                let (what, none) = (What::Charged { reference }, FencingToken::NONE);
+                let what = What::Charged { reference };
+                let none = FencingToken::NONE;
                 ledger.append_audit(what, Some(&invoice.id), none, Some(number));
             });
             if by_holder {
@@ -396,7 +412,7 @@ impl Ledger {
                 let invoice = invoice.id.clone();
                 return Err(Rejection::NotSubmitted { invoice });
             }
-            Some(currency) if record.currency.is_some_and(|it| it != currency) => {
+            Some(currency) if record.currency.is_some_and(|named| named != currency) => {
                 return Err(invalid(
                     "currency",
                     format!("{currency}, that of the invoice"),
@@ -409,9 +425,10 @@ impl Ledger {
             // Only the word that the invoice is paid brings a struck payment back.
             let is_paid = record.kind == EntryKind::Transfer && record.amount.is_none();
             let is_share = invoice.split_from(&record.id).is_some();
-            return match is_paid && !is_share && invoice.struck(&record.id) {
-                true => Ok(false),
-                false => Err(invalid("entry_id", "new: an entry with this id was struck")),
+            return if is_paid && !is_share && invoice.struck(&record.id) {
+                Ok(false)
+            } else {
+                Err(invalid("entry_id", "new: an entry with this id was struck"))
             };
         }
         let Some(known) = known else {
@@ -427,7 +444,9 @@ impl Ledger {
         if same_kind && same_amount {
             return Ok(true);
         }
-        let amount = currency.map_or(amount.to_string(), |it| Money::new(amount, it).to_string());
+        let amount = currency.map_or(amount.to_string(), |currency| {
+            Money::new(amount, currency).to_string()
+        });
         let kind = known.kind.word();
         Err(invalid(
             "entry_id",
@@ -511,9 +530,10 @@ impl Ledger {
         let id = record.kind.payment();
         let payment = id.and_then(|id| invoice.entry(id));
         let Some(payment) = payment.filter(|payment| payment.kind.is_money_in()) else {
-            return match id.is_some_and(|id| invoice.struck(id)) {
-                true => invoice.status_reply(),
-                false => Err(invalid("payment_id", "that of a recorded payment")),
+            return if id.is_some_and(|id| invoice.struck(id)) {
+                invoice.status_reply()
+            } else {
+                Err(invalid("payment_id", "that of a recorded payment"))
             };
         };
         match invoice.entry(&record.id) {
@@ -526,9 +546,10 @@ impl Ledger {
             }
             None => {}
         }
-        let currency = payment
-            .currency
-            .or(invoice.submission.as_ref().map(|it| it.currency));
+        let currency = payment.currency.or(invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.currency));
         if record
             .currency
             .zip(currency)
@@ -550,7 +571,8 @@ impl Ledger {
         };
         invoice.check_entry_limit()?;
         let mut entry = self.new_entry(record, Some(amount));
-        (entry.currency, entry.test) = (payment.currency, payment.test);
+        entry.currency = payment.currency;
+        entry.test = payment.test;
         // A PAID invoice becomes FAILED, so an operator looks at it anyway.
         let is_open = (is_old || invoice.phase != Phase::Paid)
             && !invoice.is_given_up()
@@ -574,8 +596,9 @@ impl Ledger {
                 return;
             }
 
-            let taken = currency.map(|currency| Money::new(amount.get(), currency).to_string());
-            let taken = taken.unwrap_or_else(|| amount.to_string());
+            let taken = currency
+                .map(|currency| Money::new(amount.get(), currency).to_string())
+                .unwrap_or_else(|| amount.to_string());
             let why = format!(
                 "the bank took back {taken} of {} in {}",
                 payment.id, record.id
@@ -613,7 +636,7 @@ impl Ledger {
                 ledger.remove_entry(invoice, &strike.reference, &strike.evidence);
                 // Its disputes no longer count, so they must not lower a cancellation's sum.
                 if let Some(kept) = &mut invoice.change().extension.kept_payments {
-                    kept.retain(|it| it.id != strike.reference);
+                    kept.retain(|payment| payment.id != strike.reference);
                 }
             }),
             None if invoice.struck(&strike.reference) => {}
@@ -634,8 +657,13 @@ impl Ledger {
         let changed = invoice.change();
         // No worker reports the row of a PAID invoice, and an open one is charged what its row says.
         let waits_for_row = changed.phase != Phase::Paid;
-        for entry in changed.entries_mut().iter_mut().filter(|it| it.id == *id) {
-            (entry.struck, entry.loss_counted) = (true, waits_for_row);
+        for entry in changed
+            .entries_mut()
+            .iter_mut()
+            .filter(|entry| entry.id == *id)
+        {
+            entry.struck = true;
+            entry.loss_counted = waits_for_row;
         }
         let number = changed.strike(id, evidence);
         if let (Some(Decision::Accepted { owed }), Some(_)) = (changed.decision(), number)
@@ -655,8 +683,8 @@ impl Ledger {
     pub(crate) fn accept_payments(&mut self, invoice: &mut InvoiceHandle) {
         let balance = invoice.balance();
         let is_part =
-            |it: &Entry| matches!(it.question, Some(Question::Uncounted | Question::Short));
-        let is_early = |it: &Entry| it.question == Some(Question::OtherDebt) && !it.struck;
+            |entry: &Entry| matches!(entry.question, Some(Question::Uncounted | Question::Short));
+        let is_early = |entry: &Entry| entry.question == Some(Question::OtherDebt) && !entry.struck;
         // A confirmation answers neither question, and would give up the rest.
         if invoice.share_question().is_some() || invoice.entries().iter().any(is_early) {
             return;
@@ -667,7 +695,7 @@ impl Ledger {
             && invoice
                 .entries()
                 .iter()
-                .any(|it| it.question == Some(Question::Uncounted));
+                .any(|entry| entry.question == Some(Question::Uncounted));
         let has_rest = balance.due > 0 && invoice.entries().iter().any(is_part);
         if (has_rest || (invoice.charges.len() > 1 && balance.to_refund > 0)) && !is_asked {
             return;

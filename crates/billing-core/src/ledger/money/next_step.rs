@@ -11,7 +11,8 @@ impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<NextStep> {
         let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
-            let (entry, other_invoice) = (entry.cloned(), other.cloned());
+            let entry = entry.cloned();
+            let other_invoice = other.cloned();
             Some(NextStep {
                 kind,
                 entry,
@@ -47,7 +48,8 @@ impl Ledger {
                 );
             }
         }
-        let (sums, entries) = (invoice.sums(), invoice.entries());
+        let sums = invoice.sums();
+        let entries = invoice.entries();
         if let Some((holder, payment)) = invoice.share_question() {
             return step(
                 NextStepKind::TakeShare,
@@ -56,12 +58,16 @@ impl Ledger {
                 Some(holder),
             );
         }
-        let is_void = invoice.has_closed_row() && invoice.closing().is_some_and(|it| it.is_void);
+        let is_void =
+            invoice.has_closed_row() && invoice.closing().is_some_and(|closing| closing.is_void);
         let to_refund = sums.balance.to_refund;
-        let standing = entries.iter().filter(|entry| !entry.struck);
-        let asked = standing.filter_map(|entry| Some((entry, entry.question?)));
+        let asked = entries
+            .iter()
+            .filter(|entry| !entry.struck)
+            .filter_map(|entry| Some((entry, entry.question?)));
         // The answer about a dispute is a requeue, so it comes after all others.
-        if let Some((entry, question)) = asked.min_by_key(|it| it.0.kind.payment().is_some()) {
+        if let Some((entry, question)) = asked.min_by_key(|asked| asked.0.kind.payment().is_some())
+        {
             let amount = invoice.amount_of(entry);
             let (kind, amount) = match question {
                 Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),

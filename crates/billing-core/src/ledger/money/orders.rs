@@ -38,15 +38,16 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &request.submit.invoice;
         let known = self.invoice(id);
-        if known.is_some_and(|it| it.submission.is_none() && !it.is_lease_only()) {
+        if known.is_some_and(|invoice| invoice.submission.is_none() && !invoice.is_lease_only()) {
             // Entries have waited for this debt, so it is stated first. That changes the ledger, so
             // the command cannot be refused afterwards.
             self.state_debt(&request.statement())?;
             return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
         }
-        let stated = known.filter(|it| it.submission.is_some());
-        let due = stated.map_or(request.submit.amount.get(), |it| it.balance().due);
-        if !self.takes_request(request)? || only_amount.is_some_and(|it| it.get() != due) {
+        let due = known
+            .filter(|invoice| invoice.submission.is_some())
+            .map_or(request.submit.amount.get(), |invoice| invoice.balance().due);
+        if !self.takes_request(request)? || only_amount.is_some_and(|amount| amount.get() != due) {
             return Ok(UNCHANGED);
         }
         self.on_invoice_or_new(id, request, |ledger, invoice, request| {
@@ -82,7 +83,8 @@ impl Ledger {
     /// Whether a known invoice needs a new attempt for this request. It does not if it has the
     /// answer already, or an attempt that will bring one.
     fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
-        let (now, id) = (self.scalars.now, &invoice.id);
+        let now = self.scalars.now;
+        let id = &invoice.id;
         if let Some(submission) = &invoice.submission
             && rule!(RequestComparedWithInvoice)
         {
@@ -112,23 +114,26 @@ impl Ledger {
                 wanted: "retried by an operator after its payment has gone back".into(),
             });
         }
-        let due_at = invoice
+        let due_in_ms = invoice
             .submission
             .as_ref()
-            .map(|submission| submission.due_at);
-        let due_in_ms = due_at.map_or(0, |at| self.wall_earliest().ms_until(at));
+            .map(|submission| submission.due_at)
+            .map_or(0, |at| self.wall_earliest().ms_until(at));
         if due_in_ms > 0 && order.is_none() {
             let invoice = id.clone();
             return Err(Rejection::NotDue { invoice, due_in_ms });
         }
-        let declines = order.iter().flat_map(|order| &order.declines);
-        let mut declines = declines.filter(|it| it.method == request.method && it.counted);
+        let mut declines = order
+            .iter()
+            .flat_map(|order| &order.declines)
+            .filter(|decline| decline.method == request.method && decline.counted);
         let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last)
             && invoice
                 .extension
                 .early_attempts
-                .is_none_or(|it| it.declined < EARLY_ATTEMPTS_MAX);
-        let stands = |it: &MethodDecline| it.retry_at.is_none_or(|at| at > now && !skips_wait);
+                .is_none_or(|early| early.declined < EARLY_ATTEMPTS_MAX);
+        let stands =
+            |decline: &MethodDecline| decline.retry_at.is_none_or(|at| at > now && !skips_wait);
         if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
             return Ok(false);
         }
@@ -149,7 +154,7 @@ impl Ledger {
         let changed = invoice.change();
         let earlier = changed.extension.order.take();
         let (details, declines) = earlier
-            .map(|it| (it.details, it.declines))
+            .map(|order| (order.details, order.declines))
             .unwrap_or_default();
         // Unless an object has the details, the provider may have rejected them.
         let details = details
@@ -190,7 +195,8 @@ impl Ledger {
     /// For example, a first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`.
     pub(crate) fn take_debt_back(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
-        (changed.submission, changed.notes) = (None, None);
+        changed.submission = None;
+        changed.notes = None;
         changed.extension = InvoiceExtension::default();
         changed.attempts.clear();
         changed.phase = Phase::Ready;
@@ -236,7 +242,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         open: &OpenCustomerAttempt,
     ) -> Result<Reply, Rejection> {
-        let (now, id) = (self.scalars.now, &open.invoice);
+        let now = self.scalars.now;
+        let id = &open.invoice;
         let account = ProviderAccount::from(&*open.terms);
         if !open.terms.are_for_customer() {
             return Err(invalid("terms.fingerprint", "`customer`"));
@@ -261,7 +268,8 @@ impl Ledger {
         if let Some(attempt) = invoice.unresolved_attempt() {
             let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
             if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
-                let (invoice, number) = (id.clone(), attempt.number);
+                let invoice = id.clone();
+                let number = attempt.number;
                 return Err(Rejection::AttemptOpen { invoice, number });
             }
             // The caller looks at the object next. A debit may have failed.
@@ -272,13 +280,14 @@ impl Ledger {
             return invoice.status_reply();
         }
         if invoice.object_to_close().is_some() || invoice.is_requested() {
-            let (invoice, due_in_ms) = (id.clone(), CLOSING_OBJECT_MS);
+            let invoice = id.clone();
+            let due_in_ms = CLOSING_OBJECT_MS;
             return Err(Rejection::NotDue { invoice, due_in_ms });
         }
         let today = invoice
             .attempts
             .iter()
-            .filter(|it| it.is_recent_cancelled_customer_attempt(now));
+            .filter(|attempt| attempt.is_recent_cancelled_customer_attempt(now));
         if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
             let invoice = id.clone();
             return Err(Rejection::AttemptsUsedUp { invoice });
@@ -319,7 +328,8 @@ impl Ledger {
             changed.next_try = before.next_try;
             fails = before.was_failed && rule!(EarlierStateReturnsAfterCustomer);
         }
-        let is_begun = |it: &Order| matches!(it.stage, OrderStage::Charging | OrderStage::Retrying);
+        let is_begun =
+            |order: &Order| matches!(order.stage, OrderStage::Charging | OrderStage::Retrying);
         if invoice.extension.order.as_deref().is_some_and(is_begun) {
             fails |= invoice.change().answer_order();
         }
@@ -338,16 +348,24 @@ impl Ledger {
         retry_in: Option<RetryInMs>,
         counted: bool,
     ) {
-        let attempt = invoice.unresolved_attempt();
-        let Some(attempt) = attempt.filter(|it| it.follows_order()).map(|it| it.number) else {
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|attempt| attempt.follows_order())
+            .map(|attempt| attempt.number)
+        else {
             return;
         };
-        let order = invoice.change().extension.order.as_mut();
-        let Some(order) = order.filter(|order| order.charges_its_method()) else {
+        let Some(order) = invoice
+            .change()
+            .extension
+            .order
+            .as_mut()
+            .filter(|order| order.charges_its_method())
+        else {
             return;
         };
         if order.declines.len() >= METHOD_DECLINES_MAX {
-            let oldest = order.declines.iter().position(|it| !it.counted);
+            let oldest = order.declines.iter().position(|decline| !decline.counted);
             order.declines.remove(oldest.unwrap_or(0));
         }
         order.declines.push(MethodDecline {
@@ -362,9 +380,12 @@ impl Ledger {
 
     /// Returns the invoice's charge request as clients see it, or None if it has none.
     pub(crate) fn order_view(&self, invoice: &Invoice) -> Option<OrderView> {
-        let (order, now) = (invoice.extension.order.as_deref()?, self.scalars.now);
+        let order = invoice.extension.order.as_deref()?;
+        let now = self.scalars.now;
         let requested = invoice.is_requested() || order.stage == OrderStage::Charging;
-        let with_wait = |it: &MethodDecline| (it.clone(), it.retry_at.map(|at| now.ms_until(at)));
+        let with_wait = |decline: &MethodDecline| {
+            (decline.clone(), decline.retry_at.map(|at| now.ms_until(at)))
+        };
         Some(OrderView {
             account: order.account.clone(),
             method: (requested || !order.is_default).then(|| order.method.clone()),
@@ -409,16 +430,22 @@ impl Invoice {
     /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
     /// false for an attempt that uses up no retry, for example because no bank was asked.
     pub(crate) fn count_failure(&mut self, counted: bool) {
-        self.retries += u32::from(counted);
+        if counted {
+            self.retries += 1;
+        }
         if let Some(early) = &mut self.extension.early_attempts {
-            early.declined += u32::from(std::mem::take(&mut early.is_pending) && counted);
+            if early.is_pending && counted {
+                early.declined += 1;
+            }
+            early.is_pending = false;
         }
     }
 
     /// Restarts the retry schedule: the invoice is due now, has all its attempts again, and forgets
     /// its declined payment methods.
     pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
-        (self.retries, self.next_try) = (0, now);
+        self.retries = 0;
+        self.next_try = now;
         self.extension.early_attempts = None;
         if let Some(order) = &mut self.extension.order {
             order.declines.clear();
@@ -431,12 +458,12 @@ impl Invoice {
         let Self {
             extension, object, ..
         } = self;
-        matches!(outcome, Outcome::NotCharged(it) if it.code.as_str() == UNKNOWN_CUSTOMER)
+        matches!(outcome, Outcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
             && extension.stated_by_request.is_some()
             && extension
                 .order
                 .iter()
-                .any(|it| it.stage == OrderStage::Charging)
+                .any(|order| order.stage == OrderStage::Charging)
             && object.is_none()
             && !self.has_entries()
             && !self.has_withdrawn_attempt()
@@ -445,13 +472,14 @@ impl Invoice {
     /// Whether a charge request waits for its attempt to begin.
     pub fn is_requested(&self) -> bool {
         let order = self.extension.order.as_ref();
-        self.phase == Phase::Ready && order.is_some_and(|it| it.stage == OrderStage::Requested)
+        self.phase == Phase::Ready
+            && order.is_some_and(|order| order.stage == OrderStage::Requested)
     }
 
     /// Whether the invoice is FAILED, or will be again if its customer attempt ends unpaid.
     pub fn has_failed(&self) -> bool {
         let before = self.extension.before_customer;
-        self.phase == Phase::Failed || before.is_some_and(|it| it.was_failed)
+        self.phase == Phase::Failed || before.is_some_and(|before| before.was_failed)
     }
 
     /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.
@@ -464,7 +492,9 @@ impl Invoice {
     /// request to a test worker must never be charged with a live key.
     pub(crate) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
         let order = self.extension.order.as_deref();
-        order.map_or(Ok(()), |it| it.account.check_same(&self.id, presented))
+        order.map_or(Ok(()), |order| {
+            order.account.check_same(&self.id, presented)
+        })
     }
 
     /// Notes in the charge request, if any, that a worker has begun an attempt. Forgets the earlier
@@ -472,12 +502,15 @@ impl Invoice {
     pub(crate) fn begin_order(&mut self) {
         let is_requested = self.is_requested();
         if let Some(order) = &mut self.extension.order {
-            order.stage = match is_requested {
-                true => OrderStage::Charging,
-                false => OrderStage::Retrying,
+            order.stage = if is_requested {
+                OrderStage::Charging
+            } else {
+                OrderStage::Retrying
             };
             if order.charges_its_method() {
-                order.declines.retain(|it| it.method != order.method);
+                order
+                    .declines
+                    .retain(|decline| decline.method != order.method);
             }
         }
     }
@@ -512,7 +545,8 @@ impl Invoice {
         };
         match phase {
             Phase::Paid | Phase::Cancelled => {
-                (order.stage, order.details) = (OrderStage::Closed, None);
+                order.stage = OrderStage::Closed;
+                order.details = None;
                 order.declines = Vec::new();
             }
             Phase::Review(_) => order.stage = OrderStage::Closed,
@@ -539,13 +573,15 @@ impl Attempt {
     }
 
     fn follows_order(&self) -> bool {
-        self.terms.as_ref().is_some_and(|it| it.follows_order())
+        self.terms
+            .as_ref()
+            .is_some_and(|terms| terms.follows_order())
     }
 
     /// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
     /// cancellation of its provider object.
     fn is_recent_cancelled_customer_attempt(&self, now: ClusterTime) -> bool {
-        let valid_for_ms = self.terms.as_ref().map_or(0, |it| it.valid_for.get());
+        let valid_for_ms = self.terms.as_ref().map_or(0, |terms| terms.valid_for.get());
         self.is_by_customer()
             && matches!(self.proof, Some(Proof::ObjectCancelled { .. }))
             && self.not_after.plus(DAY_MS) > now.plus(valid_for_ms)

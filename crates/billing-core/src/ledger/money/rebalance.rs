@@ -41,7 +41,7 @@ impl Invoice {
     /// Ends each question about a dispute with the answer that the row's amount includes it.
     pub(crate) fn count_disputes_in_question(&mut self) {
         let entries = self.extension.entries.iter_mut().flatten();
-        for entry in entries.filter(|it| !it.kind.is_money_in()) {
+        for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
             entry.loss_counted |= entry.question.take().is_some();
         }
     }
@@ -51,12 +51,13 @@ impl Invoice {
         // A worker must see that an operator has overruled its suspicion of a repeat.
         self.extension
             .stop_reason
-            .take_if(|it| *it != StopReason::RowRepeated);
+            .take_if(|reason| *reason != StopReason::RowRepeated);
         if matches!(self.extension.decision, Some(Decision::Cancelled { .. })) {
             self.extension.decision = None;
         }
         if let Some(row) = &mut self.extension.row {
-            (row.closed_by, row.closing) = (None, None);
+            row.closed_by = None;
+            row.closing = None;
         }
     }
 
@@ -72,7 +73,7 @@ impl Invoice {
     pub fn end_hold(&mut self) {
         self.extension
             .stop_reason
-            .take_if(|it| *it == StopReason::PaymentRunning);
+            .take_if(|reason| *reason == StopReason::PaymentRunning);
     }
 
     /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
@@ -105,7 +106,8 @@ impl Invoice {
                 || self.needs_operator()
                 || self.review_reason(&self.balance()).is_some())
         {
-            (self.extension.decision, self.extension.stop_reason) = (None, None);
+            self.extension.decision = None;
+            self.extension.stop_reason = None;
         }
     }
 
@@ -121,20 +123,21 @@ impl Invoice {
 
     /// Ends the questions that make no difference, because nothing is due either way.
     fn end_idle_entry_questions(&mut self) {
-        let (sums, entries) = (self.sums(), self.entries().into_owned());
+        let sums = self.sums();
+        let entries = self.entries().into_owned();
         let currency = self
             .submission
             .as_ref()
             .map(|submission| submission.currency);
         // A question must not end by the help of another payment in question.
-        let is_unsure = |it: &&Entry| {
-            let has_currency = it.currency.or(currency) == currency;
-            it.question.is_some() && it.kind.is_money_in() && !it.struck && has_currency
+        let is_unsure = |entry: &&Entry| {
+            let has_currency = entry.currency.or(currency) == currency;
+            entry.question.is_some() && entry.kind.is_money_in() && !entry.struck && has_currency
         };
         let unsure: u64 = entries
             .iter()
             .filter(is_unsure)
-            .map(|it| self.amount_of(it))
+            .map(|entry| self.amount_of(entry))
             .sum();
         let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
         for (nth, entry) in entries.iter().enumerate() {
@@ -167,13 +170,20 @@ impl Invoice {
         let sums = self.sums();
         let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
         let entries = self.entries().into_owned();
-        if overpaid == 0 || entries.iter().any(|it| it.question.is_some() && !it.struck) {
+        if overpaid == 0
+            || entries
+                .iter()
+                .any(|entry| entry.question.is_some() && !entry.struck)
+        {
             return;
         }
         for (nth, refund) in entries.iter().enumerate() {
             if let EntryKind::Refund { payment } = &refund.kind
                 && !refund.struck
-                && self.charges.iter().any(|it| it.reference == *payment)
+                && self
+                    .charges
+                    .iter()
+                    .any(|charge| charge.reference == *payment)
             {
                 let excess = overpaid.min(self.amount_of(refund).saturating_sub(refund.excess));
                 self.entries_mut()[nth].excess += excess;
@@ -185,7 +195,7 @@ impl Invoice {
     /// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
     /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
     fn is_paid_by_row(&self) -> bool {
-        let is_ours = |it: &Entry| it.own && !it.struck && self.is_counted(&it.id);
+        let is_ours = |entry: &Entry| entry.own && !entry.struck && self.is_counted(&entry.id);
         !self.is_of_release_3()
             && self.closed_by().is_some()
             && self.closing().is_some_and(|closing| !closing.is_void)
@@ -200,15 +210,18 @@ impl Invoice {
     /// Whether the last attempt or a dispute has left the next charge to an operator. So has a
     /// payment of ours, because it was for all that was due.
     fn needs_operator(&self) -> bool {
-        let mut newest_first = self.attempts.iter().rev();
-        let decline = newest_first.find_map(|attempt| attempt.decline.as_ref());
+        let decline = self
+            .attempts
+            .iter()
+            .rev()
+            .find_map(|attempt| attempt.decline.as_ref());
         let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
         decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
             || self.had_failed()
             || self
                 .entries()
                 .iter()
-                .any(|it| it.own || it.struck || is_dispute(it))
+                .any(|entry| entry.own || entry.struck || is_dispute(entry))
     }
 }
 
@@ -267,15 +280,17 @@ impl Ledger {
         if invoice
             .extension
             .only_amount
-            .is_some_and(|it| it.get() != balance.due)
+            .is_some_and(|amount| amount.get() != balance.due)
         {
             self.end_request(invoice);
         }
     }
 
     pub(super) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
-        let attempt = invoice.unresolved_attempt();
-        let Some(attempt) = attempt.filter(|attempt| attempt.state == AttemptState::Open) else {
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|attempt| attempt.state == AttemptState::Open)
+        else {
             return;
         };
         let number = Some(attempt.number);
@@ -293,7 +308,8 @@ impl Ledger {
         cause: MoneyChangeCause,
     ) {
         let sums = invoice.sums();
-        let (balance, phase) = (sums.balance, invoice.phase);
+        let balance = sums.balance;
+        let phase = invoice.phase;
         let is_unresolved = invoice.unresolved_attempt().is_some();
         match invoice.review_reason(&balance) {
             Some(reason) if !is_unresolved || cause == MoneyChangeCause::Contradiction => {
@@ -336,7 +352,7 @@ impl Ledger {
                 let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
                 invoice
                     .change()
-                    .if_it_stays_settled(|it| it.give_up_rest(by_row));
+                    .if_it_stays_settled(|invoice| invoice.give_up_rest(by_row));
                 (Phase::Cancelled, What::InvoiceCancelled { reason })
             }
             // No worker charges a row that says it is paid, or an invoice that had failed.

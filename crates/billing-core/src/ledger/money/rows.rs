@@ -40,8 +40,9 @@ impl Ledger {
         register: &RegisterSource,
     ) -> Result<Reply, Rejection> {
         let new = &register.source;
-        let is_named =
-            |it: &Reference| *it == new.identity || Some(it) == register.replaces_identity.as_ref();
+        let is_named = |reference: &Reference| {
+            *reference == new.identity || Some(reference) == register.replaces_identity.as_ref()
+        };
         match self.sources().iter().find(|known| known.name == new.name) {
             Some(known) if known == new => return Ok(Reply::Done),
             Some(known) if !is_named(&known.identity) => {
@@ -56,7 +57,8 @@ impl Ledger {
         let sources = self.extension.sources.get_or_insert_default();
         sources.retain(|known| known.name != new.name);
         sources.push(new.clone());
-        let (source, identity) = (new.name.clone(), new.identity.clone());
+        let source = new.name.clone();
+        let identity = new.identity.clone();
         self.append_ledger_audit(What::SourceRegistered { source, identity });
         Ok(Reply::Done)
     }
@@ -73,12 +75,13 @@ impl Ledger {
                 invoice.check_source(&report.source)?;
             }
             let follows_row = invoice.follows_row(report)?;
-            let reply = match follows_row {
-                true => UNCHANGED,
-                false => ledger.apply_statement(
+            let reply = if follows_row {
+                UNCHANGED
+            } else {
+                ledger.apply_statement(
                     invoice,
                     &StateDebt::new(report.submit.clone(), Owner::Source),
-                )?,
+                )?
             };
             let reply = ledger.follow_row(invoice, report, reply);
             ledger.admit_early_entries(invoice);
@@ -92,9 +95,9 @@ impl Ledger {
     /// Whether the invoice was reported under the former name of this source.
     fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
-        self.sources()
-            .iter()
-            .any(|it| it.name == *source && it.former_name.as_ref() == reported)
+        self.sources().iter().any(|registered| {
+            registered.name == *source && registered.former_name.as_ref() == reported
+        })
     }
 
     /// Stores what the row of a submitted invoice shows, and lets the balance decide if that can
@@ -115,7 +118,10 @@ impl Ledger {
         let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
             (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
         });
-        let has_payments = invoice.entries().iter().any(|it| it.kind.is_money_in());
+        let has_payments = invoice
+            .entries()
+            .iter()
+            .any(|entry| entry.kind.is_money_in());
         if (is_same_debt || !is_fixed) && !has_payments {
             invoice.change().extension.row = Some(Box::new(row));
             return reply;
@@ -131,8 +137,8 @@ impl Ledger {
             if !report.closed {
                 changed.note_counted_losses(report, has_new_sums, whole_before);
             }
-            let is_short = |it: &Entry| {
-                it.question == Some(Question::Short) && report.counted.contains(&it.id)
+            let is_short = |entry: &Entry| {
+                entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
             };
             if report.closed && !report.void && changed.entries().iter().any(is_short) {
                 // A restore has lost why less was due. The row shows that our payment was the rest.
@@ -235,8 +241,11 @@ impl Invoice {
     /// may have failed to write that to the table, so the row must list it.
     fn note_counted_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
         let entries = self.entries_mut();
-        let own = entries.iter().filter(|it| it.own && !it.struck);
-        let own: Vec<_> = own.map(|it| it.id.clone()).collect();
+        let own: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.own && !entry.struck)
+            .map(|entry| entry.id.clone())
+            .collect();
         let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
         let is_listed = |id: &Reference| report.counted.contains(id);
         for entry in entries {
@@ -259,7 +268,10 @@ impl Invoice {
         let EntryKind::Dispute { payment } = &entry.kind else {
             return None;
         };
-        let is_outside = self.entries().iter().any(|it| it.id == *payment && !it.own);
+        let is_outside = self
+            .entries()
+            .iter()
+            .any(|entry| entry.id == *payment && !entry.own);
         (is_outside && !entry.struck).then_some(payment)
     }
 
@@ -272,9 +284,10 @@ impl Invoice {
         if !self.has_closed_row() || self.is_of_release_3() {
             return;
         }
-        let (sums, stated) = (self.sums(), self.submission.as_ref());
-        let is_unclear =
-            sums.balance.due > 0 && stated.is_some_and(|it| it.amount.get() < sums.whole);
+        let sums = self.sums();
+        let stated = self.submission.as_ref();
+        let is_unclear = sums.balance.due > 0
+            && stated.is_some_and(|submission| submission.amount.get() < sums.whole);
         for (nth, entry) in self.entries().into_owned().iter().enumerate() {
             if let Some(payment) = self.outside_payment_disputed_by(entry) {
                 let mut row = self.extension.row.iter();
@@ -294,30 +307,32 @@ impl Invoice {
         let mut counted = report.counted.clone();
         counted.sort_unstable();
         counted.dedup();
-        let (source, remainder) = (report.source.clone(), report.remainder);
+        let source = report.source.clone();
+        let remainder = report.remainder;
         let earlier = self.closing().filter(|_| self.has_closed_row());
         let closing = Closing {
-            at: earlier.map_or(now, |it| it.at),
+            at: earlier.map_or(now, |closing| closing.at),
             is_void: report.void,
-            had_failed: earlier.map_or(self.has_failed(), |it| it.had_failed),
+            had_failed: earlier.map_or(self.has_failed(), |closing| closing.had_failed),
         };
-        match report.closed {
-            true => Row {
+        if report.closed {
+            Row {
                 source,
                 open: known.and_then(|row| row.open),
                 remainder,
                 counted: known.map(|row| row.counted.clone()).unwrap_or_default(),
                 closed_by: Some(counted),
                 closing: Some(closing),
-            },
-            false => Row {
+            }
+        } else {
+            Row {
                 source,
                 open: Some(report.submit.amount).filter(|open| Some(*open) != submitted),
                 remainder,
                 counted,
                 closed_by: None,
                 closing: self.closing(),
-            },
+            }
         }
     }
 
@@ -332,11 +347,12 @@ impl Invoice {
         let mut after = self.clone();
         after.entries_mut();
         after.extension.row = Some(Box::new(row.clone()));
-        let is_uncounted =
-            |it: &Entry| it.kind.is_money_in() && !it.struck && !after.is_counted(&it.id);
+        let is_uncounted = |entry: &Entry| {
+            entry.kind.is_money_in() && !entry.struck && !after.is_counted(&entry.id)
+        };
         let balance = after.balance();
         let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_uncounted);
-        let is_outside_loss = |it: &Entry| self.outside_payment_disputed_by(it).is_some();
+        let is_outside_loss = |entry: &Entry| self.outside_payment_disputed_by(entry).is_some();
         let asks_for_loss = row.closed_by.is_none()
             && balance.due > 0
             && self.entries().iter().any(is_outside_loss);

@@ -27,7 +27,8 @@ impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment
     /// names other open invoices, they go to REVIEW until an operator splits it.
     pub(crate) fn record_money(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
-        let (record, others) = (&money.record, &money.other_invoices);
+        let record = &money.record;
+        let others = &money.other_invoices;
         if others.len() > LISTED_INVOICES_MAX {
             return Err(invalid("other_invoice_ids", "at most 16 ids"));
         }
@@ -62,9 +63,13 @@ impl Ledger {
         listed: impl Iterator<Item = &'a InvoiceId>,
     ) {
         let (holder, id) = payment;
-        let asked = self.offer(holder, id).and_then(|it| it.listed.clone());
-        let mut asked = asked.unwrap_or_default();
-        let is_left = self.invoice(holder).is_some_and(|it| it.left_of(id) > 0);
+        let mut asked = self
+            .offer(holder, id)
+            .and_then(|offer| offer.listed.clone())
+            .unwrap_or_default();
+        let is_left = self
+            .invoice(holder)
+            .is_some_and(|invoice| invoice.left_of(id) > 0);
         for other in listed.filter(|other| *other != holder && is_left) {
             let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
             if is_new && self.review_for_split(other, payment) {
@@ -90,8 +95,12 @@ impl Ledger {
     /// changed.
     pub(super) fn note_shared_change(&mut self, invoice: &Invoice) {
         if let Some(sharing) = &invoice.extension.sharing {
-            let payments = sharing.received.iter().chain(&sharing.questions);
-            let holders = payments.map(|it| &it.0).chain([&invoice.id]);
+            let holders = sharing
+                .received
+                .iter()
+                .chain(&sharing.questions)
+                .map(|payment| &payment.0)
+                .chain([&invoice.id]);
             self.context.sharing.extend(holders.cloned());
         }
     }
@@ -111,8 +120,8 @@ impl Ledger {
         while let Some(holder) = self.context.sharing.pop_first() {
             let sharing = self
                 .invoice(&holder)
-                .and_then(|it| it.extension.sharing.clone());
-            for offer in sharing.into_iter().flat_map(|it| it.offered) {
+                .and_then(|invoice| invoice.extension.sharing.clone());
+            for offer in sharing.into_iter().flat_map(|sharing| sharing.offered) {
                 let payment = (holder.clone(), offer.id.clone());
                 self.follow_losses(&payment, &offer.shares);
                 self.end_idle_questions(&payment, offer.listed.is_some());
@@ -124,11 +133,12 @@ impl Ledger {
     /// example, a payment of 130 names an invoice of 80. The customer's open invoices of up to 50
     /// go to REVIEW.
     fn review_covered_invoices(&mut self, payment: &RecordedPayment) {
-        let overpaid = self.invoice(&payment.0).filter(|it| it.excess() > 0);
-        let others = overpaid
+        let others = self
+            .invoice(&payment.0)
+            .filter(|invoice| invoice.excess() > 0)
             .into_iter()
-            .flat_map(|it| self.related_invoices(it));
-        for other in others.map(|it| it.id.clone()).collect::<Vec<_>>() {
+            .flat_map(|invoice| self.related_invoices(invoice));
+        for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
             self.review_if_covered(&other, payment);
         }
     }
@@ -157,20 +167,30 @@ impl Ledger {
     fn earlier_excesses(&self, id: &InvoiceId) -> Vec<RecordedPayment> {
         let Some((new, bill)) = self
             .invoice(id)
-            .and_then(|it| Some((it, it.submission.as_ref()?)))
+            .and_then(|invoice| Some((invoice, invoice.submission.as_ref()?)))
         else {
             return Vec::new();
         };
-        let has_due_date = new.stated().and_then(|it| it.has_due_date) == Some(true);
+        let has_due_date = new.stated().and_then(|stated| stated.has_due_date) == Some(true);
         let start = (bill.customer.clone(), None);
-        let overpaid = self.index.listings.overpaid.iter_after(Some(&start));
-        let overpaid = overpaid
+        let overpaid = self
+            .index
+            .listings
+            .overpaid
+            .iter_after(Some(&start))
             .take_while(|((customer, _), ())| *customer == bill.customer)
             .filter_map(|((_, holder), ())| self.invoice(holder.as_ref()?));
         let mut payments = Vec::new();
-        for paid in overpaid.filter(|it| it.id != *id) {
-            let invoiced = paid.submission.as_ref().map(|it| it.amount.get());
-            for entry in paid.entries().iter().filter(|it| it.is_from_outside()) {
+        for paid in overpaid.filter(|invoice| invoice.id != *id) {
+            let invoiced = paid
+                .submission
+                .as_ref()
+                .map(|submission| submission.amount.get());
+            for entry in paid
+                .entries()
+                .iter()
+                .filter(|entry| entry.is_from_outside())
+            {
                 let fits_its_invoice = Some(paid.amount_of(entry)) == invoiced;
                 let was_due = has_due_date && Some(bill.due_at) <= entry.at;
                 if (was_due || !fits_its_invoice) && new.entry(&entry.id).is_none() {
@@ -184,17 +204,19 @@ impl Ledger {
     /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
     /// Every node has the same ones in memory, and finds them in the same order.
     fn related_invoices<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
-        let customer = invoice
+        let of_customer = invoice
             .submission
             .as_ref()
-            .map(|submission| submission.customer.clone());
-        let ids = customer.and_then(|it| self.index.listings.by_key.get(&SearchKey::Customer(it)));
-        let ids = ids
+            .map(|submission| SearchKey::Customer(submission.customer.clone()))
+            .and_then(|key| self.index.listings.by_key.get(&key))
             .into_iter()
             .flat_map(|ids| ids.iter().map(|(id, ())| id));
-        let listed = invoice.offers().flat_map(|it| it.listed.iter().flatten());
-        let others = listed.chain(ids).filter(|id| **id != invoice.id);
-        others.filter_map(|id| self.invoice(id))
+        invoice
+            .offers()
+            .flat_map(|offer| offer.listed.iter().flatten())
+            .chain(of_customer)
+            .filter(|id| **id != invoice.id)
+            .filter_map(|id| self.invoice(id))
     }
 
     /// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
@@ -205,7 +227,7 @@ impl Ledger {
     ) -> impl Iterator<Item = &'a Invoice> + use<'a> {
         let payment = (holder.id.clone(), id.clone());
         self.related_invoices(holder)
-            .filter(move |it| it.awaits_split(&payment))
+            .filter(move |invoice| invoice.awaits_split(&payment))
     }
 
     fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
@@ -215,7 +237,10 @@ impl Ledger {
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
     /// changes nothing, if the invoice is unknown or nothing is due on it.
     fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
-        if self.invoice(id).is_none_or(|it| it.balance().due == 0) {
+        if self
+            .invoice(id)
+            .is_none_or(|invoice| invoice.balance().due == 0)
+        {
             return false;
         }
         self.with_existing_invoice(id, |ledger, invoice| {
@@ -238,7 +263,7 @@ impl Ledger {
             return;
         }
         let extension = &invoice.extension;
-        let stays_failed = extension.sharing.iter().any(|it| it.was_failed)
+        let stays_failed = extension.sharing.iter().any(|sharing| sharing.was_failed)
             || extension.order.iter().any(|order| order.caller_retries);
         let cause = if stays_failed {
             MoneyChangeCause::Other
@@ -248,7 +273,7 @@ impl Ledger {
         self.change_money(invoice, cause, |_, invoice| {
             invoice
                 .change()
-                .change_sharing(|sharing| sharing.questions.retain(|it| it != payment));
+                .change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
         });
         invoice.change().reopen_order();
     }
@@ -262,7 +287,7 @@ impl Ledger {
         };
         let asked: Vec<_> = self
             .invoices_awaiting_split(paid, id)
-            .map(|it| it.id.clone())
+            .map(|invoice| invoice.id.clone())
             .collect();
         if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || paid.excess() > 0) {
             return;
@@ -274,10 +299,10 @@ impl Ledger {
         }
         self.with_existing_invoice(holder, |_, invoice| {
             let is_needed =
-                |it: &SharedPayment| it.id != *id || lists_others || !it.shares.is_empty();
+                |offer: &SharedPayment| offer.id != *id || lists_others || !offer.shares.is_empty();
             invoice
                 .change()
-                .change_sharing(|it| it.offered.retain(is_needed));
+                .change_sharing(|sharing| sharing.offered.retain(is_needed));
         });
     }
 
@@ -291,9 +316,10 @@ impl Ledger {
         if share.is_some()
             || self
                 .invoice(&split.to)
-                .is_some_and(|it| it.awaits_split(&payment))
+                .is_some_and(|invoice| invoice.awaits_split(&payment))
         {
-            let (payment, to) = (split.payment.clone(), split.to.clone());
+            let payment = split.payment.clone();
+            let to = split.to.clone();
             let what = What::PaymentSplit {
                 payment,
                 to,
@@ -317,7 +343,7 @@ impl Ledger {
 
                 invoice
                     .change()
-                    .change_sharing(|it| it.received.push(payment.clone()));
+                    .change_sharing(|sharing| sharing.received.push(payment.clone()));
             }
             invoice.status_reply()
         })
@@ -326,26 +352,30 @@ impl Ledger {
     /// Checks a split, and returns the transfer to record on the receiving invoice. Returns None if
     /// the split moves no money, or is a repeat.
     fn share_to_record(&self, split: &SplitPayment) -> Result<Option<RecordEntry>, Rejection> {
-        let (invoice, id) = (split.invoice.clone(), &split.payment);
+        let invoice = split.invoice.clone();
+        let id = &split.payment;
         let from = self
             .invoice(&split.invoice)
             .ok_or(Rejection::NotFound { invoice })?;
-        let entry = from.entry(id).filter(Entry::is_from_outside);
-        let entry = entry.ok_or_else(|| {
-            invalid(
-                "entry_id",
-                "that of a transfer, or of a payment that billingd has not made",
-            )
-        })?;
+        let entry = from
+            .entry(id)
+            .filter(Entry::is_from_outside)
+            .ok_or_else(|| {
+                invalid(
+                    "entry_id",
+                    "that of a transfer, or of a payment that billingd has not made",
+                )
+            })?;
         let to = self
             .invoice(&split.to)
-            .filter(|to| to.id != from.id && to.submission.is_some());
-        let to = to.ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
-        let mut shares = self
+            .filter(|to| to.id != from.id && to.submission.is_some())
+            .ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
+        let given = self
             .offer(&from.id, id)
             .into_iter()
-            .flat_map(|it| &it.shares);
-        let given = shares.find(|it| it.0 == to.id).map_or(0, |it| it.1);
+            .flat_map(|offer| &offer.shares)
+            .find(|share| share.0 == to.id)
+            .map_or(0, |share| share.1);
         let amount = split.amount.map_or(0, AmountMinor::get);
         if amount == given {
             return Ok(None);
@@ -370,7 +400,9 @@ impl Ledger {
         to.check_entry_limit()?;
         to.next_number()?;
         let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
-        (share.amount, share.at, share.test) = (split.amount, entry.at, entry.test);
+        share.amount = split.amount;
+        share.at = entry.at;
+        share.test = entry.test;
         Ok(Some(share))
     }
 
@@ -383,16 +415,19 @@ impl Ledger {
         let Some(paid) = self.invoice(holder) else {
             return;
         };
-        let (entries, entry) = (paid.entries(), paid.entry(id).filter(|it| !it.struck));
-        let mut left = entry.map_or(0, |it| {
-            paid.amount_of(&it) - paid.taken_from(&entries, &it).1
-        });
+        let entries = paid.entries();
+        let mut left = paid
+            .entry(id)
+            .filter(|entry| !entry.struck)
+            .map_or(0, |entry| {
+                paid.amount_of(&entry) - paid.taken_from(&entries, &entry).1
+            });
         let kind = EntryKind::Dispute {
             payment: id.clone(),
         };
         let disputes: Vec<_> = entries
             .iter()
-            .filter(|it| it.kind == kind)
+            .filter(|entry| entry.kind == kind)
             .cloned()
             .collect();
         for (to, amount) in shares {
@@ -408,7 +443,7 @@ impl Ledger {
                             .change()
                             .offer_mut(id)
                             .shares
-                            .retain(|it| it.0 != *to);
+                            .retain(|share| share.0 != *to);
                     });
                 });
             }
@@ -424,22 +459,23 @@ impl Ledger {
         lost: u64,
         disputes: &[Entry],
     ) -> bool {
-        let Some(share) = invoice.entry(id).filter(|it| !it.struck) else {
+        let Some(share) = invoice.entry(id).filter(|entry| !entry.struck) else {
             return false;
         };
-        for won in disputes.iter().filter(|it| it.struck) {
+        for won in disputes.iter().filter(|dispute| dispute.struck) {
             self.strike_with_payment(invoice, &won.id);
         }
-        let dispute = disputes.iter().rfind(|it| !it.struck);
+        let dispute = disputes.iter().rfind(|dispute| !dispute.struck);
         let recorded = invoice.taken_from(&invoice.entries(), &share).1;
         let Ok(more) = AmountMinor::new(lost.saturating_sub(recorded)) else {
             return true;
         };
         let is_recorded = dispute
-            .filter(|it| invoice.entry(&it.id).is_none())
-            .is_some_and(|it| {
-                let mut record = RecordEntry::new(&invoice.id, &it.id, it.kind.clone());
-                (record.amount, record.at) = (Some(more), it.at);
+            .filter(|dispute| invoice.entry(&dispute.id).is_none())
+            .is_some_and(|dispute| {
+                let mut record = RecordEntry::new(&invoice.id, &dispute.id, dispute.kind.clone());
+                record.amount = Some(more);
+                record.at = dispute.at;
                 self.record_kind(invoice, &record).is_ok()
             });
         if !is_recorded {
@@ -449,7 +485,7 @@ impl Ledger {
     }
 
     fn strike_with_payment(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
-        if invoice.entry(id).is_some_and(|it| !it.struck)
+        if invoice.entry(id).is_some_and(|entry| !entry.struck)
             && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
         {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
@@ -477,32 +513,42 @@ impl Invoice {
     pub(super) fn end_idle_share_questions(&mut self) {
         if self.share_question().is_some() && self.sums().lacking() == 0 {
             let id = self.id.clone();
-            self.change_sharing(|it| it.questions.retain(|(holder, _)| *holder == id));
+            self.change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
         }
     }
 
     /// Returns how much of this payment an operator has given to other invoices.
     pub fn moved_from(&self, id: &Reference) -> u64 {
-        let offers = self.offers().filter(|offer| offer.id == *id);
-        offers.flat_map(|it| &it.shares).map(|share| share.1).sum()
+        self.offers()
+            .filter(|offer| offer.id == *id)
+            .flat_map(|offer| &offer.shares)
+            .map(|share| share.1)
+            .sum()
     }
 
     /// Returns the invoice that has the whole payment, if the entry `id` is a share of one.
     pub fn split_from(&self, id: &Reference) -> Option<InvoiceId> {
-        let mut received = self.extension.sharing.iter().flat_map(|it| &it.received);
-        received.find(|it| it.1 == *id).map(|it| it.0.clone())
+        self.extension
+            .sharing
+            .iter()
+            .flat_map(|sharing| &sharing.received)
+            .find(|payment| payment.1 == *id)
+            .map(|payment| payment.0.clone())
     }
 
     /// Returns this invoice's payments that are, or may be, shared with other invoices.
     pub(super) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
-        self.extension.sharing.iter().flat_map(|it| &it.offered)
+        self.extension
+            .sharing
+            .iter()
+            .flat_map(|sharing| &sharing.offered)
     }
 
     fn awaits_split(&self, payment: &RecordedPayment) -> bool {
         self.extension
             .sharing
             .iter()
-            .any(|it| it.questions.contains(payment))
+            .any(|sharing| sharing.questions.contains(payment))
     }
 
     fn currency(&self) -> Option<crate::Currency> {
@@ -524,18 +570,20 @@ impl Invoice {
 
     /// Returns how much of this payment was not refunded, disputed or given to another invoice.
     fn left_of(&self, id: &Reference) -> u64 {
-        self.entry(id).filter(|it| !it.struck).map_or(0, |entry| {
-            let (refunded, disputed) = self.taken_from(&self.entries(), &entry);
-            self.amount_of(&entry)
-                .saturating_sub(refunded + disputed + self.moved_from(id))
-        })
+        self.entry(id)
+            .filter(|entry| !entry.struck)
+            .map_or(0, |entry| {
+                let (refunded, disputed) = self.taken_from(&self.entries(), &entry);
+                self.amount_of(&entry)
+                    .saturating_sub(refunded + disputed + self.moved_from(id))
+            })
     }
 
     fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
         let offered = &mut self.extension.sharing.get_or_insert_default().offered;
         let at = offered
             .iter()
-            .position(|it| it.id == *id)
+            .position(|offer| offer.id == *id)
             .unwrap_or(offered.len());
         if at == offered.len() {
             offered.push(SharedPayment {
@@ -555,6 +603,6 @@ impl Invoice {
         sharing.was_failed &= !sharing.questions.is_empty();
         self.extension
             .sharing
-            .take_if(|it| **it == Sharing::default());
+            .take_if(|sharing| **sharing == Sharing::default());
     }
 }

@@ -95,7 +95,8 @@ impl Sums {
 
     pub fn subtract(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
         self.add(totals.into_iter().map(|(key, total)| {
-            let (count, amount) = (total.count.wrapping_neg(), total.amount.wrapping_neg());
+            let count = total.count.wrapping_neg();
+            let amount = total.amount.wrapping_neg();
             (key, Total { count, amount })
         }));
     }
@@ -123,7 +124,10 @@ impl Listing {
     pub(crate) fn of(invoice: &Invoice) -> Self {
         let references = invoice.charges.iter().map(|charge| &charge.reference);
         Self {
-            customer: invoice.submission.as_ref().map(|it| it.customer.clone()),
+            customer: invoice
+                .submission
+                .as_ref()
+                .map(|submission| submission.customer.clone()),
             references: references.cloned().collect(),
             has_undecided_excess: invoice.has_undecided_excess(),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
@@ -134,16 +138,18 @@ impl Listing {
     pub fn keys(&self) -> impl Iterator<Item = SearchKey> {
         let customer = self.customer.iter().cloned().map(SearchKey::Customer);
         let references = self.references.iter().cloned().map(SearchKey::Reference);
-        let groups = self.totals();
-        let groups = groups.map(|((currency, group), _)| SearchKey::Group(currency, group));
+        let groups = self
+            .totals()
+            .map(|((currency, group), _)| SearchKey::Group(currency, group));
         customer.chain(references).chain(groups)
     }
 
     /// Returns what the invoice adds to each of its groups.
     pub fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> + use<> {
         self.amounts.into_iter().flat_map(|(currency, amounts)| {
-            let amounts = Group::ALL.into_iter().zip(amounts.map(u128::from));
-            amounts
+            Group::ALL
+                .into_iter()
+                .zip(amounts.map(u128::from))
                 .filter(|(_, amount)| *amount > 0)
                 .map(move |(group, amount)| ((currency, group), Total { count: 1, amount }))
         })
@@ -179,7 +185,10 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
     let balance = invoice.balance();
     let collected = balance.paid.saturating_sub(balance.refunded);
     // An outside payment has an attempt number, and no terms.
-    let newest = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+    let newest = invoice
+        .attempts
+        .iter()
+        .rfind(|attempt| attempt.terms.is_some());
     let was_declined = newest.is_some_and(|attempt| attempt.decline.is_some());
     let due_in = match invoice.status() {
         InvoiceStatus::Pending if was_declined => Some(Group::Declined),
@@ -212,9 +221,9 @@ fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
         .filter(|_| invoice.awaits_debt())?;
     let waiting = entries
         .iter()
-        .filter(|it| !it.struck && it.kind.payment().is_none());
+        .filter(|entry| !entry.struck && entry.kind.payment().is_none());
     let currency = waiting.clone().find_map(|entry| entry.currency)?;
-    let waiting = waiting.filter(|entry| entry.currency.is_none_or(|it| it == currency));
+    let waiting = waiting.filter(|entry| entry.currency.is_none_or(|named| named == currency));
     let mut amounts = [0; Group::ALL.len()];
     amounts[Group::Awaiting as usize] = waiting.map(|entry| invoice.amount_of(entry)).sum();
     Some((currency, amounts))
@@ -222,17 +231,19 @@ fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
 
 fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
     let entries = invoice.entries();
-    let payments = entries.iter().filter(|entry| {
-        let counts = !entry.struck && entry.currency.is_none_or(|it| it == currency);
-        entry.test && entry.kind.is_money_in() && counts
-    });
-    let kept = payments.map(|payment| {
-        let (refunded, disputed) = invoice.taken_from(&entries, payment);
-        invoice
-            .amount_of(payment)
-            .saturating_sub(refunded + disputed + invoice.moved_from(&payment.id))
-    });
-    kept.sum()
+    entries
+        .iter()
+        .filter(|entry| {
+            let counts = !entry.struck && entry.currency.is_none_or(|named| named == currency);
+            entry.test && entry.kind.is_money_in() && counts
+        })
+        .map(|payment| {
+            let (refunded, disputed) = invoice.taken_from(&entries, payment);
+            invoice
+                .amount_of(payment)
+                .saturating_sub(refunded + disputed + invoice.moved_from(&payment.id))
+        })
+        .sum()
 }
 
 /// The listings of all invoices in memory.
@@ -294,8 +305,10 @@ impl Listings {
 
     pub fn is_equal(&self, other: &Self) -> bool {
         fn pairs(listings: &Listings) -> impl Iterator<Item = (&SearchKey, &InvoiceId)> {
-            let by_key = listings.by_key.iter();
-            by_key.flat_map(|(key, ids)| ids.iter().map(move |(id, ())| (key, id)))
+            listings
+                .by_key
+                .iter()
+                .flat_map(|(key, ids)| ids.iter().map(move |(id, ())| (key, id)))
         }
         self.sums == other.sums
             && self.by_key.len() == other.by_key.len()

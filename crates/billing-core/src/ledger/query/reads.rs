@@ -66,8 +66,10 @@ impl InvoiceFilter {
         !invoice.is_hidden()
             && self.status.is_none_or(|status| invoice.status() == status)
             && (self.customer.is_none() || customer == self.customer.as_ref())
-            && (self.reference.as_ref()).is_none_or(|wanted| references.any(|it| it == wanted))
-            && (self.provider.as_ref()).is_none_or(|wanted| providers.any(|it| it == wanted))
+            && (self.reference.as_ref())
+                .is_none_or(|wanted| references.any(|reference| reference == wanted))
+            && (self.provider.as_ref())
+                .is_none_or(|wanted| providers.any(|provider| provider == wanted))
             && (self.group_key()).is_none_or(|key| Listing::of(invoice).has(&key))
     }
 }
@@ -158,18 +160,23 @@ impl Ledger {
                 account: object.account.clone(),
                 live: object.live,
             };
-            let last = invoice.attempts.iter().rfind(|it| it.terms.is_some());
+            let last = invoice
+                .attempts
+                .iter()
+                .rfind(|attempt| attempt.terms.is_some());
             let key = IdempotencyKey {
                 ledger: self.scalars.ledger_id.clone()?,
                 number: last.or(invoice.attempts.last())?.number,
                 invoice: invoice.id.clone(),
             };
-            account.is_none_or(|it| *it == own).then(|| ObjectToClose {
-                invoice: invoice.id.clone(),
-                object: object.id.clone(),
-                key,
-                account: own,
-            })
+            account
+                .is_none_or(|wanted| *wanted == own)
+                .then(|| ObjectToClose {
+                    invoice: invoice.id.clone(),
+                    object: object.id.clone(),
+                    key,
+                    account: own,
+                })
         })
     }
 
@@ -263,8 +270,13 @@ impl Ledger {
     ) -> Looked<InvoiceView> {
         let show = |invoice: &Invoice| filter.matches(invoice).then(|| self.view(invoice));
         if let Some(key) = filter.key() {
-            let ids = self.index.listings.by_key.get(&key).into_iter();
-            let ids = ids.flat_map(|ids| ids.iter_after(after).map(|(id, ())| id));
+            let ids = self
+                .index
+                .listings
+                .by_key
+                .get(&key)
+                .into_iter()
+                .flat_map(|ids| ids.iter_after(after).map(|(id, ())| id));
             return self.scan(ids, limit, show);
         }
         match filter.status {
@@ -348,8 +360,11 @@ impl Ledger {
     /// newest first.
     #[must_use]
     pub fn history_before(&self, id: &InvoiceId, before: u64, limit: usize) -> Vec<AuditRecord> {
-        let records = self.audit.of_invoice(id, before).rev();
-        records.take(limit).collect()
+        self.audit
+            .of_invoice(id, before)
+            .rev()
+            .take(limit)
+            .collect()
     }
 
     /// Returns up to `limit` audit records from `index` on, and the hash of the record before them.
@@ -450,8 +465,11 @@ impl Ledger {
             Phase::Review(reason) => Some(reason),
             Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
         };
-        let mut newest_first = invoice.attempts.iter().rev();
-        let declined = newest_first.find_map(|attempt| attempt.decline.as_ref());
+        let declined = invoice
+            .attempts
+            .iter()
+            .rev()
+            .find_map(|attempt| attempt.decline.as_ref());
         let references = invoice.charges.iter().map(|charge| &charge.reference);
         let notes = invoice.notes.as_deref();
         InvoiceView {

@@ -49,11 +49,17 @@ impl Ledger {
         let by_key = &self.index.listings.by_key;
         let first = SearchKey::Customer(prefix.clone());
         let longer = by_key.iter_after(Some(&first)).map(|(key, _)| key);
-        let keys = by_key.contains(&first).then_some(&first).into_iter();
-        let customers = keys.chain(longer).map_while(|key| match key {
-            SearchKey::Customer(id) => id.as_str().starts_with(prefix.as_str()).then_some(id),
-            SearchKey::Reference(_) | SearchKey::Group(..) => None,
-        });
-        customers.take(max).cloned().collect()
+        by_key
+            .contains(&first)
+            .then_some(&first)
+            .into_iter()
+            .chain(longer)
+            .map_while(|key| match key {
+                SearchKey::Customer(id) => id.as_str().starts_with(prefix.as_str()).then_some(id),
+                SearchKey::Reference(_) | SearchKey::Group(..) => None,
+            })
+            .take(max)
+            .cloned()
+            .collect()
     }
 }

@@ -65,7 +65,8 @@ fn id_bits(id: &InvoiceId) -> u128 {
 
 /// Mixes both halves, so that two keys with exchanged numbers have another sum.
 fn mixed(key: u128) -> u128 {
-    let (high, low) = ((key >> 64) as u64, key as u64);
+    let high = (key >> 64) as u64;
+    let low = key as u64;
     (u128::from(high | 1) * u128::from(low | 1)) ^ key
 }
 
@@ -135,8 +136,10 @@ impl Archive {
 
     /// Builds the archive from [`Archive::keys`]. None: the keys do not match the totals.
     pub fn load(totals: Totals, keys: &[u128]) -> Option<Self> {
-        let sum = keys.iter().map(|key| mixed(*key));
-        let sum = sum.fold(0, u128::wrapping_add);
+        let sum = keys
+            .iter()
+            .map(|key| mixed(*key))
+            .fold(0, u128::wrapping_add);
         let numbered = keys.iter().all(|key| {
             let number = (key & NUMBER_MASK) as u64;
             number > 0 && number <= totals.last
@@ -201,8 +204,9 @@ impl ArchivedRecord {
     /// Whether the command reads the invoice of this record.
     #[must_use]
     pub fn is_read_by(&self, command: &Command) -> bool {
-        let invoice = unpack(&self.record).map(|invoice| invoice.id);
-        invoice.is_some_and(|id| command.invoices_read().any(|read| *read == id))
+        unpack(&self.record)
+            .map(|invoice| invoice.id)
+            .is_some_and(|id| command.invoices_read().any(|read| *read == id))
     }
 }
 
@@ -216,9 +220,12 @@ impl Ledger {
 
     /// Returns the numbers of the archived records that this command needs.
     pub fn records_needed<'a>(&'a self, command: &'a Command) -> impl Iterator<Item = u64> + 'a {
-        let archived = |id: &InvoiceId| match self.invoices.contains(id) {
-            true => None,
-            false => self.archive.number(id),
+        let archived = |id: &InvoiceId| {
+            if self.invoices.contains(id) {
+                None
+            } else {
+                self.archive.number(id)
+            }
         };
         command.invoices_read().filter_map(archived)
     }

@@ -559,10 +559,10 @@ impl What {
                 amount,
                 currency,
             } => {
-                let currency = currency.map_or(String::new(), |it| format!(" {it}"));
+                let currency = currency.map_or(String::new(), |currency| format!(" {currency}"));
                 let of = kind
                     .payment()
-                    .map_or(String::new(), |it| format!(" of {it}"));
+                    .map_or(String::new(), |payment| format!(" of {payment}"));
                 format!("{} {id}{of}: {amount}{currency}", kind.word())
             }
             Self::RowChanged { open: 0 } => "closed".to_owned(),
@@ -614,8 +614,8 @@ pub(crate) mod tests {
 
     /// Canonical bytes of records with every kind of field.
     pub(crate) fn every_kind() -> Vec<Vec<u8>> {
-        let records = kinds().into_iter();
-        records
+        kinds()
+            .into_iter()
             .map(|what| record_of(what, Some("inv-7")).canonical())
             .collect()
     }

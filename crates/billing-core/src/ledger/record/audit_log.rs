@@ -222,8 +222,9 @@ impl AuditLog {
     ) -> impl DoubleEndedIterator<Item = AuditRecord> {
         let first = self.first_index();
         let first_of = move |nth: usize| first + (nth * AUDIT_CHUNK_RECORDS) as u64;
-        let chunks = self.chunks.iter().enumerate();
-        chunks
+        self.chunks
+            .iter()
+            .enumerate()
             .filter(move |(nth, chunk)| first_of(*nth) < before && chunk.may_hold(invoice))
             .flat_map(move |(nth, chunk)| {
                 (0..chunk.len()).filter_map(move |at| chunk.get(at, first_of(nth)))

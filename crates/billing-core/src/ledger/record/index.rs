@@ -178,14 +178,19 @@ impl<K: Ord + Clone> LaneQueues<K> {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Lane, (&K, &InvoiceId))> {
-        let lanes = self.0.iter();
-        lanes.flat_map(|(lane, queue)| queue.iter().map(move |entry| (lane, entry)))
+        self.0
+            .iter()
+            .flat_map(|(lane, queue)| queue.iter().map(move |entry| (lane, entry)))
     }
 
     /// Returns the first `max` invoices of the lanes that `serves_lane` selects, merged by key.
     pub fn first(&self, max: usize, serves_lane: impl Fn(&Lane) -> bool) -> Vec<(&K, &InvoiceId)> {
-        let queues = self.0.iter().filter(|(lane, _)| serves_lane(lane));
-        let mut first: Vec<_> = queues.flat_map(|(_, it)| it.iter().take(max)).collect();
+        let mut first: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(lane, _)| serves_lane(lane))
+            .flat_map(|(_, queue)| queue.iter().take(max))
+            .collect();
         first.sort_by_key(|(key, _)| *key);
         first.truncate(max);
         first
@@ -242,11 +247,15 @@ impl Invoice {
     }
 
     fn lane(&self) -> Lane {
-        let terms = self.unresolved_attempt().and_then(|it| it.terms.as_ref());
+        let terms = self
+            .unresolved_attempt()
+            .and_then(|attempt| attempt.terms.as_ref());
         let order = self.extension.order.as_ref().map(|order| &order.account);
         let account = match (terms, order) {
-            (Some(it), _) => Lane::of_account(&it.provider, &it.account, it.live),
-            (None, Some(it)) => Lane::of_account(&it.provider, &it.account, it.live),
+            (Some(terms), _) => Lane::of_account(&terms.provider, &terms.account, terms.live),
+            (None, Some(account)) => {
+                Lane::of_account(&account.provider, &account.account, account.live)
+            }
             (None, None) => 0,
         };
         let is_part = self.has_entries()

@@ -133,7 +133,8 @@ impl Ledger {
     }
 
     fn check_deadlines(&self) -> Result<(), Broken> {
-        let (index, now) = (&self.index, self.scalars.now);
+        let index = &self.index;
+        let now = self.scalars.now;
         let first = index.session_deadlines.first();
         let missed = first.is_some_and(|((at, _), ())| *at <= now);
         must!(!missed, "I4", "a session is open after its deadline");
@@ -205,12 +206,21 @@ impl Ledger {
 
     fn check_invoice(&self, invoice: &Invoice) -> Result<(), Broken> {
         let id = &invoice.id;
-        let attempts = invoice.attempts.iter();
-        let live = attempts.filter(|attempt| attempt.is_unresolved()).count();
-        must!(live <= 1, "I1", "{id} has {live} unresolved attempts");
-        let attempts = invoice.attempts.iter();
-        let settled = attempts.filter(|attempt| attempt.state == AttemptState::Settled);
-        let settled = settled.count();
+        let unresolved = invoice
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.is_unresolved())
+            .count();
+        must!(
+            unresolved <= 1,
+            "I1",
+            "{id} has {unresolved} unresolved attempts"
+        );
+        let settled = invoice
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.state == AttemptState::Settled)
+            .count();
         if invoice.has_entries() {
             check_balance(invoice)?;
         } else if invoice.phase == Phase::Paid {
@@ -219,7 +229,11 @@ impl Ledger {
                 "I1",
                 "{id} is PAID with {settled} settled attempts"
             );
-            must!(live == 0, "I1", "{id} is PAID with an unresolved attempt");
+            must!(
+                unresolved == 0,
+                "I1",
+                "{id} is PAID with an unresolved attempt"
+            );
             must!(
                 invoice.charges.len() == 1,
                 "I1",
@@ -349,10 +363,12 @@ impl Ledger {
 
 /// I10: the status and the open attempt agree with the balance.
 fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
-    let (id, balance, entries) = (&invoice.id, invoice.balance(), invoice.entries());
+    let id = &invoice.id;
+    let balance = invoice.balance();
+    let entries = invoice.entries();
     let payments = entries
         .iter()
-        .filter(|it| it.kind.is_money_in() && !it.struck);
+        .filter(|entry| entry.kind.is_money_in() && !entry.struck);
     let charges = invoice.charges.iter().map(|charge| &charge.reference);
     must!(
         payments.map(|entry| &entry.id).eq(charges),
@@ -451,7 +467,8 @@ impl Index {
     fn check_equal(&self, wanted: &Self) -> Result<(), Broken> {
         macro_rules! same {
             ($index:ident, $rule:literal, $which:literal) => {
-                let (found, wanted) = (&self.$index, &wanted.$index);
+                let found = &self.$index;
+                let wanted = &wanted.$index;
                 must!(
                     found.len() == wanted.len() && found.iter().eq(wanted.iter()),
                     $rule,

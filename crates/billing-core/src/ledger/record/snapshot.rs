@@ -150,9 +150,10 @@ impl<W: Write> PartWriter<'_, W> {
     fn push<T: Serialize>(&mut self, kind: PartKind, record: &T) -> io::Result<()> {
         self.body = postcard::to_extend(record, std::mem::take(&mut self.body))
             .map_err(io::Error::other)?;
-        match self.body.len() >= PAGE_BYTES {
-            true => self.close(kind),
-            false => Ok(()),
+        if self.body.len() >= PAGE_BYTES {
+            self.close(kind)
+        } else {
+            Ok(())
         }
     }
 
@@ -472,9 +473,10 @@ fn index_of<K: Ord + Clone, V: Clone>(
     if !entries.is_sorted_by(|(one, _), (next, _)| one <= next) {
         entries.sort_unstable_by(|(one, _), (next, _)| one.cmp(next));
     }
-    match entries.is_sorted_by(|(one, _), (next, _)| one < next) {
-        true => Ok(CowMap::from_sorted(entries)),
-        false => Err(damaged(format!("two invoices have the same {what}"))),
+    if entries.is_sorted_by(|(one, _), (next, _)| one < next) {
+        Ok(CowMap::from_sorted(entries))
+    } else {
+        Err(damaged(format!("two invoices have the same {what}")))
     }
 }
 
@@ -515,13 +517,14 @@ impl SnapshotLoader {
     }
 
     fn archived_invoice(&mut self, archived: &ArchivedInvoice) -> Result<(), BadSnapshot> {
-        let (id, number) = (&archived.invoice, archived.number);
+        let id = &archived.invoice;
+        let number = archived.number;
         let named = self.ledger.archive.contains(id, number);
         if !named
             || self
                 .ledger
                 .archived_view(&archived.record)
-                .is_none_or(|it| it.invoice != *id)
+                .is_none_or(|view| view.invoice != *id)
         {
             return Err(damaged(format!(
                 "the archived record of {id} is another one"
@@ -566,11 +569,15 @@ impl SnapshotLoader {
     /// Indexes the invoices, whose entries depend on their notes and extensions.
     fn index_invoices(&mut self) -> Result<(), BadSnapshot> {
         let ledger = &mut self.ledger;
-        let (mut lasting, mut settled) = (Vec::new(), Vec::new());
+        let mut lasting = Vec::new();
+        let mut settled = Vec::new();
         let mut due = BTreeMap::<Lane, Vec<(DueKey, InvoiceId)>>::new();
         for id in std::mem::take(&mut self.invoices) {
-            let invoice = ledger.invoices.get_mut(&id).map(Arc::make_mut);
-            let invoice = invoice.ok_or_else(|| damaged(format!("it has lost {id}")))?;
+            let invoice = ledger
+                .invoices
+                .get_mut(&id)
+                .map(Arc::make_mut)
+                .ok_or_else(|| damaged(format!("it has lost {id}")))?;
             let entries = invoice.index_entries(ledger.scalars.now);
             invoice.indexed = entries;
             let others = IndexEntries {
@@ -674,8 +681,9 @@ impl SnapshotLoader {
         }
 
         for (session, token, id) in self.leases {
-            let shared = ledger.sessions.get_mut(&session);
-            let shared = shared
+            let shared = ledger
+                .sessions
+                .get_mut(&session)
                 .ok_or_else(|| damaged(format!("{id} is leased by a session that is not open")))?;
             Arc::make_mut(shared).leases.insert(token, id);
         }
@@ -688,11 +696,11 @@ impl SnapshotLoader {
         }
         ledger.rehash_stale();
         let mut scratch = Vec::new();
-        let ended = ledger
+        ledger.digests = ledger
             .ended
             .values()
-            .map(|ended| digest(Tag::Ended, ended, &mut scratch));
-        ledger.digests = ended.fold(ledger.digests, u128::wrapping_add);
+            .map(|ended| digest(Tag::Ended, ended, &mut scratch))
+            .fold(ledger.digests, u128::wrapping_add);
         ledger.context = ApplyContext::new();
         ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {

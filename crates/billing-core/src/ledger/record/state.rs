@@ -121,8 +121,9 @@ impl Session {
     pub fn unhashed(&self) -> impl Iterator<Item = &Request> {
         let before = self.unhashed_from.checked_sub(1);
         let answered = self.answered.iter_after(before.as_ref());
-        let all = answered.chain(self.waiting.iter_after(before.as_ref()));
-        all.map(|(_, request)| request)
+        answered
+            .chain(self.waiting.iter_after(before.as_ref()))
+            .map(|(_, request)| request)
             .filter(|request| request.digest.is_none())
     }
 
@@ -597,20 +598,24 @@ impl Invoice {
 
     /// Returns the first release that can read the extensions, or None if no field is set.
     pub fn extensions_release(&self) -> Option<u32> {
-        let attempts = self.attempts.iter().map(|it| it.extension.min_release());
-        attempts.fold(self.extension.min_release(), Ord::max)
+        self.attempts
+            .iter()
+            .map(|attempt| attempt.extension.min_release())
+            .fold(self.extension.min_release(), Ord::max)
     }
 
     /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
     /// set.
     pub fn extensions(&self) -> Option<Extensions> {
         self.extensions_release()?;
-        let attempts = self.attempts.iter();
-        let extended = attempts.filter(|it| it.extension.min_release().is_some());
+        let extended = self
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.extension.min_release().is_some());
         Some(Extensions {
             invoice: self.extension.clone(),
             attempts: extended
-                .map(|it| (it.number, it.extension.clone()))
+                .map(|attempt| (attempt.number, attempt.extension.clone()))
                 .collect(),
         })
     }
@@ -621,8 +626,13 @@ impl Invoice {
     pub fn extend(&mut self, stored: &Extensions) -> bool {
         self.extension = stored.invoice.clone();
         for attempt in &mut self.attempts {
-            let found = stored.attempts.iter().find(|it| it.0 == attempt.number);
-            attempt.extension = found.map(|it| it.1.clone()).unwrap_or_default();
+            let found = stored
+                .attempts
+                .iter()
+                .find(|(number, _)| *number == attempt.number);
+            attempt.extension = found
+                .map(|(_, extension)| extension.clone())
+                .unwrap_or_default();
         }
         self.extensions().as_ref() == Some(stored)
     }
@@ -734,8 +744,10 @@ impl Invoice {
 
     /// Returns the terms of the newest attempt that has any.
     pub fn last_terms(&self) -> Option<Arc<Terms>> {
-        let mut newest_first = self.attempts.iter().rev();
-        newest_first.find_map(|attempt| attempt.terms.clone())
+        self.attempts
+            .iter()
+            .rev()
+            .find_map(|attempt| attempt.terms.clone())
     }
 
     /// Returns the recorded provider object unless it is cancelled. It may have been paid.
