@@ -610,7 +610,7 @@ pub enum Retry {
     Uncounted(RetryInMs),
 }
 
-/// At most [`RETRY_WAITS_MAX`](crate::limits::RETRY_WAITS_MAX) waits, the first one first.
+/// At most [`RETRY_WAITS_MAX`] waits, the first one first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RetryWaits(Vec<RetryInMs>);

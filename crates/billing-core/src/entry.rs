@@ -1,5 +1,5 @@
-//! The entries of an invoice's balance, and what else the ledger stores to compute it. The rules are
-//! in `ledger/money/balance.rs`.
+//! The entries of an invoice's balance, and what else the ledger stores to compute it. The rules
+//! are in `ledger/money/balance.rs`.
 
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +68,8 @@ pub struct Entry {
     pub(crate) question: Option<Question>,
     /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
     pub(crate) excess: u64,
-    /// For a dispute or a struck payment: the row has changed since, so its amount includes the loss.
+    /// For a dispute or a struck payment: the row has changed since, so its amount includes the
+    /// loss.
     pub(crate) loss_counted: bool,
 }
 
@@ -83,8 +84,8 @@ pub(crate) enum Question {
     AttemptNotOpen,
     /// The open amount of the invoice's row may or may not count this payment or dispute.
     Uncounted,
-    /// This ledger charged less than is due, so a restore has lost a transfer or a credit note. Ends
-    /// when nothing is due.
+    /// This ledger charged less than is due, so a restore has lost a transfer or a credit note.
+    /// Ends when nothing is due.
     Short,
     /// The statement has another owner, customer or currency than the entry has waited for.
     OtherDebt,

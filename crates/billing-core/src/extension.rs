@@ -1,12 +1,13 @@
 //! The fields that the ledger and its records have gained since release 2. The stored structs are
 //! frozen, because postcard stores fields by position. An extension stores them by tag.
 //!
-//! To add a field, add a line here with an unused tag and the number of the next release. Snapshots,
-//! backups, the archive and the state hash then include it. A rule may set it only once that release
-//! is in use. The type of a released field is frozen too, unless it is an `extension!` itself.
+//! To add a field, add a line here with an unused tag and the number of the next release.
+//! Snapshots, backups, the archive and the state hash then include it. A rule may set it only once
+//! that release is in use. The type of a released field is frozen too, unless it is an `extension!`
+//! itself.
 //!
-//! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No other
-//! form is read, so equal values have equal bytes and equal hashes in every release.
+//! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No
+//! other form is read, so equal values have equal bytes and equal hashes in every release.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
@@ -124,7 +125,8 @@ extension! {
         by_customer: () = 2, since 3;
         /// With `by_customer`: the customer has begun a bank debit.
         debit_running: () = 3, since 3;
-        /// A withdrawn attempt was declined: the wait after its end, or None for no further attempt.
+        /// A withdrawn attempt was declined: the wait after its end, or None for no further
+        /// attempt.
         wait_after_decline: Option<RetryInMs> = 4, since 4;
         /// The provider has reported that the payment is running.
         was_pending: () = 5, since 4;

@@ -1,4 +1,5 @@
-//! Tells a bank's decline from other refusals by the stored code. No rule of the ledger depends on it.
+//! Tells a bank's decline from other refusals by the stored code. No rule of the ledger depends on
+//! it.
 
 /// Codes with which the gate ends an attempt that was only held up.
 const OBSTACLES: &[&str] = &[

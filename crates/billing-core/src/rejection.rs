@@ -11,8 +11,8 @@ use crate::status::InvoiceStatus;
 /// The cluster refused the command, and nothing changed. The text is for people, the variant and
 /// its fields are for programs.
 ///
-/// The refusal of a lease is kept for a repeat of the request, and is part of the state hash. So its
-/// fields must have the same contents in every release.
+/// The refusal of a lease is kept for a repeat of the request, and is part of the state hash. So
+/// its fields must have the same contents in every release.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     #[error("{field} must be {bound}")]

@@ -158,7 +158,8 @@ mod switch {
         LeadershipConfirmedBeforeRead,
         /// A node that hears no majority ends its waits and open calls.
         CutOffNodeEndsCalls,
-        /// Only a node of the endpoints' cluster accepts a call to an address that a client learned.
+        /// Only a node of the endpoints' cluster accepts a call to an address that a client
+        /// learned.
         ClientStaysWithCluster,
         /// A vote is written to disk before it is sent.
         VotePersisted,
@@ -251,7 +252,8 @@ mod switch {
         StaleRowKeepsDebt,
         /// No sum to refund includes a payment that a row may have taken before it was closed.
         NoRefundByGuess,
-        /// After a restore, the rows whose attempts were used up in the lost log are submitted again.
+        /// After a restore, the rows whose attempts were used up in the lost log are submitted
+        /// again.
         RestoreSubmitsLostFailures,
         /// A request for another amount, currency or customer than the invoice's gets no attempt.
         RequestComparedWithInvoice,
@@ -263,7 +265,8 @@ mod switch {
         CallerRetriesAlone,
         /// A customer gets the secret of an object only after the ledger has recorded that object.
         ObjectRecordedBeforeSecret,
-        /// The gate reports a customer's object as cancelled only after the provider has cancelled it.
+        /// The gate reports a customer's object as cancelled only after the provider has cancelled
+        /// it.
         CustomerObjectCancelledAtProvider,
 
         /// A FAILED invoice is FAILED again after a customer attempt without a payment.

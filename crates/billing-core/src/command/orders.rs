@@ -65,8 +65,8 @@ impl Terms {
     }
 }
 
-/// Parameters for the provider, such as a description and a receipt address. The ledger does not read
-/// them. They are personal data, so `Debug` hides them.
+/// Parameters for the provider, such as a description and a receipt address. The ledger does not
+/// read them. They are personal data, so `Debug` hides them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PaymentDetails(Arc<str>);
 

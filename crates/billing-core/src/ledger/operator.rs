@@ -38,8 +38,8 @@ impl Ledger {
     pub(super) fn check_accepts(&self, command: &Command) -> Result<(), Rejection> {
         let new = self.scalars.ledger_id.is_none();
         let allowed = match command {
-            // A new cluster finishes the upgrade before its bootstrap. So no client of a new cluster
-            // meets the first release's rules.
+            // A new cluster finishes the upgrade before its bootstrap. So no client of a new
+            // cluster meets the first release's rules.
             Command::Tick | Command::FinishUpgrade(_) | Command::StartRelease(_) => true,
             _ if self.is_too_new(command) => {
                 return Err(invalid(

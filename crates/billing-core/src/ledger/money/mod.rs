@@ -2,8 +2,8 @@
 //!
 //! The debt is the invoice's total, with its currency and customer. Its owner, who is an operator,
 //! an application or a database table, *states* it: the owner creates the invoice or replaces its
-//! previous version. An entry is a payment, transfer, credit note, refund or dispute. To *strike* an
-//! entry is to void it. See docs/internals/balance.md and docs/internals/debts.md.
+//! previous version. An entry is a payment, transfer, credit note, refund or dispute. To *strike*
+//! an entry is to void it. See docs/internals/balance.md and docs/internals/debts.md.
 //!
 //! - `balance.rs` and `cancellation.rs` compute what is owed, paid and due.
 //! - `entries.rs` records and strikes entries.

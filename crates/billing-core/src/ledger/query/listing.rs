@@ -82,6 +82,7 @@ impl Sums {
         currencies
     }
 
+    /// Adds these totals. A group whose total becomes zero is removed.
     pub fn add(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
         for (key, added) in totals {
             let total = self.0.entry(key).or_default();
@@ -258,10 +259,12 @@ pub(crate) struct Listings {
 }
 
 impl Listings {
+    /// Adds the search keys and amounts of an invoice that comes into memory.
     pub fn add(&mut self, id: &InvoiceId, listing: &Listing) {
         self.update(id, &Listing::default(), listing);
     }
 
+    /// Removes the search keys and amounts of an invoice that leaves the memory.
     pub fn remove(&mut self, id: &InvoiceId, listing: &Listing) {
         self.update(id, listing, &Listing::default());
     }
@@ -303,6 +306,7 @@ impl Listings {
         self.sums.subtract(old.totals());
     }
 
+    /// Whether both have the same keys and sums. For the check of the invariants.
     pub fn is_equal(&self, other: &Self) -> bool {
         fn pairs(listings: &Listings) -> impl Iterator<Item = (&SearchKey, &InvoiceId)> {
             listings

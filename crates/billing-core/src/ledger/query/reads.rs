@@ -243,11 +243,13 @@ impl Ledger {
         })
     }
 
+    /// Returns the number of current leases.
     #[must_use]
     pub fn leases_count(&self) -> u64 {
         self.index.count(InvoiceStatus::Processing) + self.index.count(InvoiceStatus::Charging)
     }
 
+    /// Returns the number of open sessions, including implicit ones.
     #[must_use]
     pub fn sessions_count(&self) -> u64 {
         self.sessions.len() as u64

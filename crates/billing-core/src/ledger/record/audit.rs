@@ -291,8 +291,8 @@ pub enum What {
     UpgradeFinished {
         release: u32,
     },
-    /// An entry of the balance. A payment of the whole invoice by this ledger or by transfer has only
-    /// its own record.
+    /// An entry of the balance. A payment of the whole invoice by this ledger or by transfer has
+    /// only its own record.
     EntryRecorded {
         id: Reference,
         kind: EntryKind,

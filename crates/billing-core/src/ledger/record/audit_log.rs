@@ -198,6 +198,7 @@ impl AuditLog {
         Some((nth / AUDIT_CHUNK_RECORDS, nth % AUDIT_CHUNK_RECORDS))
     }
 
+    /// Returns the record at `index`, or None if that is not in memory.
     pub fn get(&self, index: u64) -> Option<AuditRecord> {
         let (chunk, nth) = self.place(index)?;
         self.chunks.get(chunk)?.get(nth, index - nth as u64)

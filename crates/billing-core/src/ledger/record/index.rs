@@ -27,8 +27,8 @@ pub(crate) struct Index {
     pub by_status: [RecentSet<InvoiceId>; InvoiceStatus::ALL.len()],
     /// The PENDING invoices whose back-off is over, in the order in which workers claim them.
     pub due: LaneQueues<DueKey>,
-    /// PAID and CANCELLED invoices, by the last token that was granted for them. They are archived in
-    /// this order.
+    /// PAID and CANCELLED invoices, by the last token that was granted for them. They are archived
+    /// in this order.
     pub settled: CowMap<(FencingToken, InvoiceId), ()>,
     /// The IN_DOUBT invoices that a worker can continue, by the time from which it may.
     pub in_doubt: LaneQueues<(ClusterTime, InvoiceId)>,

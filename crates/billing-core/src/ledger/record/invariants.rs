@@ -111,8 +111,8 @@ impl Ledger {
         self.check_hash()
     }
 
-    /// Checks a ledger that was just read. Its indexes and digests were computed from the records, so
-    /// a release build does not compute them again.
+    /// Checks a ledger that was just read. Its indexes and digests were computed from the records,
+    /// so a release build does not compute them again.
     pub(super) fn check_after_load(&self) -> Result<(), Broken> {
         if cfg!(debug_assertions) {
             return self.check_invariants();

@@ -1,8 +1,8 @@
 //! Writes the ledger into a snapshot or backup, and reads it back. Only records are stored;
 //! indexes, queues and digests are computed again. Damaged bytes are an error, never a panic.
 //!
-//! The records of archived invoices are not part of a snapshot, because each node has them on its disk
-//! already. A backup has them.
+//! The records of archived invoices are not part of a snapshot, because each node has them on its
+//! disk already. A backup has them.
 //!
 //! Format: the format number (u16), then parts. Each part has a kind (u8), a length (u32) and
 //! packed records. Numbers are little-endian. The parts have a fixed order, and the last one is
