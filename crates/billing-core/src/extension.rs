@@ -1,12 +1,13 @@
 //! The fields that the ledger and its records have gained since release 2. The stored structs are
 //! frozen, because postcard stores fields by position. An extension stores them by tag.
 //!
-//! To add a field, add a line here with an unused tag and the number of the next release. Snapshots,
-//! backups, the archive and the state hash then include it. A rule may set it only once that release
-//! is in use. The type of a released field is frozen too, unless it is an `extension!` itself.
+//! To add a field, add a line here with an unused tag and the number of the next release.
+//! Snapshots, backups, the archive and the state hash then include it. A rule may set it only once
+//! that release is in use. The type of a released field is frozen too, unless it is an `extension!`
+//! itself.
 //!
-//! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No other
-//! form is read, so equal values have equal bytes and equal hashes in every release.
+//! Encoding: the fields that are set, as a list of tag and postcard bytes, by ascending tag. No
+//! other form is read, so equal values have equal bytes and equal hashes in every release.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
@@ -32,7 +33,8 @@ macro_rules! extension {
         )*}
 
         impl $name {
-            /// The first release that can read the fields that are set. None: no field is set.
+            /// Returns the first release that can read the fields that are set, or None if no field
+            /// is set.
             #[must_use]
             pub fn min_release(&self) -> Option<u32> {
                 let mut release = None;
@@ -65,9 +67,10 @@ macro_rules! extension {
                     $(#[cfg($only)])? $field: stored.get($tag).map_err(D::Error::custom)?,
                 )*};
                 // Dropping an unknown field would change the record.
-                match read.fields().map_err(D::Error::custom)? == stored {
-                    true => Ok(read),
-                    false => Err(D::Error::custom("an unknown tag, or another encoding")),
+                if read.fields().map_err(D::Error::custom)? == stored {
+                    Ok(read)
+                } else {
+                    Err(D::Error::custom("an unknown tag, or another encoding"))
                 }
             }
         }
@@ -89,8 +92,9 @@ extension! {
         order: Box<Order> = 5, since 3;
         /// Set while a customer attempt is unresolved.
         before_customer: BeforeCustomer = 6, since 3;
+        /// The owner and the revision of the debt.
         stated: Stated = 7, since 4;
-        /// Set until the first statement, if an entry, a hold or a cancellation came before it.
+        /// Set until the invoice is submitted, if an entry, a hold or a cancellation came before.
         awaited: Box<Awaited> = 8, since 4;
         /// Why a worker has cancelled or postponed the invoice.
         stop_reason: StopReason = 9, since 4;
@@ -101,7 +105,7 @@ extension! {
         former_payers: Vec<FormerPayer> = 13, since 4;
         /// The newest request is for exactly this amount.
         only_amount: AmountMinor = 14, since 4;
-        /// The only statement was a charge call, which may name an unknown customer.
+        /// Only a charge call has created the debt, and it may name an unknown customer.
         stated_by_request: () = 15, since 4;
         /// The payments whose disputes change the sum of a cancellation.
         kept_payments: Vec<KeptPayment> = 16, since 4;
@@ -121,7 +125,8 @@ extension! {
         by_customer: () = 2, since 3;
         /// With `by_customer`: the customer has begun a bank debit.
         debit_running: () = 3, since 3;
-        /// A withdrawn attempt was declined: the wait after its end, or None for no further attempt.
+        /// A withdrawn attempt was declined: the wait after its end, or None for no further
+        /// attempt.
         wait_after_decline: Option<RetryInMs> = 4, since 4;
         /// The provider has reported that the payment is running.
         was_pending: () = 5, since 4;

@@ -1,4 +1,5 @@
-//! Tells a bank's decline from other refusals by the stored code. No rule of the ledger depends on it.
+//! Tells a bank's decline from other refusals by the stored code. No rule of the ledger depends on
+//! it.
 
 /// Codes with which the gate ends an attempt that was only held up.
 const OBSTACLES: &[&str] = &[
@@ -72,7 +73,8 @@ pub enum RefusalKind {
     Obstacle,
 }
 
-/// Reads a code that the ledger has stored. `counted`: the attempt counted as a scheduled one.
+/// Classifies a decline code that the ledger has stored. `counted`: the attempt counted as a
+/// scheduled one.
 pub fn refusal_kind(code: &str, counted: bool) -> RefusalKind {
     if ACCOUNT.contains(&code) {
         RefusalKind::Account

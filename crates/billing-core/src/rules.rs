@@ -158,7 +158,8 @@ mod switch {
         LeadershipConfirmedBeforeRead,
         /// A node that hears no majority ends its waits and open calls.
         CutOffNodeEndsCalls,
-        /// Only a node of the endpoints' cluster accepts a call to an address that a client learned.
+        /// Only a node of the endpoints' cluster accepts a call to an address that a client
+        /// learned.
         ClientStaysWithCluster,
         /// A vote is written to disk before it is sent.
         VotePersisted,
@@ -251,7 +252,8 @@ mod switch {
         StaleRowKeepsDebt,
         /// No sum to refund includes a payment that a row may have taken before it was closed.
         NoRefundByGuess,
-        /// After a restore, the rows whose attempts were used up in the lost log are submitted again.
+        /// After a restore, the rows whose attempts were used up in the lost log are submitted
+        /// again.
         RestoreSubmitsLostFailures,
         /// A request for another amount, currency or customer than the invoice's gets no attempt.
         RequestComparedWithInvoice,
@@ -263,7 +265,8 @@ mod switch {
         CallerRetriesAlone,
         /// A customer gets the secret of an object only after the ledger has recorded that object.
         ObjectRecordedBeforeSecret,
-        /// The gate reports a customer's object as cancelled only after the provider has cancelled it.
+        /// The gate reports a customer's object as cancelled only after the provider has cancelled
+        /// it.
         CustomerObjectCancelledAtProvider,
 
         /// A FAILED invoice is FAILED again after a customer attempt without a payment.
@@ -274,7 +277,8 @@ mod switch {
         CorrectionNamesRevision,
         /// An entry for an unknown id waits for its debt.
         MoneyWaitsForDebt,
-        /// The difference between a debt and our own payment from before a restore is not due.
+        /// The difference between a debt and our own payment from before a restore is never
+        /// charged.
         GapNeverCharged,
         /// A source cannot report the invoice of another source.
         SourceKeepsItsInvoices,
@@ -323,6 +327,7 @@ mod switch {
         SWITCHED_OFF.store(NONE, Ordering::SeqCst);
     }
 
+    /// Whether the rule is in force on the replica that this thread applies log entries for.
     #[must_use]
     pub fn holds(rule: Rule) -> bool {
         let elsewhere = rule == Rule::EveryGrantAudited && REPLICA.get() != 2;

@@ -1,16 +1,28 @@
 //! Tests that need private state: each invariant detects a damaged ledger, snapshots are complete,
 //! and clones do not change.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use super::audit::{CHAIN_START, verify_chain};
-use super::state::{Phase, Proof};
+use super::query::reads::InvoiceFilter;
+use super::record::audit::{CHAIN_START, verify_chain};
+use super::record::snapshot::BadSnapshot;
+use super::record::state::{Invoice, Phase, Proof};
 use super::*;
-use crate::command::*;
+use crate::command::{Command, *};
+use crate::cow::CowMap;
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::reply::AttemptState;
+use crate::ids::{
+    AmountMinor, AttemptNumber, ClaimMax, ClusterTime, FencingToken, InvoiceId, Priority,
+    RequestId, Seq, SessionId, Stamp, TtlMs, WaitMs, WallTime,
+};
+use crate::limits::{AUDIT_CHUNK_RECORDS, PAGE_MAX};
+use crate::rejection::Rejection;
+use crate::release::RELEASE;
+use crate::reply::{AttemptState, InvoiceStatus, Reply};
 
 fn stamp(ms: u64) -> Stamp {
     Stamp {
@@ -76,7 +88,7 @@ fn with_status(status: InvoiceStatus) -> InvoiceFilter {
     }
 }
 
-pub(crate) fn founded(config: Config) -> Ledger {
+pub(crate) fn bootstrapped(config: Config) -> Ledger {
     let mut ledger = Ledger::new(config);
     let bootstrap = Bootstrap {
         ledger_id: text("L"),
@@ -88,7 +100,7 @@ pub(crate) fn founded(config: Config) -> Ledger {
 
 /// The commands that make the ledger [`busy`].
 pub(crate) fn busy_commands() -> Vec<Command> {
-    let first_token = founded(Config::default()).token_last().0;
+    let first_token = bootstrapped(Config::default()).token_last().0;
     let implicit = |request, invoice, wait_ms| {
         Command::AcquireLease(AcquireLease {
             invoice: id(invoice),
@@ -173,7 +185,7 @@ pub(crate) fn busy_commands() -> Vec<Command> {
 
 /// A ledger with most kinds of invoices, open and ended sessions, answers and waiters.
 pub(crate) fn busy() -> Ledger {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     for command in busy_commands() {
         let told = apply_one(&mut ledger, 5, command);
         assert!(
@@ -290,7 +302,8 @@ fn i5_detects_an_attempt_that_ended_without_sufficient_evidence() {
     detects_in("failed", "I5", |invoice| invoice.attempts[0].proof = None);
     detects_in("doubtful", "I5", |invoice| {
         // Much too early for a look-up to count.
-        let (at, wall) = (ClusterTime(5), WallTime(1_790_000_000_005));
+        let at = ClusterTime(5);
+        let wall = WallTime(1_790_000_000_005);
         invoice.attempts[0].state = AttemptState::Cancelled;
         invoice.attempts[0].proof = Some(Proof::LookedUp {
             granted_at: at,
@@ -339,7 +352,8 @@ fn i9_detects_a_field_that_another_node_may_not_know() {
 
 #[test]
 fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
-    let (paid, mut ledger) = (id("paid"), busy());
+    let paid = id("paid");
+    let mut ledger = busy();
     let finish = FinishUpgrade {
         release: 2,
         settled_kept: 1,
@@ -353,7 +367,7 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
         |invoice| invoice.attempts[0].extension.test_number = Some(7),
     ];
     for change in changes {
-        ledger.with_listed_invoice(&paid, |_, invoice| change(invoice.change()));
+        ledger.with_existing_invoice(&paid, |_, invoice| change(invoice.change()));
         assert!(hashes.insert(ledger.state_hash()));
     }
     let check = |ledger: &Ledger| {
@@ -488,7 +502,7 @@ fn a_snapshot_of_a_newer_format_says_what_to_do() {
 
 #[test]
 fn a_snapshot_of_the_first_release_can_be_read() {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     apply_one(&mut ledger, 1, submit("pending")).unwrap();
     let mut released = bytes(&ledger);
     // Without notes, the formats 5 and 6 differ only in their number.
@@ -527,7 +541,7 @@ fn the_audit_log_drops_whole_chunks_and_keeps_the_chain() {
         audit_records_max: 2 * AUDIT_CHUNK_RECORDS,
         ..Config::default()
     };
-    let mut ledger = founded(config);
+    let mut ledger = bootstrapped(config);
     for n in 0..2 * AUDIT_CHUNK_RECORDS + 10 {
         apply_one(&mut ledger, 1, submit(&format!("inv-{n}"))).unwrap();
     }
@@ -559,7 +573,8 @@ fn the_audit_log_drops_whole_chunks_and_keeps_the_chain() {
 fn pages_contain_every_record_once_and_match_the_counts() {
     let ledger = busy();
     for (status, count) in ledger.counts() {
-        let (mut seen, mut after) = (0, None);
+        let mut seen = 0;
+        let mut after = None;
         loop {
             let page = ledger.invoices(&with_status(status), after.as_ref(), 1);
             assert!(page.rows.iter().all(|view| view.status == status));
@@ -590,12 +605,13 @@ fn pages_contain_every_record_once_and_match_the_counts() {
 
 #[test]
 fn a_search_without_results_reads_one_page_at_a_time() {
-    let mut ledger = founded(Config::default());
+    let mut ledger = bootstrapped(Config::default());
     let all = 2 * PAGE_MAX + 10;
     for n in 0..all {
         apply_one(&mut ledger, 1, submit(&format!("inv-{n:05}"))).unwrap();
     }
-    let (mut looks, mut after) = (0, None);
+    let mut looks = 0;
+    let mut after = None;
     loop {
         let page = ledger.invoices(&with_status(InvoiceStatus::Paid), after.as_ref(), 10);
         assert!(page.rows.is_empty());

@@ -1,39 +1,53 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
-use crate::command::{Charged, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict};
-use crate::ledger::state::{Charge, Phase};
-use crate::ledger::*;
-use crate::rejection::Bound;
-use crate::reply::ReviewReason;
+use crate::command::{
+    Charged, Command, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict,
+};
+use crate::ids::{AttemptNumber, FencingToken};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Charge, Phase};
+use crate::limits::CHARGES_PER_INVOICE_MAX;
+use crate::rejection::{Bound, Rejection};
+use crate::reply::{Reply, ReviewReason};
 
 impl Ledger {
+    /// Runs a command under the rules of releases 1 and 2. They differ from release 3 only in how
+    /// payments are recorded and struck.
     pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {
-        if let Command::SettleCharge(it) = command
-            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &it.outcome
+        if let Command::SettleCharge(settle) = command
+            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &settle.outcome
         {
-            self.check_key(&it.invoice, &it.key)?;
-            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
-                ledger.record_whole(invoice, it.key.number, it.token, charged)
+            self.check_key(&settle.invoice, &settle.key)?;
+            return self.with_invoice_or_new(&settle.invoice, |ledger, invoice| {
+                ledger.record_whole(invoice, settle.key.number, settle.token, charged)
             });
         }
-        if let Command::ResolveCharge(it) = command
-            && let Verdict::Charged(charged) = &it.verdict
+        if let Command::ResolveCharge(resolve) = command
+            && let Verdict::Charged(charged) = &resolve.verdict
         {
-            self.check_key(&it.invoice, &it.key)?;
-            return self.with_invoice_or_new(&it.invoice, |ledger, invoice| {
-                ledger.resolve_whole(invoice, it, charged)
+            self.check_key(&resolve.invoice, &resolve.key)?;
+            return self.with_invoice_or_new(&resolve.invoice, |ledger, invoice| {
+                ledger.resolve_whole(invoice, resolve, charged)
             });
         }
         match command {
-            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_whole),
-            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_whole),
+            Command::MarkInvoicePaid(mark) => {
+                self.on_invoice(&mark.invoice, mark, Self::mark_whole)
+            }
+            Command::StrikePayment(strike) => {
+                self.on_invoice(&strike.invoice, strike, Self::strike_whole)
+            }
             _ => self.run_release_3(command),
         }
     }
 
+    /// Records a payment. The invoice becomes PAID if it is the expected one for the whole amount,
+    /// and goes to REVIEW otherwise.
     fn record_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         number: AttemptNumber,
         token: FencingToken,
         charged: &Charged,
@@ -49,23 +63,23 @@ impl Ledger {
         }
         let changed = invoice.change();
         Bound::ChargesPerInvoice.check(changed.charges.len(), CHARGES_PER_INVOICE_MAX)?;
-        let live = changed.unresolved_attempt().map(|attempt| attempt.number);
+        let unresolved = changed.unresolved_attempt().map(|attempt| attempt.number);
         // The object belongs to the invoice: a report may still carry the key of the attempt that
         // created it.
         let object = changed
-            .standing_object()
+            .uncancelled_object()
             .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
-        let settled = live
-            .filter(|live| *live == number || object)
+        let settled = unresolved
+            .filter(|unresolved| *unresolved == number || object)
             .unwrap_or(number);
-        let foreseen = live == Some(settled);
+        let foreseen = unresolved == Some(settled);
         let charge = Charge::new(charged, settled);
         let verdict = match (&changed.submission, changed.phase) {
             _ if !changed.charges.is_empty() => Err(ReviewReason::SecondCharge),
             (None, _) => Err(ReviewReason::NotSubmitted),
-            (Some(sum), _) if !charge.pays(sum) => Err(ReviewReason::OtherSum),
+            (Some(submission), _) if !charge.pays(submission) => Err(ReviewReason::OtherSum),
             (Some(_), Phase::Cancelled) => Err(ReviewReason::WasCancelled),
-            (Some(_), Phase::Review(_)) if foreseen || live.is_none() => Ok(()),
+            (Some(_), Phase::Review(_)) if foreseen || unresolved.is_none() => Ok(()),
             (Some(_), Phase::Ready | Phase::Failed) if foreseen => Ok(()),
             (Some(_), Phase::Ready | Phase::Failed | Phase::Review(_) | Phase::Paid) => {
                 Err(ReviewReason::AttemptNotOpen)
@@ -91,7 +105,7 @@ impl Ledger {
 
     fn resolve_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
@@ -119,12 +133,13 @@ impl Ledger {
 
     fn mark_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         mark: &MarkInvoicePaid,
     ) -> Result<Reply, Rejection> {
-        let (id, reference) = (&mark.invoice, &mark.reference);
+        let id = &mark.invoice;
+        let reference = &mark.reference;
         let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
-        if invoice.phase == Phase::Paid && paid_by.any(|it| it == reference) {
+        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
             return invoice.status_reply();
         }
         Self::check_not_charged(invoice)?;
@@ -146,13 +161,14 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// The remaining payments decide the new status.
+    /// Voids a payment. The remaining payments decide the new status.
     fn strike_whole(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         strike: &StrikePayment,
     ) -> Result<Reply, Rejection> {
-        let (id, reference) = (&strike.invoice, &strike.reference);
+        let id = &strike.invoice;
+        let reference = &strike.reference;
         if invoice.struck(reference) {
             return invoice.status_reply();
         }
@@ -172,19 +188,17 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    fn close_by_payments(&mut self, invoice: &mut Taken) {
+    fn close_by_payments(&mut self, invoice: &mut InvoiceHandle) {
         let was_cancelled = invoice.phase == Phase::Review(ReviewReason::WasCancelled);
-        let (open, payments) = (
-            invoice.unresolved_attempt().is_some(),
-            invoice.charges.as_slice(),
-        );
+        let open = invoice.unresolved_attempt().is_some();
+        let payments = invoice.charges.as_slice();
         match (open, payments, &invoice.submission) {
             (false, [], _) if was_cancelled => {
                 let what = What::InvoiceCancelled { reason: None };
                 self.close_invoice(invoice, Phase::Cancelled, what);
             }
             (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
-            (false, [payment], Some(sum)) if payment.pays(sum) => {
+            (false, [payment], Some(submission)) if payment.pays(submission) => {
                 self.close_invoice(invoice, Phase::Paid, What::Paid);
             }
             // An operator must still decide about the remaining payments.

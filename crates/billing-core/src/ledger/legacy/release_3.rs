@@ -1,56 +1,63 @@
-//! Statements up to release 3: a debt has no owner, and is fixed from its first attempt on.
+//! Submissions up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
-use crate::command::{ReportRow, SubmitInvoice};
-use crate::ledger::invoices::check_same_bill;
-use crate::ledger::rows::check_bounds;
-use crate::ledger::*;
+use crate::command::{Command, ReportRow, SubmitInvoice};
+use crate::debt::Owner;
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::rows::check_bounds;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::rejection::Rejection;
+use crate::reply::Reply;
 
 impl Ledger {
+    /// Runs a command under the rules of release 3. They differ from today's in how invoices are
+    /// submitted and corrected.
     pub(super) fn run_release_3(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
-            Command::SubmitInvoice(it) => {
-                self.on_invoice_or_new(&it.invoice, it, Self::submit_once)
+            Command::SubmitInvoice(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, Self::submit_once)
             }
-            Command::SubmitOrCorrect(it) => {
-                self.on_invoice_or_new(&it.invoice, it, Self::submit_or_correct)
+            Command::SubmitOrCorrect(submit) => {
+                self.on_invoice_or_new(&submit.invoice, submit, Self::submit_or_correct)
             }
-            Command::ReportRow(it) => {
-                check_bounds(it)?;
-                self.on_invoice_or_new(&it.submit.invoice, &**it, Self::take_over_row)
+            Command::ReportRow(report) => {
+                check_bounds(report)?;
+                self.on_invoice_or_new(&report.submit.invoice, &**report, Self::take_over_row)
             }
-            Command::RequestCharge(it) if !self.takes_request(it)? => Ok(UNCHANGED),
-            Command::RequestCharge(it) => {
-                self.with_invoice_or_new(&it.submit.invoice, |ledger, invoice| {
+            Command::RequestCharge(request) if !self.takes_request(request)? => Ok(UNCHANGED),
+            Command::RequestCharge(request) => {
+                self.with_invoice_or_new(&request.submit.invoice, |ledger, invoice| {
                     if invoice.submission.is_none() {
-                        ledger.store_submission(invoice, &it.statement().submit);
+                        ledger.store_submission(invoice, &request.statement().submit);
                     }
-                    Ok(ledger.place_order(invoice, it))
+                    Ok(ledger.place_order(invoice, request))
                 })
             }
             _ => self.run_rule(command),
         }
     }
 
-    /// An open row takes its invoice from any other source.
+    /// Stores the report of a row. An open row takes its invoice from any other source.
     fn take_over_row(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         report: &ReportRow,
     ) -> Result<Reply, Rejection> {
         invoice.check_owner(Owner::Source)?;
         if report.closed {
             invoice.check_source(&report.source)?;
         }
-        let reply = match invoice.follows_row(report)? {
-            true => UNCHANGED,
-            false => self.submit_or_correct(invoice, &report.submit)?,
+        let reply = if invoice.follows_row(report)? {
+            UNCHANGED
+        } else {
+            self.submit_or_correct(invoice, &report.submit)?
         };
         Ok(self.follow_row(invoice, report, reply))
     }
 
     fn submit_once(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         submit: &SubmitInvoice,
     ) -> Result<Reply, Rejection> {
         match &invoice.submission {
@@ -62,7 +69,7 @@ impl Ledger {
     /// Accepts corrections until the first charge attempt. A cancelled invoice stays cancelled.
     fn submit_or_correct(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         submit: &SubmitInvoice,
     ) -> Result<Reply, Rejection> {
         let Some(known) = &invoice.submission else {

@@ -1,0 +1,489 @@
+//! Opens charge attempts, one at a time for each invoice, and records their provider object. The
+//! next lease holder continues an unresolved attempt with the same idempotency key.
+
+use std::sync::Arc;
+
+use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount, Terms};
+use crate::extension::LedgerExtension;
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ProviderId};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
+use crate::rejection::Rejection;
+use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
+use crate::rule;
+
+/// How long a refused client is told to wait while a worker cancels the invoice's provider object.
+pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
+/// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
+/// nor test mode.
+const MANUAL: &str = "manual";
+
+impl Ledger {
+    /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
+    /// Replies with the attempt and its idempotency key.
+    ///
+    /// `amount` is what the holder will charge, and must be what is due. None stands for the
+    /// submitted amount.
+    pub(crate) fn begin(
+        &mut self,
+        begin: &BeginCharge,
+        amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        self.on_record(&begin.invoice, begin, |ledger, invoice, begin| {
+            ledger.begin_attempt(invoice, begin, amount)
+        })
+    }
+
+    /// Refuses a charge after a bootstrap or restore, until an operator has allowed charges.
+    pub(crate) fn check_charges_allowed(&self) -> Result<(), Rejection> {
+        if self.scalars.charges_allowed || !rule!(RestoreForbidsCharges) {
+            Ok(())
+        } else {
+            Err(Rejection::ChargesNotAllowed)
+        }
+    }
+
+    /// Whether a new attempt may begin in this mode. A ledger that has begun a live attempt refuses
+    /// test mode, because a test payment must not pay a real invoice.
+    pub(crate) fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
+        live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
+    }
+
+    fn check_not_paused(&self, provider: &ProviderId) -> Result<(), Rejection> {
+        let all = self.charges_paused.as_ref().map(|(all, why)| (all, why));
+        match all.or_else(|| self.paused.get_key_value(provider)) {
+            Some((provider, reason)) => Err(Rejection::ProviderPaused {
+                provider: provider.clone(),
+                reason: reason.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a new attempt at this provider account if charges are not allowed yet, are paused,
+    /// or would be in test mode on a live ledger.
+    pub(crate) fn check_may_charge(
+        &self,
+        id: &InvoiceId,
+        account: &ProviderAccount,
+    ) -> Result<(), Rejection> {
+        self.check_charges_allowed()?;
+        self.check_not_paused(&account.provider)?;
+        if self.allows_mode(&account.provider, account.live) {
+            Ok(())
+        } else {
+            Err(wrong_terms(id, "mode", "live", "test"))
+        }
+    }
+
+    /// Makes the checks of [`Ledger::begin`], and then opens or continues the attempt.
+    fn begin_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginCharge,
+        amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, begin.token)?;
+        let submission = invoice
+            .submission
+            .as_ref()
+            .ok_or_else(|| Rejection::NotSubmitted {
+                invoice: begin.invoice.clone(),
+            })?;
+        self.check_charges_allowed()?;
+        let amount = amount.unwrap_or(submission.amount);
+        let due = invoice.balance().due;
+        let check_amount = || {
+            if amount.get() == due || !rule!(ChargeIsWhatIsDue) {
+                Ok(())
+            } else {
+                Err(wrong_terms(
+                    &begin.invoice,
+                    "amount_minor",
+                    &due.to_string(),
+                    &amount.to_string(),
+                ))
+            }
+        };
+        self.check_not_paused(&begin.terms.provider)?;
+        let not_due = |due_in_ms: u64| Rejection::NotDue {
+            invoice: begin.invoice.clone(),
+            due_in_ms,
+        };
+        let next_try_in_ms = self.scalars.now.ms_until(invoice.next_try);
+        match invoice.unresolved_attempt() {
+            Some(attempt)
+                if !rule!(WithdrawnAttemptNeverSent)
+                    && attempt.state == AttemptState::Withdrawn =>
+            {
+                self.take_over(invoice, begin)
+            }
+            Some(attempt) if attempt.state != AttemptState::Open => Err(Rejection::Closing {
+                invoice: begin.invoice.clone(),
+                number: attempt.number,
+                look_up_in_ms: self.look_up_in_ms(attempt),
+            }),
+            Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
+            Some(_) if !rule!(TakeOverKeepsKey) => {
+                invoice
+                    .change()
+                    .attempts
+                    .retain(|attempt| !attempt.is_unresolved());
+                self.open_attempt(invoice, begin, amount)
+            }
+            Some(attempt) => {
+                check_amount()?;
+                if let Some(recorded) = &attempt.terms {
+                    check_same_terms(&begin.invoice, recorded, &begin.terms)?;
+                }
+                self.take_over(invoice, begin)
+            }
+            // The gate means to continue an attempt in which the customer pays. That attempt has
+            // ended since the gate acquired the lease.
+            None if self.has(Addition::CustomerAttempts) && begin.terms.are_for_customer() => {
+                Err(Rejection::NoOpenAttempt {
+                    invoice: begin.invoice.clone(),
+                })
+            }
+            None => {
+                check_amount()?;
+                if !self.allows_mode(&begin.terms.provider, begin.terms.live) {
+                    return Err(wrong_terms(&begin.invoice, "mode", "live", "test"));
+                }
+                if invoice.object_to_close().is_some() {
+                    return Err(not_due(next_try_in_ms.max(CLOSING_OBJECT_MS)));
+                }
+                // If the two clocks differ, the later due time counts. A wrong clock can delay a
+                // charge, never allow one early.
+                let due_in_ms =
+                    next_try_in_ms.max(self.wall_earliest().ms_until(submission.due_at));
+                if due_in_ms > 0 {
+                    return Err(not_due(due_in_ms));
+                }
+                // By one of the clocks, the key would expire before it could be sent.
+                let apart_ms = self.wall_earliest().ms_until(self.wall_latest());
+                if apart_ms >= begin.terms.valid_for.get() {
+                    return Err(Rejection::ClocksDisagree { apart_ms });
+                }
+                invoice.check_object_account(&begin.terms)?;
+                if invoice.waits_for_order() && begin.terms.provider.as_str() != MANUAL {
+                    return Err(wrong_terms(
+                        &begin.invoice,
+                        "payer",
+                        "the application's",
+                        "the worker's",
+                    ));
+                }
+                if invoice.extension.order.is_some() && begin.terms.provider.as_str() != MANUAL {
+                    invoice.check_order_account(&ProviderAccount::from(&*begin.terms))?;
+                    // A gate that has not read the application's charge request would charge
+                    // another payment method.
+                    if !begin.terms.follows_order() {
+                        return Err(wrong_terms(
+                            &begin.invoice,
+                            "payer",
+                            "the order's",
+                            "the worker's",
+                        ));
+                    }
+                }
+                self.open_attempt(invoice, begin, amount)
+            }
+        }
+    }
+
+    /// Refuses a token that does not hold the lease. For a PAID invoice the rejection says so
+    /// instead.
+    fn check_holder(&self, invoice: &Invoice, token: FencingToken) -> Result<(), Rejection> {
+        if invoice.phase == Phase::Paid
+            && let Some(refused) = self.lease_refusal(invoice)
+        {
+            return Err(refused);
+        }
+        if rule!(TokenCheckedAtBegin) {
+            self.check_token(invoice, token)?;
+        }
+        Ok(())
+    }
+
+    /// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
+    /// attempt as taken over. Requests may have been sent already, even under this token: the gate
+    /// may have restarted.
+    fn take_over(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginCharge,
+    ) -> Result<Reply, Rejection> {
+        let attempt = invoice.change_attempt();
+        attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
+        attempt.token = begin.token;
+        let number = Some(attempt.number);
+        self.append_audit(What::TakenOver, Some(&begin.invoice), begin.token, number);
+        self.begun_reply(invoice)
+    }
+
+    /// Opens the next attempt for the lease holder, audits it, and replies with it.
+    ///
+    /// # Panics
+    /// Unless the invoice is PROCESSING: leased, and without an unresolved attempt.
+    pub(crate) fn open_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginCharge,
+        amount: AmountMinor,
+    ) -> Result<Reply, Rejection> {
+        assert!(
+            invoice.status() == InvoiceStatus::Processing,
+            "a new attempt on {} only while PROCESSING",
+            invoice.id
+        );
+        let number = self.add_open_attempt(invoice, begin, amount)?;
+        invoice.change().begin_order();
+        self.append_audit(What::Begun, Some(&begin.invoice), begin.token, Some(number));
+        self.begun_reply(invoice)
+    }
+
+    /// Adds an open attempt with the next number, and returns that number. The caller must have
+    /// checked that the invoice has no unresolved attempt.
+    pub(crate) fn add_open_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginCharge,
+        amount: AmountMinor,
+    ) -> Result<AttemptNumber, Rejection> {
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
+        let number = invoice.next_number()?;
+        let valid_for_ms = begin.terms.valid_for.get();
+        let mut attempt = Attempt {
+            number,
+            state: AttemptState::Open,
+            opened_by: begin.token,
+            token: begin.token,
+            taken_over: false,
+            terms: Some(self.trusted_terms(&begin.terms)),
+            not_after: now.plus(valid_for_ms),
+            not_after_wall: wall.plus(valid_for_ms),
+            decline: None,
+            proof: None,
+            extension: Default::default(),
+        };
+        let submitted = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.amount);
+        attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
+        self.extension.note_mode(&begin.terms);
+        let changed = invoice.change();
+        if changed.uncancelled_object().is_some() && changed.payable_object().is_none() {
+            // The recorded object has succeeded, so the rest of the amount needs a new one.
+            changed.cancel_object();
+        }
+        changed.doubts = 0;
+        changed.end_hold();
+        changed.add_attempt(attempt);
+        Ok(number)
+    }
+
+    /// Returns the terms to store for a new attempt: the gate's, but without `sticky` for a time
+    /// after a restore.
+    ///
+    /// The key may have been used before the restore. The provider may then forget an old decline
+    /// between two requests, and charge on the second one. So the ledger must not rely on the
+    /// provider to repeat a decline under this key.
+    fn trusted_terms(&self, terms: &Arc<Terms>) -> Arc<Terms> {
+        let may_be_old = self.scalars.now < self.scalars.old_keys_until;
+        if !(rule!(RestoreDistrustsDeclines) && terms.sticky && may_be_old) {
+            return Arc::clone(terms);
+        }
+        Arc::new(Terms {
+            sticky: false,
+            ..Terms::clone(terms)
+        })
+    }
+
+    fn begun_reply(&self, invoice: &Invoice) -> Result<Reply, Rejection> {
+        self.open_attempt_view(invoice)
+            .map(|attempt| Reply::Begun(Box::new(attempt)))
+            .ok_or_else(|| Rejection::NoOpenAttempt {
+                invoice: invoice.id.clone(),
+            })
+    }
+
+    /// Records the provider object that the lease holder has created for the open attempt, and
+    /// replies with the object that the holder must confirm. If the invoice has an uncancelled
+    /// object already, that one stays and is the reply.
+    pub(crate) fn attach(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        attach: &AttachProviderObject,
+    ) -> Result<Reply, Rejection> {
+        self.check_holder(invoice, attach.token)?;
+        let attempt = invoice.require_unresolved_attempt()?;
+        if rule!(FirstObjectStays)
+            && let Some(object) = invoice.uncancelled_object()
+        {
+            return Ok(Reply::Attached {
+                object: object.id.clone(),
+            });
+        }
+        let terms = match (&attempt.terms, attempt.state) {
+            (Some(terms), AttemptState::Open) => Arc::clone(terms),
+            (_, _) => {
+                return Err(Rejection::Closing {
+                    invoice: attach.invoice.clone(),
+                    number: attempt.number,
+                    look_up_in_ms: self.look_up_in_ms(attempt),
+                });
+            }
+        };
+        if invoice
+            .object
+            .as_ref()
+            .is_some_and(|cancelled| cancelled.id == attach.object)
+        {
+            return Err(Rejection::InvalidArgument {
+                field: "object".into(),
+                bound: "a new object: the presented one was cancelled".into(),
+            });
+        }
+        let number = attempt.number;
+        invoice.change().object = Some(Box::new(ProviderObject {
+            id: attach.object.clone(),
+            provider: terms.provider.clone(),
+            account: terms.account.clone(),
+            live: terms.live,
+            cancelled: false,
+        }));
+        let what = What::ObjectAttached {
+            object: attach.object.clone(),
+        };
+        self.append_audit(what, Some(&attach.invoice), attach.token, Some(number));
+        Ok(Reply::Attached {
+            object: attach.object.clone(),
+        })
+    }
+
+    /// Returns how long until a look-up that finds no payment can end this attempt. The look-up
+    /// must run under a lease that is granted after that time, by both the cluster time and the
+    /// wall clock.
+    pub(super) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
+        let cluster = self.scalars.now.ms_until(attempt.in_flight_until().plus(1));
+        cluster.max(
+            self.wall_earliest()
+                .ms_until(attempt.in_flight_until_wall().plus(1)),
+        )
+    }
+
+    /// Returns the invoice's unresolved attempt as clients see it, or None if it has none.
+    pub(crate) fn open_attempt_view(&self, invoice: &Invoice) -> Option<ChargeAttempt> {
+        let attempt = invoice.unresolved_attempt()?;
+        Some(ChargeAttempt {
+            number: attempt.number,
+            idempotency_key: IdempotencyKey {
+                ledger: self.scalars.ledger_id.clone()?,
+                number: attempt.number,
+                invoice: invoice.id.clone(),
+            },
+            token: attempt.token,
+            state: attempt.state,
+            send_within_ms: attempt.send_within_ms(self.scalars.now, self.wall_latest()),
+            provider_object: invoice.uncancelled_object().map(|object| object.id.clone()),
+            taken_over: attempt.taken_over,
+            terms: attempt.terms.clone(),
+            look_up_in_ms: self.look_up_in_ms(attempt),
+        })
+    }
+}
+
+impl LedgerExtension {
+    /// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
+    /// counts as neither.
+    pub(crate) fn note_mode(&mut self, terms: &Terms) {
+        if terms.provider.as_str() == MANUAL {
+            return;
+        }
+        if terms.live {
+            self.live = Some(());
+        } else {
+            self.tested = Some(());
+        }
+    }
+}
+
+fn wrong_terms(
+    invoice: &InvoiceId,
+    field: &'static str,
+    recorded: &str,
+    presented: &str,
+) -> Rejection {
+    Rejection::WrongTerms {
+        invoice: invoice.clone(),
+        field: field.into(),
+        recorded: recorded.into(),
+        presented: presented.into(),
+    }
+}
+
+impl Invoice {
+    /// Refuses terms with another provider account than that of the invoice's uncancelled object.
+    /// Only the account that has the object can confirm or cancel it.
+    pub(crate) fn check_object_account(&self, presented: &Terms) -> Result<(), Rejection> {
+        let Some(object) = self.uncancelled_object() else {
+            return Ok(());
+        };
+        let recorded = ProviderAccount {
+            provider: object.provider.clone(),
+            account: object.account.clone(),
+            live: object.live,
+        };
+        recorded.check_same(&self.id, &presented.into())
+    }
+}
+
+impl ProviderAccount {
+    /// Refuses `presented` if its provider, account or mode differs from this one's.
+    pub(crate) fn check_same(
+        &self,
+        invoice: &InvoiceId,
+        presented: &Self,
+    ) -> Result<(), Rejection> {
+        let mode = |live: bool| if live { "live" } else { "test" };
+        let fields = [
+            (
+                "provider",
+                self.provider.as_str(),
+                presented.provider.as_str(),
+            ),
+            ("account", self.account.as_str(), presented.account.as_str()),
+            ("mode", mode(self.live), mode(presented.live)),
+        ];
+        for (field, recorded, presented) in fields {
+            if recorded != presented {
+                return Err(wrong_terms(invoice, field, recorded, presented));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Refuses to continue an attempt with another account or other parameters than it began with. The
+/// provider would refuse them, or take them for another charge.
+fn check_same_terms(
+    invoice: &InvoiceId,
+    recorded: &Terms,
+    presented: &Terms,
+) -> Result<(), Rejection> {
+    ProviderAccount::from(recorded).check_same(invoice, &presented.into())?;
+    let recorded = &recorded.fingerprint;
+    let presented = &presented.fingerprint;
+    if recorded != presented {
+        let recorded = recorded.to_string();
+        let presented = presented.to_string();
+        return Err(wrong_terms(invoice, "fingerprint", &recorded, &presented));
+    }
+    Ok(())
+}

@@ -1,0 +1,260 @@
+//! Stores, cancels, requeues and closes invoices. Never opens or ends a charge attempt.
+
+use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
+use crate::debt::Owner;
+use crate::ids::{FencingToken, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::money::rebalance::MoneyChangeCause;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase, Submission};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{InvoiceStatus, Reply, ReviewReason};
+use crate::rule;
+
+/// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
+/// and names the first such field. With `due_at` None, any due date is accepted.
+pub(crate) fn check_same_bill(
+    known: &Submission,
+    submit: &SubmitInvoice,
+    due_at: Option<&WallTime>,
+) -> Result<(), Rejection> {
+    let (field, recorded, presented): (&'static str, &dyn ToString, &dyn ToString) =
+        if known.amount != submit.amount {
+            ("amount_minor", &known.amount, &submit.amount)
+        } else if known.currency != submit.currency {
+            ("currency", &known.currency, &submit.currency)
+        } else if known.customer != submit.customer {
+            ("customer_id", &known.customer, &submit.customer)
+        } else if let Some(due_at) = due_at.filter(|due_at| **due_at != known.due_at) {
+            ("due_at", &known.due_at.0, &due_at.0)
+        } else {
+            return Ok(());
+        };
+    Err(Rejection::SubmittedOtherwise {
+        invoice: submit.invoice.clone(),
+        field: field.into(),
+        recorded: recorded.to_string().into(),
+        presented: presented.to_string().into(),
+    })
+}
+
+impl Ledger {
+    /// Stores the invoice's customer, amount, currency, due date and priority, for the first time
+    /// or as a correction. The caller must have checked that the change is allowed.
+    pub(crate) fn store_submission(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        submit: &SubmitInvoice,
+    ) -> Reply {
+        let changed = invoice.change();
+        let known = changed
+            .submission
+            .as_ref()
+            .map(|submission| (submission.due_at, submission.sequence));
+        if known.is_none() {
+            self.scalars.sequence_last += 1;
+        }
+        let (due_at, sequence) =
+            known.unwrap_or((self.wall_earliest(), self.scalars.sequence_last));
+        let customer = submit.customer.clone();
+        let amount = submit.amount;
+        let currency = submit.currency;
+        changed.submission = Some(Submission {
+            customer: customer.clone(),
+            amount,
+            currency,
+            due_at: submit.due_at.unwrap_or(due_at),
+            priority: submit.priority,
+            sequence,
+        });
+        // A charge may have been reported for the id. The invoice stays in REVIEW while that charge
+        // counts.
+        if known.is_none() && changed.phase == Phase::Failed && changed.charges.is_empty() {
+            changed.phase = Phase::Ready;
+        }
+        let what = match known {
+            Some(_) => What::Corrected {
+                customer,
+                amount,
+                currency,
+            },
+            None => What::Submitted {
+                customer,
+                amount,
+                currency,
+            },
+        };
+        self.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
+        known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
+    }
+
+    /// Cancels the unpaid rest of an invoice, and ends its lease. Refused while an attempt is
+    /// unresolved, if the invoice is PAID, or if its payments are in REVIEW.
+    pub(crate) fn cancel(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &CancelDebt,
+    ) -> Result<Reply, Rejection> {
+        let cancel = &debt.cancel;
+        if invoice.phase == Phase::Cancelled {
+            return Ok(Reply::Status {
+                status: InvoiceStatus::Cancelled,
+            });
+        }
+        Self::check_not_charged(invoice)?;
+        let changed = invoice.change();
+        changed.cancel_rest(debt.stop_reason, self.wall_latest());
+        changed.set_phase(Phase::Cancelled);
+        self.close_object(invoice);
+        let what = What::InvoiceCancelled {
+            reason: cancel.reason.clone(),
+        };
+        self.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
+        self.end_lease_by_command(invoice);
+        Ok(Reply::Status {
+            status: InvoiceStatus::Cancelled,
+        })
+    }
+
+    /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
+    /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
+    /// due.
+    ///
+    /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
+    /// row includes them. If nothing is then due or the row is closed, the balance decides the
+    /// status.
+    pub(crate) fn requeue(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        requeue: &RequeueInvoice,
+    ) -> Result<Reply, Rejection> {
+        let now = self.scalars.now;
+        let is_checked = match invoice.unresolved_attempt() {
+            Some(_) => rule!(RequeueWaitsForAttempt),
+            None => !invoice.questions_only_disputes(),
+        };
+        if is_checked {
+            Self::check_not_charged(invoice)?;
+        }
+        if invoice.submission.is_none() {
+            return Err(Rejection::NotSubmitted {
+                invoice: requeue.invoice.clone(),
+            });
+        }
+        match invoice.phase {
+            Phase::Failed | Phase::Cancelled | Phase::Review(_) => {}
+            Phase::Ready | Phase::Paid => {
+                return Err(Rejection::WrongStatus {
+                    invoice: requeue.invoice.clone(),
+                    status: invoice.status(),
+                    wanted: "FAILED, CANCELLED or REVIEW".into(),
+                });
+            }
+        }
+        let mut owed = Invoice::clone(invoice);
+        owed.owe_again();
+        // Only a dispute can be in question here. The row's amount then decides.
+        for entry in owed.extension.entries.iter_mut().flatten() {
+            entry.loss_counted |= entry.question.take().is_some();
+        }
+        let is_settled = owed.has_entries() && owed.balance().due == 0;
+        let what = What::Requeued {
+            reason: requeue.reason.clone(),
+        };
+        let is_answer = invoice.questions_only_disputes() && !invoice.is_of_release_3();
+        if is_answer && (is_settled || invoice.has_closed_row()) {
+            self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+            self.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
+                invoice.change().count_disputes_in_question();
+            });
+            return invoice.status_reply();
+        }
+        if is_settled {
+            return Err(invalid(
+                "invoice_id",
+                "an invoice on which something is due",
+            ));
+        }
+        let changed = invoice.change();
+        *changed = owed;
+        // Cancel and requeue is how an operator drops a charge request for a wrong customer or
+        // account. The cancellation has removed the request's details already.
+        if changed.phase == Phase::Cancelled
+            && changed.extension.order.take().is_some()
+            && let Some(stated) = &mut changed.extension.stated
+        {
+            stated.owner = Owner::Operator;
+        }
+        changed.phase = Phase::Ready;
+        if !rule!(RequeueWaitsForAttempt) {
+            changed.attempts.retain(|attempt| !attempt.is_unresolved());
+        }
+        changed.restart_schedule(now);
+        self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
+        Ok(Reply::Status {
+            status: InvoiceStatus::Pending,
+        })
+    }
+
+    /// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must
+    /// still decide about a payment.
+    pub(crate) fn check_not_charged(invoice: &Invoice) -> Result<(), Rejection> {
+        let id = || invoice.id.clone();
+        if let Some(attempt) = invoice.unresolved_attempt() {
+            return Err(Rejection::AttemptOpen {
+                invoice: id(),
+                number: attempt.number,
+            });
+        }
+        if let Some((_, payment)) = invoice.share_question() {
+            return Err(Rejection::ChargeRecorded {
+                invoice: id(),
+                reference: payment.clone(),
+            });
+        }
+        match (invoice.charges.first(), invoice.phase) {
+            (Some(charge), Phase::Paid) => Err(Rejection::AlreadyPaid {
+                invoice: id(),
+                reference: charge.reference.clone(),
+            }),
+            (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
+                invoice: id(),
+                reference: charge.reference.clone(),
+            }),
+            (Some(_), Phase::Ready | Phase::Failed | Phase::Cancelled) | (None, _) => Ok(()),
+        }
+    }
+
+    /// Moves the invoice to REVIEW and ends its lease. Unless the reason is an unanswered attempt,
+    /// also asks the workers to cancel the provider object.
+    pub(crate) fn put_in_review(&mut self, invoice: &mut InvoiceHandle, reason: ReviewReason) {
+        let changed = invoice.change();
+        changed.set_phase(Phase::Review(reason));
+        changed.waiting_until = None;
+        if reason != ReviewReason::Unanswered {
+            self.close_object(invoice);
+        }
+        let what = What::PutInReview { reason };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.end_lease_by_command(invoice);
+    }
+
+    /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease. For PAID and
+    /// CANCELLED, also asks the workers to cancel a provider object that can still be paid.
+    pub(crate) fn close_invoice(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: What) {
+        let changed = invoice.change();
+        changed.set_phase(phase);
+        changed.waiting_until = None;
+        if phase == Phase::Paid
+            && let Some(notes) = &mut changed.notes
+        {
+            notes.reason = None; // It said why the invoice was not paid.
+        }
+        if matches!(phase, Phase::Paid | Phase::Cancelled) {
+            self.close_object(invoice);
+        }
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.end_lease_by_command(invoice);
+    }
+}

@@ -1,0 +1,65 @@
+//! Reads the sums and the customers of the ledger, without a scan. Changes nothing.
+
+use std::cmp::Reverse;
+
+use super::listing::{SearchKey, Sums};
+use crate::currency::Currency;
+use crate::ids::CustomerId;
+use crate::ledger::Ledger;
+use crate::reply::InvoiceView;
+
+impl Ledger {
+    /// Returns the sums of all invoices, archived or not. Returns None if the ledger was read from
+    /// a snapshot with archived invoices, and needs [`Ledger::sums_with`] once.
+    #[must_use]
+    pub fn sums(&self) -> Option<Sums> {
+        Some(self.plus_sums_in_memory(self.archive.sums()?))
+    }
+
+    /// Like [`Ledger::sums`], given the sums of the invoices that are archived now. Afterwards all
+    /// copies of this ledger know their sums, also earlier and later ones.
+    #[must_use]
+    pub fn sums_with(&self, archived: Sums) -> Sums {
+        self.archive.learn_sums(&archived);
+        self.plus_sums_in_memory(archived)
+    }
+
+    fn plus_sums_in_memory(&self, mut archived: Sums) -> Sums {
+        archived.add(self.index.listings.sums.totals());
+        archived
+    }
+
+    /// Returns up to `max` declined invoices of a currency, the one with the largest amount due
+    /// first.
+    #[must_use]
+    pub fn largest_declined(&self, currency: Currency, max: usize) -> Vec<InvoiceView> {
+        let before_first = (currency, Reverse(u64::MAX), None);
+        let declined = self.index.listings.declined.iter_after(Some(&before_first));
+        declined
+            .take_while(|((own, ..), ())| *own == currency)
+            .take(max)
+            .filter_map(|((.., id), ())| self.invoice_view(id.as_ref()?))
+            .collect()
+    }
+
+    /// Returns up to `max` customer ids that begin with `prefix`, in order. Only invoices in memory
+    /// count.
+    #[must_use]
+    pub fn customers(&self, prefix: &CustomerId, max: usize) -> Vec<CustomerId> {
+        let by_key = &self.index.listings.by_key;
+        let first = SearchKey::Customer(prefix.clone());
+        let longer = by_key.iter_after(Some(&first)).map(|(key, _)| key);
+        by_key
+            .contains(&first)
+            .then_some(&first)
+            .into_iter()
+            .chain(longer)
+            .map_while(|key| match key {
+                SearchKey::Customer(id) => id.as_str().starts_with(prefix.as_str()).then_some(id),
+                SearchKey::Reference(_) | SearchKey::Group(..) => None,
+            })
+            .take(max)
+            .cloned()
+            .collect()
+    }
+}

@@ -1,0 +1,178 @@
+//! Lends one invoice to a rule, as an [`InvoiceHandle`]. The invoice is looked up once, and its
+//! indexes are updated when the rule returns, so a rule can neither miss the record nor forget an
+//! index.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use super::state::{Attempt, Invoice, Phase};
+use crate::ids::InvoiceId;
+use crate::ledger::Ledger;
+use crate::ledger::query::listing::Listing;
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+/// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
+/// the rule must not look it up by its id.
+pub(crate) struct InvoiceHandle {
+    invoice: Arc<Invoice>,
+    /// Set at the first change, to the search keys and sums that the invoice had before.
+    changed: Option<Listing>,
+}
+
+impl Deref for InvoiceHandle {
+    type Target = Invoice;
+
+    fn deref(&self) -> &Invoice {
+        &self.invoice
+    }
+}
+
+impl InvoiceHandle {
+    /// Returns the record for a change, and marks it as changed. The call itself affects the
+    /// replicated state: an archived invoice gets a new record number after it, even if no field
+    /// changed.
+    pub fn change(&mut self) -> &mut Invoice {
+        let invoice = &self.invoice;
+        self.changed.get_or_insert_with(|| Listing::of(invoice));
+        Arc::make_mut(&mut self.invoice)
+    }
+
+    /// Returns the unresolved attempt for a change.
+    ///
+    /// # Panics
+    /// If there is none. The rule must have checked that.
+    pub fn change_attempt(&mut self) -> &mut Attempt {
+        let attempt = self.change().unresolved_attempt_mut();
+        attempt.expect("the rule has found an unresolved attempt")
+    }
+
+    /// Returns the successful reply with the invoice's current status.
+    pub fn status_reply(&self) -> Result<Reply, Rejection> {
+        let status = self.status();
+        Ok(Reply::Status { status })
+    }
+}
+
+fn not_found(id: &InvoiceId) -> Result<Reply, Rejection> {
+    let invoice = id.clone();
+    Err(Rejection::NotFound { invoice })
+}
+
+impl Ledger {
+    /// Runs `rule` on an invoice, or on an id that is only leased. Refuses an unknown id with
+    /// `NotFound`.
+    pub(crate) fn on_record<C>(
+        &mut self,
+        id: &InvoiceId,
+        command: &C,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+    ) -> Result<Reply, Rejection> {
+        self.with_invoice(id, |ledger, invoice| rule(ledger, invoice, command))
+            .unwrap_or_else(|| not_found(id))
+    }
+
+    /// Runs `rule` on an invoice. Refuses an unknown id, and one that is only leased, with
+    /// `NotFound`. An id with a reported charge, or one that waits for its debt, counts as an
+    /// invoice.
+    pub(crate) fn on_invoice<C>(
+        &mut self,
+        id: &InvoiceId,
+        command: &C,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+    ) -> Result<Reply, Rejection> {
+        let result = self.with_invoice(id, |ledger, invoice| {
+            let is_invoice = invoice.submission.is_some()
+                || invoice.phase != Phase::Ready
+                || invoice.awaits_debt();
+            is_invoice.then(|| rule(ledger, invoice, command))
+        });
+        result.flatten().unwrap_or_else(|| not_found(id))
+    }
+
+    /// Runs `rule` on an invoice, and creates the record if it is missing. The rule must not refuse
+    /// the command for a new record, because the empty record would stay.
+    pub(crate) fn on_invoice_or_new<C>(
+        &mut self,
+        id: &InvoiceId,
+        command: &C,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle, &C) -> Result<Reply, Rejection>,
+    ) -> Result<Reply, Rejection> {
+        self.with_invoice_or_new(id, |ledger, invoice| rule(ledger, invoice, command))
+    }
+
+    /// Runs `rule` on a record and returns its result, or None if the id has no record in memory.
+    #[must_use]
+    pub(crate) fn with_invoice<T>(
+        &mut self,
+        id: &InvoiceId,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> Option<T> {
+        let invoice = self.invoices.remove(id)?;
+        let changed = None;
+        Some(self.lend(InvoiceHandle { invoice, changed }, rule))
+    }
+
+    /// Runs `rule` on a record that must exist, because its id comes from a session, a queue or an
+    /// index.
+    ///
+    /// # Panics
+    /// If the record is missing. That is a bug in this crate, and the node must stop.
+    pub(crate) fn with_existing_invoice<T>(
+        &mut self,
+        id: &InvoiceId,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> T {
+        self.with_invoice(id, rule)
+            .unwrap_or_else(|| panic!("the ledger lists {id}, and has no record of it"))
+    }
+
+    /// Runs `rule` on a record, and creates the record if it is missing. The rule must then put
+    /// something into it.
+    pub(crate) fn with_invoice_or_new<T>(
+        &mut self,
+        id: &InvoiceId,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> T {
+        let known = self.invoices.remove(id);
+        let changed = known.is_none().then(Listing::default);
+        let invoice = known.unwrap_or_else(|| Arc::new(Invoice::new(id.clone())));
+        self.lend(InvoiceHandle { invoice, changed }, rule)
+    }
+
+    fn lend<T>(
+        &mut self,
+        mut taken: InvoiceHandle,
+        rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
+    ) -> T {
+        let result = rule(self, &mut taken);
+        self.give_back(taken);
+        result
+    }
+
+    /// Puts the record back into the table, updates its indexes, and marks it for the state hash if
+    /// it has changed.
+    fn give_back(&mut self, mut taken: InvoiceHandle) {
+        // Time alone can change the index entries.
+        let wanted = taken.index_entries(self.scalars.now);
+        if taken.changed.is_some() || wanted != taken.indexed {
+            let invoice = Arc::make_mut(&mut taken.invoice);
+            let listed = std::mem::replace(&mut invoice.indexed, wanted);
+            self.index.update(&invoice.id, listed, wanted);
+            if let Some(before) = &taken.changed {
+                let listings = &mut self.index.listings;
+                listings.update(&invoice.id, before, &Listing::of(invoice));
+            }
+            if taken.changed.is_some() && !invoice.stale {
+                invoice.stale = true;
+                self.stale.invoices.push(invoice.id.clone());
+            }
+            if cfg!(debug_assertions) && invoice.touched != self.scalars.applies {
+                invoice.touched = self.scalars.applies;
+                self.context.invoices.push(invoice.id.clone());
+            }
+        }
+        let twin = self.invoices.insert(taken.invoice);
+        assert!(twin.is_none(), "a rule has created its own invoice again");
+    }
+}
