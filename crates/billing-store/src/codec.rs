@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::{Entry, StoreError};
 
-/// The format of a node's folder. Format 1 has no journal; `folder.rs` upgrades it.
+/// The format of a node's folder. Format 1 has no journal; `folder/mod.rs` upgrades it.
 pub(crate) const FORMAT: u32 = 2;
 pub(crate) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
 const RECORD_VERSION: u8 = 1;

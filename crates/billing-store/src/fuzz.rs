@@ -10,13 +10,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::codec::{self, FieldReader, FolderSeed, KEY_VOTE, KIND_IDENTITY, seal, seal_body};
-use crate::high::{self, SLOT_BYTES, SLOTS};
-use crate::log_medium::RecordBatch;
-use crate::log_records::{LogRecords, MemoryRecords};
-use crate::log_view::SharedLog;
-use crate::snapshot_files::SnapshotFiles;
-use crate::snapshots::{self, Snapshots};
-use crate::{Identity, SnapshotId, StoreError, identity, journal, load};
+use crate::folder::identity;
+use crate::log::high_water_mark::{self, SLOT_BYTES, SLOTS};
+use crate::log::medium::RecordBatch;
+use crate::log::records::{LogRecords, MemoryRecords};
+use crate::log::view::SharedLog;
+use crate::log::{journal, load};
+use crate::snapshot::files::SnapshotFiles;
+use crate::snapshot::store::{self, Snapshots};
+use crate::{Identity, SnapshotId, StoreError};
 
 #[cfg(test)]
 mod tests;
@@ -58,7 +60,7 @@ fn log_from(bytes: &[u8], sealed: Checksums) -> (MemoryRecords, [Vec<u8>; SLOTS]
             Some(slot) => {
                 let mut record = value.to_vec();
                 record.resize(SLOT_BYTES, 0);
-                high[slot] = sealed.on(&high::key(slot), &record);
+                high[slot] = sealed.on(&high_water_mark::key(slot), &record);
             }
             None => {
                 let record = sealed.on(key, value);
@@ -165,17 +167,18 @@ pub fn journal_batch(bytes: &[u8]) {
 }
 
 /// The newer slot of the `high` file. `bytes` are both slots, one after the other.
-pub(crate) fn high(bytes: &[u8], sealed: Checksums) -> Option<(high::HighMark, usize)> {
+pub(crate) fn high(bytes: &[u8], sealed: Checksums) -> Option<(high_water_mark::HighMark, usize)> {
     let (first, second) = bytes.split_at(bytes.len().min(SLOT_BYTES));
     let slots = [(0, first), (1, second)].map(|(slot, record)| {
         let mut record = record.to_vec();
         record.resize(SLOT_BYTES, 0);
-        sealed.on(&high::key(slot), &record)
+        sealed.on(&high_water_mark::key(slot), &record)
     });
-    let (found, slot) = high::newest_slot(SEED, &slots, PLACE).ok()?;
+    let (found, slot) = high_water_mark::newest_slot(SEED, &slots, PLACE).ok()?;
     let mut again = slots;
     again[slot] = found.encode(SEED, slot);
-    let chosen = high::newest_slot(SEED, &again, PLACE).expect("what was written is read");
+    let chosen =
+        high_water_mark::newest_slot(SEED, &again, PLACE).expect("what was written is read");
     assert_eq!(chosen, (found.clone(), slot));
     Some((found, slot))
 }
@@ -287,22 +290,22 @@ const SNAPSHOT: SnapshotId = SnapshotId {
 pub fn snapshot(bytes: &[u8], sealed: Checksums) -> Option<(Bytes, Vec<u8>)> {
     let mut bytes = bytes.to_vec();
     if sealed == Checksums::Corrected {
-        snapshots::correct_checksums(SEED, SNAPSHOT, &mut bytes);
+        store::correct_checksums(SEED, SNAPSHOT, &mut bytes);
     }
     let file = OneFile {
-        name: snapshots::file_name(SNAPSHOT),
+        name: store::file_name(SNAPSHOT),
         bytes: bytes.into(),
     };
     let store = Snapshots::open(file, SEED).ok()?;
-    snapshots::read_whole(&store, SNAPSHOT).ok()
+    store::read_whole(&store, SNAPSHOT).ok()
 }
 
 /// Only the exact spelling that the store writes is a snapshot's name.
 pub fn snapshot_name(bytes: &[u8]) {
     if let Ok(name) = std::str::from_utf8(bytes)
-        && let Some(id) = snapshots::parse_name(name)
+        && let Some(id) = store::parse_name(name)
     {
-        assert_eq!(snapshots::file_name(id), name);
+        assert_eq!(store::file_name(id), name);
     }
 }
 

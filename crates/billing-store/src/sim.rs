@@ -16,18 +16,18 @@ use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use crate::archive_folder::{ARCHIVE, ArchiveFiles};
+use crate::archive::files::{ARCHIVE, ArchiveFiles};
 use crate::codec::{KEY_LOG, KEY_PURGED, KEY_VOTE};
-use crate::high::{HighMark, SLOTS};
-use crate::identity;
-use crate::load;
-use crate::log_front::{LogFront, QUEUED_REQUESTS_MAX};
-use crate::log_medium::{LogMedium, RecordBatch};
-use crate::log_records::{LogRecords, MemoryRecords, RecordReader};
-use crate::log_view::SharedLog;
-use crate::snapshot_files::SnapshotFiles;
-use crate::snapshots::Snapshots;
-use crate::writer::{WriteRequest, Writer};
+use crate::folder::identity;
+use crate::log::front::{LogFront, QUEUED_REQUESTS_MAX};
+use crate::log::high_water_mark::{HighMark, SLOTS};
+use crate::log::load;
+use crate::log::medium::{LogMedium, RecordBatch};
+use crate::log::records::{LogRecords, MemoryRecords, RecordReader};
+use crate::log::view::SharedLog;
+use crate::log::writer::{WriteRequest, Writer};
+use crate::snapshot::files::SnapshotFiles;
+use crate::snapshot::store::Snapshots;
 use crate::{Archive, Disk, DiskSpace, Identity, StoreError};
 
 /// What goes wrong from now on.

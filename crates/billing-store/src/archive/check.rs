@@ -1,6 +1,12 @@
 //! Reads the whole archive in small steps, so that damage is found before a client needs the data.
 
-use super::*;
+use redb::{ReadTransaction, ReadableTable, TableDefinition};
+
+use super::health::ArchiveStage;
+use super::{
+    Archive, ArchiveTable, INDEXED, NAMES, NAMES_BY_KEY, POSITION, SUMS, open, position_in,
+};
+use crate::StoreError;
 
 /// One step reads about this much. Each entry counts as [`ENTRY_COST_BYTES`] more than it has.
 const STEP_BYTES: usize = 256 * 1024;

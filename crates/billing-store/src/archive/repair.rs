@@ -1,13 +1,20 @@
 //! Fills the new file that has replaced a damaged archive. The node calls these steps in the order
 //! of [`ArchiveStage`], and fetches from other nodes what the damaged file has lost.
 
+use std::path::Path;
+
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use tokio::sync::watch;
 
-use super::*;
-use crate::archive_blocks::BLOCK_BYTES;
-use crate::archive_folder::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
-use crate::archive_health::{ArchiveHealth, RepairObstacle};
-use crate::archive_salvage;
+use super::blocks::BLOCK_BYTES;
+use super::files::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
+use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
+use super::salvage;
+use super::{
+    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, Derive, Derived, FREE_MIN, INVOICES,
+    POSITION, advance, again_after_damage, commit, open, position_in,
+};
+use crate::{DiskSpace, StoreError};
 
 /// How much of a damaged file one step reads.
 const SALVAGED_BYTES: u64 = 4 * 1024 * 1024;
@@ -111,7 +118,7 @@ impl Archive {
             let (length, end) = (file.len()?, from + SALVAGED_BYTES);
             let mut rows = Vec::new();
             for offset in (from..end.min(length)).step_by(BLOCK_BYTES) {
-                for (number, record) in archive_salvage::rows_at(&*file, offset)? {
+                for (number, record) in salvage::rows_at(&*file, offset)? {
                     rows.extend(ArchiveTable::ALL.into_iter().find_map(|table| {
                         let value = self.unseal(table, number, &record).ok()?;
                         row_of(table, number, value.to_vec(), derive)

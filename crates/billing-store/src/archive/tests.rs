@@ -8,7 +8,7 @@ use super::*;
 fn open_in(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
     let files = Box::new(ArchiveFolder {
         path: folder.to_owned(),
-        _lock: crate::durable_files::lock(folder)?,
+        _lock: crate::file_system::durable_files::lock(folder)?,
     });
     let database = ArchiveDatabase::open(files, ARCHIVE.into(), FolderSeed(seed), 0)?;
     Ok(Archive::new(database, FolderSeed(seed)))

@@ -7,7 +7,7 @@ use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory, holds};
 
 use crate::codec::{ChainCrc, PackBuilder, PackRef, log_key};
 use crate::codec::{KEY_COMMITTED, KEY_PURGED, KIND_COMMITTED, KIND_PURGED, KIND_VOTE};
-use crate::high::HighMark;
+use crate::log::high_water_mark::HighMark;
 use crate::{Entry, Purged};
 
 use super::*;
@@ -271,7 +271,8 @@ fn a_high_file_is_read_as_one_of_its_slots_or_refused() {
             };
             let mut slots = [vec![0; SLOT_BYTES], vec![0; SLOT_BYTES]];
             slots[slot] = written.encode(SEED, slot);
-            let found = high::newest_slot(SEED, &slots, PLACE).expect("what was written is read");
+            let found = high_water_mark::newest_slot(SEED, &slots, PLACE)
+                .expect("what was written is read");
             assert_eq!(found, (written, slot));
         },
     );
@@ -389,7 +390,7 @@ fn an_identity_is_read_as_written_or_refused() {
 }
 
 fn a_snapshot(meta: &[u8], chunks: &[Vec<u8>]) -> Vec<u8> {
-    snapshots::write_whole(SEED, SNAPSHOT, meta, chunks)
+    store::write_whole(SEED, SNAPSHOT, meta, chunks)
 }
 
 #[test]
@@ -420,7 +421,7 @@ fn a_snapshot_is_read_whole_or_refused() {
 
 #[test]
 fn a_snapshots_name_has_one_spelling() {
-    let seeds = [snapshots::file_name(SNAPSHOT).into_bytes()];
+    let seeds = [store::file_name(SNAPSHOT).into_bytes()];
     let decoder = Decoder {
         words: &[b"-", b".snap", b"+", b"18446744073709551615"],
         ..decoder_of("store_snapshot_name", &seeds)

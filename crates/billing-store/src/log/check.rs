@@ -8,9 +8,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::StoreError;
-use crate::durable_files::FileLock;
-use crate::sled_segments::Segment;
-use crate::watched_file::WatchedFile;
+use crate::file_system::durable_files::FileLock;
+use crate::file_system::watched_file::WatchedFile;
+use crate::log::sled_disk::segments::Segment;
 
 /// What the checks have found since the log was opened.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -4,6 +4,9 @@
 //! journal is full, a checkpoint syncs sled's file and empties the journal. The reasons, and the
 //! behaviour of sled 0.34.7 that this file works around: docs/internals/storage.md.
 
+mod folder;
+pub(super) mod segments;
+
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,24 +15,25 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use self::segments::SEGMENT_BYTES;
 use crate::StoreError;
 use crate::codec::{FolderSeed, PACK_BYTES_MAX};
-use crate::durable_files::{FileLock, sync_folder, write_durably};
 use crate::error::io;
-use crate::figures::FolderSize;
-use crate::high::{HighMark, SLOT_BYTES, SLOT_STRIDE, SLOTS};
-use crate::journal::{self, JOURNAL_BYTES, Journal};
-use crate::load;
-use crate::log_check::LogFiles;
-use crate::log_front::LogFront;
-use crate::log_medium::{LogMedium, RecordBatch};
-use crate::log_records::{LogRecords, RecordReader};
-use crate::log_view::SharedLog;
-use crate::sled_segments::{self, SEGMENT_BYTES};
-use crate::space::SpaceMeter;
-use crate::watched_file::WatchedFile;
-use crate::writer::Writer;
-use crate::{panics, sled_folder, writer_thread};
+use crate::file_system::durable_files::{FileLock, sync_folder, write_durably};
+use crate::file_system::figures::FolderSize;
+use crate::file_system::space::SpaceMeter;
+use crate::file_system::watched_file::WatchedFile;
+use crate::log::check::LogFiles;
+use crate::log::front::LogFront;
+use crate::log::high_water_mark::{HighMark, SLOT_BYTES, SLOT_STRIDE, SLOTS};
+use crate::log::journal::{self, JOURNAL_BYTES, Journal};
+use crate::log::load;
+use crate::log::medium::{LogMedium, RecordBatch};
+use crate::log::records::{LogRecords, RecordReader};
+use crate::log::view::SharedLog;
+use crate::log::writer::Writer;
+use crate::log::writer_thread;
+use crate::panics;
 
 /// sled splits a leaf with more items.
 const LEAF_ITEMS_MAX: usize = 17;
@@ -268,7 +272,7 @@ impl SledMedium {
     /// The files that the next start reads.
     fn files(&self) -> Result<LogFiles, StoreError> {
         let mut small = vec![Arc::clone(&self.journal.file), Arc::clone(&self.high)];
-        for path in sled_folder::small_files(&self.reader.path)? {
+        for path in folder::small_files(&self.reader.path)? {
             small.push(Arc::new(WatchedFile::open(&path)?));
         }
         // A check must not keep sled open.
@@ -278,7 +282,7 @@ impl SledMedium {
             sled_file: self.sled_file_path.clone(),
             segments: Box::new(move || {
                 let reader = reader.upgrade().ok_or(StoreError::Closed)?;
-                Ok(sled_segments::in_use(reader.db()))
+                Ok(segments::in_use(reader.db()))
             }),
         })
     }
@@ -357,7 +361,7 @@ impl LogMedium for SledMedium {
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
-    sled_folder::prepare(path)?;
+    folder::prepare(path)?;
     // Never change these settings: sled refuses a folder that was written with others.
     let config = sled::Config::new()
         .path(path)
@@ -502,8 +506,8 @@ mod tests {
 
     use super::*;
     use crate::codec::{self, KEY_COMMITTED, KEY_VOTE, KIND_COMMITTED, KIND_VOTE};
-    use crate::load::LoadedLog;
-    use crate::writer_thread::block_on;
+    use crate::log::load::LoadedLog;
+    use crate::log::writer_thread::block_on;
 
     const SEED: FolderSeed = FolderSeed(0x5eed);
     const SMALL: u64 = 64 * 1024;

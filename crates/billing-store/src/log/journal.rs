@@ -18,10 +18,10 @@ use crate::StoreError;
 use crate::codec::{
     self, ENVELOPE_BYTES, FieldReader, FolderSeed, KIND_JOURNAL_HEAD, KIND_JOURNAL_RECORD,
 };
-use crate::durable_files::write_durably;
-use crate::high::{SLOT_BYTES, SLOT_STRIDE, SLOTS};
-use crate::log_medium::RecordBatch;
-use crate::watched_file::WatchedFile;
+use crate::file_system::durable_files::write_durably;
+use crate::file_system::watched_file::WatchedFile;
+use crate::log::high_water_mark::{SLOT_BYTES, SLOT_STRIDE, SLOTS};
+use crate::log::medium::RecordBatch;
 
 /// Room for 4,000 small appends between two checkpoints. A checkpoint takes one or two
 /// milliseconds, and a replay of a full journal a few.

@@ -2,7 +2,7 @@
 //! one entry costs nearly as much as one with a hundred.
 
 use crate::codec::{self, FolderSeed, PackBuilder, PackRef};
-use crate::log_medium::RecordBatch;
+use crate::log::medium::RecordBatch;
 
 pub(crate) struct PackMerger {
     seed: FolderSeed,

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::durable_files::{self, FileLock};
+use crate::file_system::durable_files::{self, FileLock};
 use crate::{DiskSpace, StoreError};
 
 /// A folder without subfolders. Files are written once, from beginning to end.

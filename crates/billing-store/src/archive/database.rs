@@ -9,11 +9,9 @@ use parking_lot::RwLock;
 use redb::{Database, StorageBackend};
 use tokio::sync::{Notify, watch};
 
-use crate::archive_blocks::CheckedBlocks;
-use crate::archive_folder::{
-    ARCHIVE, ARCHIVE_SUMS, ARCHIVE_TEMPORARY, ARCHIVES_DAMAGED, ArchiveFiles,
-};
-use crate::archive_health::{ArchiveHealth, ArchiveStage};
+use super::blocks::CheckedBlocks;
+use super::files::{ARCHIVE, ARCHIVE_SUMS, ARCHIVE_TEMPORARY, ARCHIVES_DAMAGED, ArchiveFiles};
+use super::health::{ArchiveHealth, ArchiveStage};
 use crate::codec::FolderSeed;
 use crate::{StoreError, panics};
 

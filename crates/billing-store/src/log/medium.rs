@@ -1,5 +1,5 @@
 //! What the log's writer needs from a storage medium: atomic batches, a sync, and the `high` file.
-//! The real disk is `sled_disk.rs`, the simulated one `sim.rs`.
+//! The real disk is `sled_disk/`, the simulated one `sim.rs`.
 
 use std::collections::BTreeMap;
 use std::future::Future;

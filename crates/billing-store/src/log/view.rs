@@ -9,9 +9,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::codec::ENTRY_BYTES_MAX;
-use crate::figures::SyncTimes;
-use crate::load::{LoadedLog, TAIL_BYTES_MAX};
-use crate::log_sizes::LogSizes;
+use crate::file_system::figures::SyncTimes;
+use crate::log::load::{LoadedLog, TAIL_BYTES_MAX};
+use crate::log::sizes::LogSizes;
 use crate::{Entry, LogState, Purged, StoreError};
 
 /// Shared by the writer and its callers.

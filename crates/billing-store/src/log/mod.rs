@@ -1,4 +1,29 @@
-//! The interface of a node's log.
+//! A node's Raft log, with its vote and its purge point. This file is the interface.
+//!
+//! A change passes through the other files in this order:
+//!
+//! 1. `front` checks the call and queues the change. `view` shows it to readers at once.
+//! 2. `writer`, on its `writer_thread`, combines the queued entries into *packs*: records of
+//!    consecutive entries. It syncs once for all of them, and then answers the callers.
+//! 3. A `medium` stores the records. The real one is `sled_disk`: it syncs them in the `journal`,
+//!    a write-ahead log, and then moves them into sled.
+//! 4. `high_water_mark` records how far the log is durable.
+//!
+//! `load` verifies the log at each start, and `check` verifies its files while the node runs.
+
+pub(crate) mod check;
+pub(crate) mod front;
+pub(crate) mod high_water_mark;
+pub(crate) mod journal;
+pub(crate) mod load;
+pub(crate) mod medium;
+mod pack_merger;
+pub(crate) mod records;
+mod sizes;
+pub(crate) mod sled_disk;
+pub(crate) mod view;
+pub(crate) mod writer;
+mod writer_thread;
 
 use std::future::Future;
 use std::ops::Range;

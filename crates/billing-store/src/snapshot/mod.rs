@@ -1,4 +1,10 @@
-//! The interface of a node's snapshots. A snapshot exists complete and verified, or not at all.
+//! A node's snapshots of the ledger. A snapshot exists complete and verified, or not at all.
+//!
+//! This file is the interface. `store` implements it and defines the file format. `files` has the
+//! file operations, which the simulated disk replaces.
+
+pub(crate) mod files;
+pub(crate) mod store;
 
 use std::fmt;
 

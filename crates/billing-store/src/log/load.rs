@@ -7,9 +7,9 @@ use bytes::Bytes;
 use crate::codec::{
     self, ChainCrc, FieldReader, KEY_COMMITTED, KEY_LOG, KEY_PURGED, KEY_VOTE, PackRef,
 };
-use crate::high::{self, HighMark, SLOTS};
-use crate::log_records::LogRecords;
-use crate::log_sizes::LogSizes;
+use crate::log::high_water_mark::{self, HighMark, SLOTS};
+use crate::log::records::LogRecords;
+use crate::log::sizes::LogSizes;
 use crate::{Entry, Purged, StoreError};
 
 /// Records read at a time, so that a long log does not fill the memory.
@@ -79,7 +79,7 @@ fn read_vote(records: &LogRecords) -> Result<(u64, Option<Bytes>), StoreError> {
 /// Reads and verifies everything. `high` are the slots of the `high` file.
 pub(crate) fn load(records: &LogRecords, high: &[Vec<u8>; SLOTS]) -> Result<LoadedLog, StoreError> {
     let high_name = format!("{}, high file", records.name);
-    let (high, high_slot) = high::newest_slot(records.seed, high, &high_name)?;
+    let (high, high_slot) = high_water_mark::newest_slot(records.seed, high, &high_name)?;
     let purged = read_purged(records)?;
     let (vote_sequence, vote) = read_vote(records)?;
     let committed = records.body(KEY_COMMITTED, codec::KIND_COMMITTED)?;

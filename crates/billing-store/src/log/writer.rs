@@ -9,12 +9,12 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::codec::{self, ChainCrc, KEY_COMMITTED, KEY_PURGED, KEY_VOTE, PackBuilder, PackRef};
-use crate::high::{HighMark, SLOTS};
-use crate::load::{self, LoadedLog};
-use crate::log_medium::{LogMedium, RecordBatch};
-use crate::log_records::LogRecords;
-use crate::log_view::SharedLog;
-use crate::pack_merger::PackMerger;
+use crate::log::high_water_mark::{HighMark, SLOTS};
+use crate::log::load::{self, LoadedLog};
+use crate::log::medium::{LogMedium, RecordBatch};
+use crate::log::pack_merger::PackMerger;
+use crate::log::records::LogRecords;
+use crate::log::view::SharedLog;
 use crate::{DurableCallback, Entry, Purged, StoreError};
 
 /// While appends continue, the `high` file is synced this often. After a power cut, a damaged disk

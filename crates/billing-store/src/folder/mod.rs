@@ -5,27 +5,33 @@
 //! lock         locked (flock) by the process that has the folder open
 //! identity     format version, cluster, node; written last, so a folder without it is unfinished
 //! creating     exists while the folder is being created; marks leftovers that may be removed
-//! log/, high   sled's files and the log's high-water mark: sled_disk.rs
-//! journal      journal.rs
-//! snapshots/   snapshots.rs
-//! archive*     archive.rs, archive_folder.rs
+//! log/, high   sled's files and the log's high-water mark: log/sled_disk/
+//! journal      the write-ahead log: log/journal.rs
+//! snapshots/   the newest snapshots: snapshot/store.rs
+//! archive*     old invoices and audit records: archive/files.rs
 //! ```
+
+pub(crate) mod identity;
+mod permissions;
 
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::archive_folder::{ARCHIVE, ARCHIVE_SUMS, ARCHIVE_TEMPORARY};
+use self::identity::{CLUSTER_BYTES_MAX, IDENTITY_FILE, Identity};
+use self::permissions::{LOST_AND_FOUND, restrict_to_owner};
+use crate::archive::files::{ARCHIVE, ARCHIVE_SUMS, ARCHIVE_TEMPORARY};
 use crate::codec::FORMAT;
-use crate::durable_files::{FileLock, LOCK_FILE, lock, names, sync_folder, write_durably};
 use crate::error::io;
-use crate::identity::{self, CLUSTER_BYTES_MAX, IDENTITY_FILE, Identity};
-use crate::journal::JOURNAL_BYTES;
-use crate::permissions::{LOST_AND_FOUND, restrict_to_owner};
-use crate::snapshot_files::FolderFiles;
-use crate::snapshots::Snapshots;
-use crate::watched_file::WatchedFile;
-use crate::{Archive, LogCheck, LogDisk, SnapshotStore, StoreError, sled_disk};
+use crate::file_system::durable_files::{
+    FileLock, LOCK_FILE, lock, names, sync_folder, write_durably,
+};
+use crate::file_system::watched_file::WatchedFile;
+use crate::log::journal::JOURNAL_BYTES;
+use crate::log::sled_disk;
+use crate::snapshot::files::FolderFiles;
+use crate::snapshot::store::Snapshots;
+use crate::{Archive, LogCheck, LogDisk, SnapshotStore, StoreError};
 
 const IDENTITY_TEMPORARY: &str = "identity.tmp";
 const CREATING: &str = "creating";

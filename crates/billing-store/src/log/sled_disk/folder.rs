@@ -14,8 +14,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::StoreError;
-use crate::durable_files::FileLock;
 use crate::error::io;
+use crate::file_system::durable_files::FileLock;
 
 /// The suffix of a snapshot that sled is still writing.
 const UNFINISHED: &str = ".generating";

@@ -8,9 +8,9 @@ use std::thread::JoinHandle;
 
 use crate::StoreError;
 use crate::error::io;
-use crate::log_front::{QUEUED_REQUESTS_MAX, Submit};
-use crate::log_medium::LogMedium;
-use crate::writer::{WriteRequest, Writer};
+use crate::log::front::{QUEUED_REQUESTS_MAX, Submit};
+use crate::log::medium::LogMedium;
+use crate::log::writer::{WriteRequest, Writer};
 
 /// Waits for the thread when dropped, so that the folder can be opened again afterwards. Drop the
 /// [`Submit`] first: the thread ends when it is gone.

@@ -10,8 +10,8 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{Advice, fadvise};
 
 use crate::StoreError;
-use crate::durable_files::PAGE_BYTES;
 use crate::error::{io, is_lost, missing_is_damage};
+use crate::file_system::durable_files::PAGE_BYTES;
 
 /// An open file of a fixed length.
 pub(crate) struct WatchedFile {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use redb::StorageBackend;
 use redb::backends::FileBackend;
 
-use crate::durable_files::FileLock;
+use crate::file_system::durable_files::FileLock;
 
 pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const ARCHIVE_SUMS: &str = "archive.sums";

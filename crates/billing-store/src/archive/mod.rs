@@ -1,11 +1,20 @@
-//! Records that have left the memory of the ledger. Each is written once, never changed, and read
-//! seldom. redb stores them in one file, together with an index that is derived from them.
+//! The archive: old invoices and audit records that have left the memory of the ledger. Each is
+//! written once, never changed, and read seldom. redb stores them in one file, together with an
+//! index that is derived from them.
+//!
+//! This file reads and writes rows. The others deal with damage: `blocks` and `check` find it,
+//! `database` replaces the damaged file, and `salvage` and `repair` fill the new one.
 //!
 //! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
 //! with [`StoreError::ArchiveDamaged`] if it needs what the new file does not have yet.
 
+mod blocks;
 mod check;
+mod database;
+pub(crate) mod files;
+pub(crate) mod health;
 mod repair;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -20,13 +29,13 @@ use redb::{
     WriteTransaction,
 };
 
+use self::database::ArchiveDatabase;
+use self::files::{ARCHIVE, ArchiveFolder};
+use self::health::ArchiveStage;
 use crate::DiskSpace;
 use crate::StoreError;
-use crate::archive_database::ArchiveDatabase;
-use crate::archive_folder::{ARCHIVE, ArchiveFolder};
-use crate::archive_health::ArchiveStage;
 use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
-use crate::durable_files::FileLock;
+use crate::file_system::durable_files::FileLock;
 
 pub use check::CheckCursor;
 
@@ -199,7 +208,7 @@ impl Archive {
 
     #[cfg(feature = "sim")]
     pub(crate) fn open_simulated(
-        files: Box<dyn crate::archive_folder::ArchiveFiles>,
+        files: Box<dyn files::ArchiveFiles>,
         seed: FolderSeed,
         delay: (Arc<dyn billing_env::Clock>, Duration),
     ) -> Result<Self, StoreError> {

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::codec::FolderSeed;
-use crate::log_records::MemoryRecords;
+use crate::log::records::MemoryRecords;
 
 use super::*;
 

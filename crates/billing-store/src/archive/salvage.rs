@@ -9,7 +9,7 @@ use std::io;
 
 use redb::StorageBackend;
 
-use crate::archive_blocks::BLOCK_BYTES;
+use super::blocks::BLOCK_BYTES;
 use crate::codec::{ENTRY_BYTES_MAX, ENVELOPE_BYTES, FieldReader, KIND_ARCHIVED};
 use crate::error::is_lost;
 

@@ -14,7 +14,7 @@ use crate::codec::{
     KIND_SNAPSHOT_END, Unsealed,
 };
 use crate::error::is_lost;
-use crate::snapshot_files::SnapshotFiles;
+use crate::snapshot::files::SnapshotFiles;
 use crate::{
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_META_BYTES_MAX, SNAPSHOTS_KEPT, SnapshotId, SnapshotInfo,
     SnapshotReader, SnapshotStore, SnapshotSum, SnapshotWriter, StoreError, StoreFuture,

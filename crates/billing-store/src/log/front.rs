@@ -9,11 +9,11 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use crate::codec::{MARKER_BYTES_MAX, VOTE_BYTES_MAX};
-use crate::figures::DiskFigures;
-use crate::log_records::LogRecords;
-use crate::log_view::{LogView, SharedLog};
-use crate::space::SpaceMeter;
-use crate::writer::{LogChange, WaitingCaller, WriteRequest};
+use crate::file_system::figures::DiskFigures;
+use crate::file_system::space::SpaceMeter;
+use crate::log::records::LogRecords;
+use crate::log::view::{LogView, SharedLog};
+use crate::log::writer::{LogChange, WaitingCaller, WriteRequest};
 use crate::{
     DiskSpace, DurableCallback, Entry, LogDisk, LogState, Purged, StoreError, StoreFuture,
 };
