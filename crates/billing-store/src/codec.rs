@@ -105,30 +105,35 @@ pub(crate) fn seal_body(seed: FolderSeed, key: &[u8], kind: u8, body: &[u8]) -> 
 
 /// The result of checking a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unsealed<'a> {
+pub(crate) enum CheckedRecord<'a> {
     Body(&'a [u8]),
     Damaged(&'static str),
     Newer(u32),
 }
 
-pub(crate) fn unseal<'a>(seed: FolderSeed, key: &[u8], kind: u8, record: &'a [u8]) -> Unsealed<'a> {
+pub(crate) fn unseal<'a>(
+    seed: FolderSeed,
+    key: &[u8],
+    kind: u8,
+    record: &'a [u8],
+) -> CheckedRecord<'a> {
     if record.len() < ENVELOPE_BYTES {
-        return Unsealed::Damaged("a record is cut short");
+        return CheckedRecord::Damaged("a record is cut short");
     }
     let (crc, covered) = record.split_at(4);
     if crc != checksum(seed, key, covered).to_le_bytes() {
-        return Unsealed::Damaged(
+        return CheckedRecord::Damaged(
             "a checksum does not match: the record is damaged, misplaced or of another folder",
         );
     }
     // Check the version after the checksum: a flipped bit in it is damage, not a newer format.
     if covered[0] > RECORD_VERSION {
-        return Unsealed::Newer(u32::from(covered[0]));
+        return CheckedRecord::Newer(u32::from(covered[0]));
     }
     if covered[1] != kind {
-        return Unsealed::Damaged("a record has the wrong kind for its key");
+        return CheckedRecord::Damaged("a record has the wrong kind for its key");
     }
-    Unsealed::Body(&covered[2..])
+    CheckedRecord::Body(&covered[2..])
 }
 
 pub(crate) fn open_record<'a>(
@@ -139,9 +144,9 @@ pub(crate) fn open_record<'a>(
     location: &str,
 ) -> Result<&'a [u8], StoreError> {
     match unseal(seed, key, kind, record) {
-        Unsealed::Body(body) => Ok(body),
-        Unsealed::Damaged(what) => Err(StoreError::damaged(location, what)),
-        Unsealed::Newer(found) => Err(StoreError::NewerFormat {
+        CheckedRecord::Body(body) => Ok(body),
+        CheckedRecord::Damaged(what) => Err(StoreError::damaged(location, what)),
+        CheckedRecord::Newer(found) => Err(StoreError::NewerFormat {
             location: location.to_owned(),
             found,
             reads: u32::from(RECORD_VERSION),
@@ -341,7 +346,7 @@ pub(crate) fn split_by(
 }
 
 /// A decoded pack.
-pub(crate) struct Unpacked {
+pub(crate) struct DecodedPack {
     pub pack: PackRef,
     pub after: ChainCrc,
     pub entries: Vec<Entry>,
@@ -354,7 +359,7 @@ pub(crate) fn unpack(
     record: &Bytes,
     location: &str,
     get: Get<'_>,
-) -> Result<Unpacked, StoreError> {
+) -> Result<DecodedPack, StoreError> {
     let Some((first, 0)) = parse_log_key(key) else {
         return Err(StoreError::damaged(
             location,
@@ -398,7 +403,7 @@ pub(crate) fn unpack(
         parts: 1,
         before,
     };
-    Ok(Unpacked {
+    Ok(DecodedPack {
         pack,
         after,
         entries,
@@ -411,7 +416,7 @@ fn unpack_parts(
     record: &Bytes,
     location: &str,
     get: Get<'_>,
-) -> Result<Unpacked, StoreError> {
+) -> Result<DecodedPack, StoreError> {
     let damaged =
         |what: &str| StoreError::damaged(location, format!("large entry {index}: {what}"));
     let mut whole = Vec::new();
@@ -458,7 +463,7 @@ fn unpack_parts(
             parts,
             before,
         };
-        return Ok(Unpacked {
+        return Ok(DecodedPack {
             pack,
             after,
             entries: vec![Entry { index, bytes }],

@@ -17,7 +17,7 @@ use crate::log::records::{LogRecords, MemoryRecords};
 use crate::log::view::SharedLog;
 use crate::log::{journal, load};
 use crate::snapshot::files::SnapshotFiles;
-use crate::snapshot::store::{self, Snapshots};
+use crate::snapshot::store::{self, FileSnapshotStore};
 use crate::{Identity, SnapshotId, StoreError};
 
 #[cfg(test)]
@@ -167,7 +167,10 @@ pub fn journal_batch(bytes: &[u8]) {
 }
 
 /// The newer slot of the `high` file. `bytes` are both slots, one after the other.
-pub(crate) fn high(bytes: &[u8], sealed: Checksums) -> Option<(high_water_mark::HighMark, usize)> {
+pub(crate) fn high(
+    bytes: &[u8],
+    sealed: Checksums,
+) -> Option<(high_water_mark::HighWaterMark, usize)> {
     let (first, second) = bytes.split_at(bytes.len().min(SLOT_BYTES));
     let slots = [(0, first), (1, second)].map(|(slot, record)| {
         let mut record = record.to_vec();
@@ -296,7 +299,7 @@ pub fn snapshot(bytes: &[u8], sealed: Checksums) -> Option<(Bytes, Vec<u8>)> {
         name: store::file_name(SNAPSHOT),
         bytes: bytes.into(),
     };
-    let store = Snapshots::open(file, SEED).ok()?;
+    let store = FileSnapshotStore::open(file, SEED).ok()?;
     store::read_whole(&store, SNAPSHOT).ok()
 }
 

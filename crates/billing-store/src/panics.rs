@@ -13,7 +13,7 @@ use crate::StoreError;
 
 /// The call of sled or redb that this thread is in.
 #[derive(Clone)]
-enum Call {
+enum EngineCall {
     /// Reading the log of this name.
     Read(Arc<str>),
     /// Opening the archive of this name, whose header has no checksum of ours.
@@ -22,25 +22,25 @@ enum Call {
     Close(Arc<str>),
 }
 
-impl Call {
-    fn failed(&self, said: &str) -> StoreError {
+impl EngineCall {
+    fn failed(&self, message: &str) -> StoreError {
         match self {
-            Call::Read(name) => {
-                StoreError::damaged(&**name, format!("sled cannot read it: {said}"))
+            EngineCall::Read(name) => {
+                StoreError::damaged(&**name, format!("sled cannot read it: {message}"))
             }
-            Call::ReadArchive(name) => {
-                StoreError::damaged(&**name, format!("redb cannot read it: {said}"))
+            EngineCall::ReadArchive(name) => {
+                StoreError::damaged(&**name, format!("redb cannot read it: {message}"))
             }
-            Call::Close(name) => {
-                let said = std::io::Error::other(said.to_owned());
-                StoreError::io("closing", Path::new(&**name), said)
+            EngineCall::Close(name) => {
+                let message = std::io::Error::other(message.to_owned());
+                StoreError::io("closing", Path::new(&**name), message)
             }
         }
     }
 }
 
 thread_local! {
-    static CALL: RefCell<Option<Call>> = const { RefCell::new(None) };
+    static CALL: RefCell<Option<EngineCall>> = const { RefCell::new(None) };
     static RECOVERS: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -52,12 +52,15 @@ pub fn take_recovery() -> bool {
 
 /// For a panic hook, on the panicking thread: the disk error behind the panic, if it came from
 /// sled.
-pub fn store_error(said: &str) -> Option<StoreError> {
+pub fn store_error(message: &str) -> Option<StoreError> {
     let call = CALL.try_with(|call| call.try_borrow().ok()?.clone());
-    Some(call.ok()??.failed(said))
+    Some(call.ok()??.failed(message))
 }
 
-fn calling<T>(call: Call, work: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+fn calling<T>(
+    call: EngineCall,
+    work: impl FnOnce() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
     let around = CALL.replace(Some(call.clone()));
     let outcome = catch_unwind(AssertUnwindSafe(work));
     CALL.set(around);
@@ -69,7 +72,7 @@ pub(crate) fn reading<T>(
     name: &Arc<str>,
     read: impl FnOnce() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
-    calling(Call::Read(name.clone()), read)
+    calling(EngineCall::Read(name.clone()), read)
 }
 
 /// Like [`reading`], for a call of redb.
@@ -77,7 +80,7 @@ pub(crate) fn reading_archive<T>(
     name: &Arc<str>,
     read: impl FnOnce() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
-    let outcome = calling(Call::ReadArchive(name.clone()), || {
+    let outcome = calling(EngineCall::ReadArchive(name.clone()), || {
         RECOVERS.set(true);
         read()
     });
@@ -87,7 +90,7 @@ pub(crate) fn reading_archive<T>(
 
 /// Drops `db`, which writes and syncs the rest of its data. A panic becomes [`StoreError::Io`].
 pub(crate) fn closing(name: &Arc<str>, db: sled::Db) -> Result<(), StoreError> {
-    calling(Call::Close(name.clone()), || {
+    calling(EngineCall::Close(name.clone()), || {
         drop(db);
         Ok(())
     })
@@ -116,11 +119,11 @@ mod tests {
             meanwhile = store_error("page 7");
             panic!("as sled does");
         });
-        let said = meanwhile.map(|error| error.to_string());
-        let said = said.unwrap_or_default();
+        let message = meanwhile.map(|error| error.to_string());
+        let message = message.unwrap_or_default();
         assert!(
-            said.contains("n1/log is damaged") && said.contains("page 7"),
-            "{said}"
+            message.contains("n1/log is damaged") && message.contains("page 7"),
+            "{message}"
         );
         assert!(matches!(outcome, Err(StoreError::Damaged { .. })));
         assert!(store_error("page 7").is_none());

@@ -20,14 +20,14 @@ use crate::archive::files::{ARCHIVE, ArchiveFiles};
 use crate::codec::{KEY_LOG, KEY_PURGED, KEY_VOTE};
 use crate::folder::identity;
 use crate::log::front::{LogFront, QUEUED_REQUESTS_MAX};
-use crate::log::high_water_mark::{HighMark, SLOTS};
+use crate::log::high_water_mark::{HighWaterMark, SLOTS};
 use crate::log::load;
 use crate::log::medium::{LogMedium, RecordBatch};
 use crate::log::records::{LogRecords, MemoryRecords, RecordReader};
 use crate::log::view::SharedLog;
-use crate::log::writer::{WriteRequest, Writer};
+use crate::log::writer::{LogWriter, WriteRequest};
 use crate::snapshot::files::SnapshotFiles;
-use crate::snapshot::store::Snapshots;
+use crate::snapshot::store::FileSnapshotStore;
 use crate::{Archive, Disk, DiskSpace, Identity, StoreError};
 
 /// What goes wrong from now on.
@@ -74,13 +74,13 @@ const ARCHIVE_SYNCS: u32 = 10;
 /// One node's disk. Clones share it.
 #[derive(Clone)]
 pub struct SimDisk {
-    device: Arc<Device>,
+    device: Arc<SimDevice>,
 }
 
-struct Device {
+struct SimDevice {
     clock: Arc<dyn Clock>,
     sync_takes: Mutex<Duration>,
-    contents: Mutex<Contents>,
+    contents: Mutex<DiskContents>,
 }
 
 /// A copy of everything durable on a disk.
@@ -94,7 +94,7 @@ pub struct Image {
 }
 
 #[derive(Default)]
-struct Contents {
+struct DiskContents {
     identity: Option<Identity>,
     /// What readers see.
     records: MemoryRecords,
@@ -128,7 +128,7 @@ struct FileBytes {
     synced: usize,
 }
 
-impl Device {
+impl SimDevice {
     fn sync_takes(&self) -> Duration {
         *self.sync_takes.lock()
     }
@@ -152,7 +152,7 @@ fn change(records: &mut MemoryRecords, batches: impl IntoIterator<Item = RecordB
     }
 }
 
-impl Contents {
+impl DiskContents {
     fn crash(&mut self, crash: Crash) {
         self.process += 1;
         let kept = self.unsynced.drain(..).take(crash.batches_kept);
@@ -221,7 +221,7 @@ impl SimDisk {
     /// An empty disk. Each sync takes `sync_takes` on `clock`.
     pub fn new(clock: Arc<dyn Clock>, sync_takes: Duration) -> Self {
         Self {
-            device: Arc::new(Device {
+            device: Arc::new(SimDevice {
                 clock,
                 sync_takes: Mutex::new(sync_takes),
                 contents: Mutex::default(),
@@ -240,7 +240,7 @@ impl SimDisk {
                 });
             }
             contents.identity = Some(identity.clone());
-            let slot = HighMark::OF_NEW_LOG.encode(identity::seed(identity), 0);
+            let slot = HighWaterMark::OF_NEW_LOG.encode(identity::seed(identity), 0);
             contents.high_durable = [slot.clone(), vec![0; slot.len()]];
             contents.high = contents.high_durable.clone();
         }
@@ -275,7 +275,7 @@ impl SimDisk {
         let high = process.contents("reading")?.high.clone();
         let mut loaded = load::load(&records, &high)?;
         let shared = Arc::new(SharedLog::new(&mut loaded));
-        let writer = Writer::new(
+        let writer = LogWriter::new(
             process.clone(),
             records.clone(),
             Arc::clone(&shared),
@@ -303,7 +303,7 @@ impl SimDisk {
             ARCHIVE_SYNCS * self.device.sync_takes(),
         );
         let archive = Archive::open_simulated(Box::new(process.clone()), seed, delay)?;
-        let snapshots = Snapshots::open(process, seed)?;
+        let snapshots = FileSnapshotStore::open(process, seed)?;
         Ok(Disk {
             log: Arc::new(log),
             log_check: None,
@@ -451,7 +451,7 @@ impl SimDisk {
 }
 
 async fn run(
-    mut writer: Writer<SimProcess>,
+    mut writer: LogWriter<SimProcess>,
     mut inbox: mpsc::Receiver<WriteRequest>,
     clock: Arc<dyn Clock>,
 ) {
@@ -466,7 +466,7 @@ async fn run(
 }
 
 async fn serve(
-    writer: &mut Writer<SimProcess>,
+    writer: &mut LogWriter<SimProcess>,
     inbox: &mut mpsc::Receiver<WriteRequest>,
     clock: &dyn Clock,
 ) -> Result<(), StoreError> {
@@ -498,12 +498,12 @@ async fn serve(
 /// A process that has the disk open. Its calls fail once another one has opened the disk.
 #[derive(Clone)]
 struct SimProcess {
-    device: Arc<Device>,
+    device: Arc<SimDevice>,
     number: u64,
 }
 
 impl SimProcess {
-    fn contents(&self, doing: &'static str) -> Result<MutexGuard<'_, Contents>, StoreError> {
+    fn contents(&self, doing: &'static str) -> Result<MutexGuard<'_, DiskContents>, StoreError> {
         let contents = self.device.contents.lock();
         contents.check(self.number, doing)?;
         Ok(contents)
@@ -550,7 +550,7 @@ impl LogMedium for SimProcess {
         Ok(())
     }
 
-    fn journal_has_room(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
+    fn journal_has_space(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
         self.device.contents.lock().journal_packs.len() + journal_packs.len() < JOURNAL_PACKS_MAX
     }
 

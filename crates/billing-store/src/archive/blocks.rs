@@ -23,10 +23,10 @@ const SUMMED_BYTES: usize = 256 * BLOCK_BYTES;
 /// The file of checksums begins with those of the newest two headers, because redb overwrites its
 /// header. One checksum for each further block follows.
 #[derive(Debug, Clone)]
-pub(crate) struct CheckedBlocks(Arc<Inner>);
+pub(crate) struct CheckedBlocks(Arc<BlockFiles>);
 
 #[derive(Debug)]
-struct Inner {
+struct BlockFiles {
     blocks: Box<dyn StorageBackend>,
     sums: Box<dyn StorageBackend>,
     seed: FolderSeed,
@@ -36,7 +36,7 @@ struct Inner {
 }
 
 /// Where the checksum of the block at `offset` is.
-fn place_of_sum(offset: u64) -> u64 {
+fn checksum_offset(offset: u64) -> u64 {
     (offset.div_ceil(BLOCK_BYTES as u64) + 1) * SUM_BYTES as u64
 }
 
@@ -46,7 +46,7 @@ impl CheckedBlocks {
         sums: Box<dyn StorageBackend>,
         seed: FolderSeed,
     ) -> CheckedBlocks {
-        CheckedBlocks(Arc::new(Inner {
+        CheckedBlocks(Arc::new(BlockFiles {
             blocks,
             sums,
             seed,
@@ -79,7 +79,7 @@ impl CheckedBlocks {
 
     fn write_sums(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
         let sums = blocks.chunks(BLOCK_BYTES).flat_map(|block| self.sum(block));
-        (self.0.sums).write(place_of_sum(offset), &Vec::from_iter(sums))
+        (self.0.sums).write(checksum_offset(offset), &Vec::from_iter(sums))
     }
 
     fn header_sum(&self) -> io::Result<[u8; SUM_BYTES]> {
@@ -104,7 +104,7 @@ impl CheckedBlocks {
     pub fn compute_sums(&self) -> io::Result<()> {
         let length = self.len()?;
         self.0.sums.set_len(0)?;
-        self.0.sums.set_len(place_of_sum(length))?;
+        self.0.sums.set_len(checksum_offset(length))?;
         let mut blocks = vec![0; SUMMED_BYTES];
         for offset in (BLOCK_BYTES as u64..length).step_by(SUMMED_BYTES) {
             let blocks = &mut blocks[..(length - offset).min(SUMMED_BYTES as u64) as usize];
@@ -132,7 +132,7 @@ impl StorageBackend for CheckedBlocks {
             return Ok(());
         }
         let mut sums = vec![0; out.len().div_ceil(BLOCK_BYTES) * SUM_BYTES];
-        self.read_from(&*self.0.sums, place_of_sum(offset), &mut sums)?;
+        self.read_from(&*self.0.sums, checksum_offset(offset), &mut sums)?;
         let mut blocks = out.chunks(BLOCK_BYTES).zip(sums.chunks(SUM_BYTES));
         match blocks.position(|(block, sum)| self.sum(block) != sum) {
             None => Ok(()),
@@ -144,7 +144,7 @@ impl StorageBackend for CheckedBlocks {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.0.sums.set_len(place_of_sum(length))?;
+        self.0.sums.set_len(checksum_offset(length))?;
         self.0.blocks.set_len(length)
     }
 

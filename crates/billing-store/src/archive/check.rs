@@ -24,7 +24,7 @@ impl Archive {
     /// Call this before a check, unless the archive was just opened. An error ends the node.
     pub fn forget_cached(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
-        match self.has_room_to_index() {
+        match self.has_space_to_index() {
             true => self.database.reopen(),
             false => Ok(()),
         }

@@ -28,10 +28,10 @@ pub(crate) struct ArchiveDatabase {
     seed: FolderSeed,
     cache_bytes: usize,
     /// The error answers all calls after the file could not be opened again.
-    opened: RwLock<Result<Opened, StoreError>>,
+    opened: RwLock<Result<OpenDatabase, StoreError>>,
 }
 
-struct Opened {
+struct OpenDatabase {
     database: Database,
     blocks: CheckedBlocks,
 }
@@ -85,7 +85,7 @@ impl ArchiveDatabase {
         create().map_err(|error| self.failed("creating", error))
     }
 
-    fn open_file(&self) -> Result<Opened, StoreError> {
+    fn open_file(&self) -> Result<OpenDatabase, StoreError> {
         let open = |name| self.files.open(name);
         let open = |name| open(name).map_err(|error| self.failed("opening", error));
         let blocks = CheckedBlocks::new(open(ARCHIVE)?, open(ARCHIVE_SUMS)?, self.seed);
@@ -114,10 +114,10 @@ impl ArchiveDatabase {
             })
         });
         let database = self.or_damage(&blocks, opened)?;
-        Ok(Opened { database, blocks })
+        Ok(OpenDatabase { database, blocks })
     }
 
-    fn open_or_replace(&self) -> Result<Opened, StoreError> {
+    fn open_or_replace(&self) -> Result<OpenDatabase, StoreError> {
         match self.open_file() {
             Err(StoreError::Damaged { what, .. }) => self.replace(&what),
             opened => opened,
@@ -151,7 +151,7 @@ impl ArchiveDatabase {
     }
 
     /// Renames the closed file, and opens an empty one.
-    fn replace(&self, what: &str) -> Result<Opened, StoreError> {
+    fn replace(&self, what: &str) -> Result<OpenDatabase, StoreError> {
         self.begin_repair(what);
         let renaming = |error: io::Error| self.failed("renaming", error);
         for name in ARCHIVES_DAMAGED {
@@ -169,7 +169,7 @@ impl ArchiveDatabase {
 
     /// Begins a repair, unless one has begun since `found` was read. Returns the error for the call
     /// that met the damage.
-    pub fn set_aside(&self, found: u64, what: &str) -> StoreError {
+    pub fn quarantine(&self, found: u64, what: &str) -> StoreError {
         let mut opened = self.opened.write();
         if opened.is_ok() && self.health.borrow().found == found {
             *opened = Err(StoreError::Closed);
@@ -211,7 +211,7 @@ impl ArchiveDatabase {
 
     fn run<T>(
         &self,
-        guard: impl std::ops::Deref<Target = Result<Opened, StoreError>>,
+        guard: impl std::ops::Deref<Target = Result<OpenDatabase, StoreError>>,
         doing: &'static str,
         work: impl FnOnce(&Database) -> Result<T, redb::Error>,
     ) -> Result<T, StoreError> {
@@ -221,7 +221,7 @@ impl ArchiveDatabase {
         let outcome = self.or_damage(&opened.blocks, outcome);
         drop(guard);
         match outcome {
-            Err(StoreError::Damaged { what, .. }) => Err(self.set_aside(found, &what)),
+            Err(StoreError::Damaged { what, .. }) => Err(self.quarantine(found, &what)),
             outcome => outcome,
         }
     }
@@ -231,7 +231,7 @@ impl ArchiveDatabase {
     pub fn reopen(&self) -> Result<(), StoreError> {
         let mut opened = self.opened.write();
         let before = std::mem::replace(&mut *opened, Err(StoreError::Closed));
-        *opened = before.and_then(|Opened { database, blocks }| {
+        *opened = before.and_then(|OpenDatabase { database, blocks }| {
             let closed = database.close();
             let closed = closed.map_err(|error| self.failed("closing", error));
             match self.or_damage(&blocks, closed) {

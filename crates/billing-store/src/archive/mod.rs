@@ -42,15 +42,15 @@ pub use check::CheckCursor;
 /// Audit records that are kept, about 10 GB. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
 /// redb writes new pages for all that it changes.
-const FREE_MIN: u64 = 6 * 1024 * 1024;
+const FREE_BYTES_MIN: u64 = 6 * 1024 * 1024;
 /// Each key may change another page of the index, so one write may need this much in addition.
-const INDEX_FREE_MAX: u64 = 256 * 1024 * 1024;
+const INDEX_FREE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Older rows of each table that one write adds to the index, beside its own.
 const INDEXED_PER_WRITE: [(ArchiveTable, usize); 2] =
     [(ArchiveTable::Invoices, 2_048), (ArchiveTable::Audit, 8)];
 /// More than one write usually adds.
 const AUDIT_REMOVED_PER_WRITE: usize = 32;
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Rows that one call of [`Archive::search_back`] reads.
 const ROWS_SEARCHED_MAX: usize = 10_000;
 /// Names that one call reads, to find those with a tag.
@@ -58,22 +58,22 @@ const NAMES_READ_MAX: usize = 100_000;
 /// The pages that redb keeps in memory.
 const CACHE_BYTES: usize = 16 * 1024 * 1024;
 
-type Rows = TableDefinition<'static, u64, &'static [u8]>;
-type Names = TableDefinition<'static, &'static [u8], u8>;
-type Numbers = TableDefinition<'static, u8, u64>;
-const INVOICES: Rows = TableDefinition::new("invoices");
-const AUDIT: Rows = TableDefinition::new("audit");
-const AUDIT_FILTERS: Rows = TableDefinition::new("audit filters");
+type RowTable = TableDefinition<'static, u64, &'static [u8]>;
+type NameTable = TableDefinition<'static, &'static [u8], u8>;
+type PositionTable = TableDefinition<'static, u8, u64>;
+const INVOICES: RowTable = TableDefinition::new("invoices");
+const AUDIT: RowTable = TableDefinition::new("audit");
+const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
 /// The tags of invoices. A key is the name, a zero byte and the number of the record.
-const NAMES: Names = TableDefinition::new("names");
+const NAMES: NameTable = TableDefinition::new("names");
 /// Like [`NAMES`], with one of [`Derived::keys`] and a zero byte before each name.
-const NAMES_BY_KEY: Names = TableDefinition::new("names by key");
+const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
 /// The [`ArchiveSum`] of each name in [`Derived::amounts`].
 const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums");
 /// The number up to which each table is complete.
-const POSITION: Numbers = TableDefinition::new("position");
+const POSITION: PositionTable = TableDefinition::new("position");
 /// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
-const INDEXED: Numbers = TableDefinition::new("indexed");
+const INDEXED: PositionTable = TableDefinition::new("indexed");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ArchiveTable {
@@ -85,7 +85,7 @@ pub enum ArchiveTable {
 impl ArchiveTable {
     pub const ALL: [Self; 3] = [Self::Invoices, Self::Audit, Self::AuditFilters];
 
-    fn rows(self) -> Rows {
+    fn rows(self) -> RowTable {
         match self {
             Self::Invoices => INVOICES,
             Self::Audit => AUDIT,
@@ -181,7 +181,7 @@ pub struct ArchiveSums {
 #[derive(Clone)]
 pub struct Archive {
     database: Arc<ArchiveDatabase>,
-    repair: Arc<Mutex<repair::Progress>>,
+    repair: Arc<Mutex<repair::RepairProgress>>,
     seed: FolderSeed,
     location: Arc<str>,
     /// An unreadable row has stopped the index, and that was logged.
@@ -234,13 +234,15 @@ impl Archive {
     /// Await this before [`Archive::append`]. Resolves when the disk has room for a megabyte of
     /// records. A write that fails would end the node.
     pub async fn until_writable(&self) {
-        let mut told = false;
-        while DiskSpace::of(Path::new(&*self.location)).is_some_and(|space| space.free < FREE_MIN) {
-            if !told {
+        let mut has_warned = false;
+        while DiskSpace::of(Path::new(&*self.location))
+            .is_some_and(|space| space.free < FREE_BYTES_MIN)
+        {
+            if !has_warned {
                 tracing::warn!("the disk is full: old invoices stay in memory until it has room");
-                told = true;
+                has_warned = true;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(FREE_SPACE_POLL_INTERVAL).await;
         }
         #[cfg(feature = "sim")]
         if let Some((clock, delay)) = &self.delay {
@@ -262,7 +264,7 @@ impl Archive {
         rows: &[ArchiveRow],
         position: ArchivePosition,
     ) -> Result<(), StoreError> {
-        again_after_damage(|| {
+        retry_after_damage(|| {
             self.write(|transaction| {
                 self.insert(transaction, rows)?;
                 match advance(transaction, ArchivePosition::default())?.reaches(after) {
@@ -283,8 +285,8 @@ impl Archive {
         position: ArchivePosition,
         derive: Derive,
     ) -> Result<bool, StoreError> {
-        again_after_damage(|| {
-            let may_index = self.has_room_to_index();
+        retry_after_damage(|| {
+            let may_index = self.has_space_to_index();
             if rows.is_empty() && !(may_index && self.index_lags()?) {
                 return Ok(false);
             }
@@ -458,11 +460,11 @@ impl Archive {
     }
 
     /// A write cannot change more pages than the file has.
-    fn has_room_to_index(&self) -> bool {
+    fn has_space_to_index(&self) -> bool {
         let path = Path::new(&*self.location);
         DiskSpace::of(path).is_none_or(|space| {
             let size = path.metadata().map_or(0, |file| file.len());
-            space.free >= FREE_MIN + size.min(INDEX_FREE_MAX)
+            space.free >= FREE_BYTES_MIN + size.min(INDEX_FREE_BYTES_MAX)
         })
     }
 
@@ -484,7 +486,7 @@ impl Archive {
 
     pub fn position(&self) -> Result<ArchivePosition, StoreError> {
         let read = |transaction: &ReadTransaction| position_in(transaction, POSITION);
-        again_after_damage(|| self.read(ArchiveStage::Salvaging, read))
+        retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
     /// The numbers up to which rows are found by their keys.
@@ -682,7 +684,7 @@ fn name_key(key: Option<&[u8]>, name: &[u8], number: u64) -> Vec<u8> {
 
 fn insert_names(
     transaction: &WriteTransaction,
-    table: Names,
+    table: NameTable,
     mut names: Vec<(Vec<u8>, u8)>,
 ) -> Result<(), redb::Error> {
     names.sort_unstable(); // Neighbours share a page.
@@ -706,7 +708,7 @@ fn open<K: redb::Key, V: redb::Value>(
 
 fn position_in(
     transaction: &ReadTransaction,
-    table: Numbers,
+    table: PositionTable,
 ) -> Result<ArchivePosition, redb::Error> {
     let Some(stored) = open(transaction, table)? else {
         return Ok(ArchivePosition::default());
@@ -748,7 +750,7 @@ fn commit<T>(
 
 /// Repeats a call that works on the new file too. It ends, because only a few damaged files are
 /// replaced.
-fn again_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
+fn retry_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
     loop {
         match call() {
             Err(StoreError::ArchiveDamaged { .. }) => {}

@@ -11,8 +11,8 @@ use super::files::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
 use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 use super::salvage;
 use super::{
-    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, Derive, Derived, FREE_MIN, INVOICES,
-    POSITION, advance, again_after_damage, commit, open, position_in,
+    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, Derive, Derived, FREE_BYTES_MIN,
+    INVOICES, POSITION, advance, commit, open, position_in, retry_after_damage,
 };
 use crate::{DiskSpace, StoreError};
 
@@ -20,7 +20,7 @@ use crate::{DiskSpace, StoreError};
 const SALVAGED_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct RepairProgress {
     /// The next damaged file and offset, in the repair with this [`ArchiveHealth::found`].
     salvaged: (u64, usize, u64),
     /// The newest rows that the ledger has archived during a repair.
@@ -29,7 +29,7 @@ pub(super) struct Progress {
     required: ArchivePosition,
 }
 
-impl Progress {
+impl RepairProgress {
     pub(super) fn note_appended(&mut self, position: ArchivePosition) {
         self.appended = self.appended.max(position);
     }
@@ -84,7 +84,7 @@ impl Archive {
         });
         let error = match lacks {
             Ok(false) => return Ok(()),
-            Ok(true) => (self.database).set_aside(found, "its newest records are missing"),
+            Ok(true) => (self.database).quarantine(found, "its newest records are missing"),
             Err(error) => error,
         };
         match error {
@@ -96,7 +96,8 @@ impl Archive {
     /// Whether the next step leaves enough of the disk to the log.
     pub fn has_room_to_repair(&self) -> bool {
         let space = DiskSpace::of(Path::new(&*self.location));
-        self.has_room_to_index() && space.is_none_or(|it| it.free >= it.new_work_needs() + FREE_MIN)
+        self.has_space_to_index()
+            && space.is_none_or(|it| it.free >= it.new_work_needs() + FREE_BYTES_MIN)
     }
 
     /// Copies the intact rows of the next part of the damaged files.
@@ -159,7 +160,7 @@ impl Archive {
             }
             Ok(rows)
         };
-        again_after_damage(|| self.read(ArchiveStage::Salvaging, read))
+        retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
     /// Those of these numbers that have no row.

@@ -31,7 +31,7 @@ pub(crate) fn rows_at(file: &dyn StorageBackend, offset: u64) -> io::Result<Vec<
         None => read(from, length),
     };
     let mut rows = Vec::new();
-    for (key, from, end) in places(&block).unwrap_or_default() {
+    for (key, from, end) in value_ranges(&block).unwrap_or_default() {
         let length = end.saturating_sub(from);
         if (ENVELOPE_BYTES..=ENTRY_BYTES_MAX).contains(&length)
             && part(from + ENVELOPE_BYTES - 1, 1)?.is_some_and(|kind| kind == [KIND_ARCHIVED])
@@ -43,7 +43,7 @@ pub(crate) fn rows_at(file: &dyn StorageBackend, offset: u64) -> io::Result<Vec<
 }
 
 /// Each key, and where its value begins and ends. `None`: this is no such leaf.
-fn places(block: &[u8]) -> Option<Vec<(u64, usize, usize)>> {
+fn value_ranges(block: &[u8]) -> Option<Vec<(u64, usize, usize)>> {
     let (&[LEAF, _, low, high], rest) = block.split_first_chunk()? else {
         return None;
     };

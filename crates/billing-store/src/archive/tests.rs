@@ -212,10 +212,10 @@ fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 /// Flips a bit wherever the archive has `text`.
 fn flip(folder: &Path, text: &[u8]) {
     change(&folder.join(ARCHIVE), |bytes| {
-        let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
-        let places = Vec::from_iter(places);
-        assert!(!places.is_empty());
-        places.into_iter().for_each(|at| bytes[at + 4] ^= 1);
+        let value_ranges = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
+        let value_ranges = Vec::from_iter(value_ranges);
+        assert!(!value_ranges.is_empty());
+        value_ranges.into_iter().for_each(|at| bytes[at + 4] ^= 1);
     });
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct SpaceMeter {
     folder: PathBuf,
     /// sled never shortens it, and writes over the parts that it no longer needs.
     sled_file: PathBuf,
-    samples: Mutex<Samples>,
+    samples: Mutex<FreeSpaceSamples>,
 }
 
 impl SpaceMeter {
@@ -95,9 +95,9 @@ impl SpaceMeter {
 
 /// The free space at some moments, oldest first.
 #[derive(Default)]
-struct Samples(VecDeque<(Instant, u64)>);
+struct FreeSpaceSamples(VecDeque<(Instant, u64)>);
 
-impl Samples {
+impl FreeSpaceSamples {
     fn note(&mut self, now: Instant, free: u64) {
         let is_due = |&(at, _): &(Instant, u64)| now.duration_since(at) >= SAMPLE_EVERY;
         if self.0.back().is_none_or(is_due) {
@@ -128,7 +128,7 @@ mod tests {
 
     /// The forecast after these minutes, each with its free bytes.
     fn forecast(minutes: impl IntoIterator<Item = (u32, u64)>) -> Option<Duration> {
-        let (mut samples, begin) = (Samples::default(), Instant::now());
+        let (mut samples, begin) = (FreeSpaceSamples::default(), Instant::now());
         let mut forecast = None;
         for (minute, free) in minutes {
             let now = begin + minute * MINUTE;

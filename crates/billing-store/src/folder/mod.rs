@@ -29,8 +29,8 @@ use crate::file_system::durable_files::{
 use crate::file_system::watched_file::WatchedFile;
 use crate::log::journal::JOURNAL_BYTES;
 use crate::log::sled_disk;
-use crate::snapshot::files::FolderFiles;
-use crate::snapshot::store::Snapshots;
+use crate::snapshot::files::SnapshotFolder;
+use crate::snapshot::store::FileSnapshotStore;
 use crate::{Archive, LogCheck, LogDisk, SnapshotStore, StoreError};
 
 const IDENTITY_TEMPORARY: &str = "identity.tmp";
@@ -292,8 +292,8 @@ fn open_locked(folder: &Path, identity: Identity, lock: Arc<FileLock>) -> Result
     let seed = identity::seed(&identity);
     // Snapshots first: this removes unfinished ones, which may have filled the disk, and the log
     // needs room to open.
-    let files = FolderFiles::new(folder.join(SNAPSHOTS), Arc::clone(&lock));
-    let snapshots = Snapshots::open(files, seed)?;
+    let files = SnapshotFolder::new(folder.join(SNAPSHOTS), Arc::clone(&lock));
+    let snapshots = FileSnapshotStore::open(files, seed)?;
     let archive = Archive::open_in(folder, seed, Arc::clone(&lock))?;
     let identity_file = WatchedFile::open(&folder.join(IDENTITY_FILE))?;
     let (log, mut log_files) = sled_disk::open(folder, seed, Arc::clone(&lock))?;

@@ -7,7 +7,7 @@ use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory, holds};
 
 use crate::codec::{ChainCrc, PackBuilder, PackRef, log_key};
 use crate::codec::{KEY_COMMITTED, KEY_PURGED, KIND_COMMITTED, KIND_PURGED, KIND_VOTE};
-use crate::log::high_water_mark::HighMark;
+use crate::log::high_water_mark::HighWaterMark;
 use crate::{Entry, Purged};
 
 use super::*;
@@ -105,9 +105,9 @@ impl Written {
         seal(KEY_VOTE, KIND_VOTE, &load::vote_body(2, VOTE));
         seal(KEY_COMMITTED, KIND_COMMITTED, b"up to here");
         let last = (first + entries.len() as u64).checked_sub(1);
-        let high = |sequence, vote_sequence| HighMark {
+        let high = |sequence, vote_sequence| HighWaterMark {
             sequence,
-            reach: last.map(|last| (last, chain)),
+            durable_end: last.map(|last| (last, chain)),
             vote_sequence,
             vote: (vote_sequence == 2).then(|| Bytes::from_static(VOTE)),
         };
@@ -201,11 +201,11 @@ fn edges() -> Vec<Vec<u8>> {
         value[26..30].copy_from_slice(&parts.to_le_bytes());
         record(&lie[0].0, &value)
     };
-    let none = record(HIGH[0], &HighMark::OF_NEW_LOG.encode(SEED, 0));
-    let endless = HighMark {
+    let none = record(HIGH[0], &HighWaterMark::OF_NEW_LOG.encode(SEED, 0));
+    let endless = HighWaterMark {
         sequence: u64::MAX,
         vote_sequence: u64::MAX,
-        ..HighMark::OF_NEW_LOG
+        ..HighWaterMark::OF_NEW_LOG
     };
     vec![
         [none.clone(), sealed(KEY_PURGED, KIND_PURGED, &purged)].concat(),
@@ -263,7 +263,7 @@ fn a_high_file_is_read_as_one_of_its_slots_or_refused() {
         "store_highs",
         values,
         |(sequence, reach, vote_sequence, vote, slot)| {
-            let written = HighMark {
+            let written = HighWaterMark {
                 sequence,
                 reach,
                 vote_sequence,

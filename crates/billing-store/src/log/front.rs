@@ -29,7 +29,7 @@ pub(crate) struct LogFront {
     shared: Arc<SharedLog>,
     records: LogRecords,
     queue: Arc<Semaphore>,
-    submit: Submit,
+    submit: SubmitRequest,
     bytes_on_disk: BytesOnDisk,
     /// `None` on a simulated disk, which has no size.
     space: Option<SpaceMeter>,
@@ -40,7 +40,7 @@ pub(crate) struct LogFront {
 
 /// Hands a request to the writer, or gives it back if the writer is gone. There is always room: a
 /// request needs a permit of [`LogFront`]'s semaphore first.
-pub(crate) type Submit = Box<dyn Fn(WriteRequest) -> Result<(), WriteRequest> + Send + Sync>;
+pub(crate) type SubmitRequest = Box<dyn Fn(WriteRequest) -> Result<(), WriteRequest> + Send + Sync>;
 
 /// The disk space that the node uses.
 pub(crate) type BytesOnDisk = Box<dyn Fn() -> u64 + Send + Sync>;
@@ -49,7 +49,7 @@ impl LogFront {
     pub(crate) fn new(
         shared: Arc<SharedLog>,
         records: LogRecords,
-        submit: Submit,
+        submit: SubmitRequest,
         bytes_on_disk: BytesOnDisk,
         space: Option<SpaceMeter>,
         keep: Box<dyn std::any::Any + Send + Sync>,
@@ -65,7 +65,10 @@ impl LogFront {
         }
     }
 
-    async fn wait_for_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
+    async fn wait_for_queue_capacity(
+        &self,
+        bytes: usize,
+    ) -> Result<OwnedSemaphorePermit, StoreError> {
         let steps = bytes
             .div_ceil(QUEUE_STEP_BYTES)
             .clamp(1, QUEUED_REQUESTS_MAX);
@@ -122,7 +125,7 @@ impl LogFront {
         change: LogChange,
         update: impl FnOnce(&mut LogView) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let permit = self.wait_for_room(bytes).await?;
+        let permit = self.wait_for_queue_capacity(bytes).await?;
         let (done, outcome) = oneshot::channel();
         let done: DurableCallback = Box::new(move |result| {
             let _ = done.send(result); // The caller may have stopped waiting.
@@ -212,7 +215,7 @@ impl LogDisk for LogFront {
     fn append(&self, entries: Vec<Entry>, done: DurableCallback) -> StoreFuture<'_, ()> {
         Box::pin(async move {
             let bytes = entries.iter().map(|entry| entry.bytes.len()).sum();
-            let permit = match self.wait_for_room(bytes).await {
+            let permit = match self.wait_for_queue_capacity(bytes).await {
                 Ok(permit) => permit,
                 Err(error) => {
                     done(Err(error.clone()));

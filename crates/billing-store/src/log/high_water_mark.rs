@@ -18,12 +18,12 @@ const _: () = assert!(VOTE_BYTES_MAX + 64 <= SLOT_BYTES);
 
 /// The log's durable state when the slot was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HighMark {
+pub(crate) struct HighWaterMark {
     /// Counts the writes. The slot with the larger number is the newer one.
     pub sequence: u64,
     /// The last durable or purged entry, and the chain checksum there. `None` if there was never
     /// any.
-    pub reach: Option<(u64, ChainCrc)>,
+    pub durable_end: Option<(u64, ChainCrc)>,
     /// Counts the votes, because votes cannot be compared by their bytes.
     pub vote_sequence: u64,
     pub vote: Option<Bytes>,
@@ -33,10 +33,10 @@ pub(crate) fn key(slot: usize) -> [u8; 5] {
     [b'h', b'i', b'g', b'h', slot as u8]
 }
 
-impl HighMark {
-    pub(crate) const OF_NEW_LOG: HighMark = HighMark {
+impl HighWaterMark {
+    pub(crate) const OF_NEW_LOG: HighWaterMark = HighWaterMark {
         sequence: 1,
-        reach: None,
+        durable_end: None,
         vote_sequence: 0,
         vote: None,
     };
@@ -44,8 +44,8 @@ impl HighMark {
     pub(crate) fn encode(&self, seed: FolderSeed, slot: usize) -> Vec<u8> {
         let mut record = codec::begin(KIND_HIGH);
         record.extend_from_slice(&self.sequence.to_le_bytes());
-        record.push(u8::from(self.reach.is_some()));
-        let (index, chain) = self.reach.unwrap_or((0, ChainCrc(0)));
+        record.push(u8::from(self.durable_end.is_some()));
+        let (index, chain) = self.durable_end.unwrap_or((0, ChainCrc(0)));
         record.extend_from_slice(&index.to_le_bytes());
         record.extend_from_slice(&chain.0.to_le_bytes());
         record.extend_from_slice(&self.vote_sequence.to_le_bytes());
@@ -68,7 +68,7 @@ impl HighMark {
         let vote = Bytes::copy_from_slice(fields.bytes(length)?);
         Some(Self {
             sequence,
-            reach: reaches.then_some(reach),
+            durable_end: reaches.then_some(reach),
             vote_sequence,
             vote: voted.then_some(vote),
         })
@@ -81,8 +81,8 @@ pub(crate) fn newest_slot(
     seed: FolderSeed,
     slots: &[Vec<u8>; SLOTS],
     location: &str,
-) -> Result<(HighMark, usize), StoreError> {
-    let mut newest: Option<(HighMark, usize)> = None;
+) -> Result<(HighWaterMark, usize), StoreError> {
+    let mut newest: Option<(HighWaterMark, usize)> = None;
     for (slot, record) in slots.iter().enumerate() {
         if record.iter().all(|byte| *byte == 0) {
             continue; // Never written.
@@ -99,7 +99,7 @@ pub(crate) fn newest_slot(
                 continue;
             }
         };
-        let high = HighMark::decode(body)
+        let high = HighWaterMark::decode(body)
             .ok_or_else(|| StoreError::damaged(location, "a slot has an invalid format"))?;
         if newest
             .as_ref()

@@ -354,15 +354,15 @@ impl Journal {
     }
 
     pub(crate) fn fits(&self, batch: &RecordBatch) -> bool {
-        self.has_room(record_bytes(batch))
+        self.has_space(record_bytes(batch))
     }
 
     /// Whether both batches fit into one record.
     pub(crate) fn fits_both(&self, one: &RecordBatch, other: &RecordBatch) -> bool {
-        self.has_room(record_bytes(one) + record_bytes(other))
+        self.has_space(record_bytes(one) + record_bytes(other))
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_space(&self, bytes: usize) -> bool {
         self.offset + sectors(bytes as u64) <= self.bytes
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{
     self, ChainCrc, FieldReader, KEY_COMMITTED, KEY_LOG, KEY_PURGED, KEY_VOTE, PackRef,
 };
-use crate::log::high_water_mark::{self, HighMark, SLOTS};
+use crate::log::high_water_mark::{self, HighWaterMark, SLOTS};
 use crate::log::records::LogRecords;
 use crate::log::sizes::LogSizes;
 use crate::{Entry, Purged, StoreError};
@@ -28,7 +28,7 @@ pub(crate) struct LoadedLog {
     pub vote: Option<Bytes>,
     pub vote_sequence: u64,
     pub committed: Option<Bytes>,
-    pub high: HighMark,
+    pub high: HighWaterMark,
     pub high_slot: usize,
 }
 
@@ -152,7 +152,7 @@ fn verify_entries(records: &LogRecords, loaded: &mut LoadedLog) -> Result<(), St
                 chain = chain.then(entry.index, &entry.bytes);
                 if loaded
                     .high
-                    .reach
+                    .durable_end
                     .is_some_and(|(reach, _)| reach == entry.index)
                 {
                     at_high = Some((entry.index, chain));
@@ -176,7 +176,7 @@ fn verify_entries(records: &LogRecords, loaded: &mut LoadedLog) -> Result<(), St
             loaded.packs.push_back(pack);
         }
     }
-    check_reach(records, loaded, at_high)
+    check_durable_end(records, loaded, at_high)
 }
 
 /// `previous` is the last entry of the pack before `pack`, with the chain checksum there.
@@ -209,12 +209,12 @@ fn check_follows(
 }
 
 /// The log must reach the high-water mark and have the same entries up to there.
-fn check_reach(
+fn check_durable_end(
     records: &LogRecords,
     loaded: &LoadedLog,
     at_high: Option<(u64, ChainCrc)>,
 ) -> Result<(), StoreError> {
-    let Some((reach, chain)) = loaded.high.reach else {
+    let Some((reach, chain)) = loaded.high.durable_end else {
         return Ok(());
     };
     if !rule!(LogComparedWithHighFile) {

@@ -17,11 +17,11 @@ pub(crate) type RecordBatch = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// larger *merged packs*, because each record in sled costs about 0.1 ms of CPU time.
 pub(crate) trait LogMedium: Send + 'static {
     /// Writes a batch that readers will find in the same form. May empty the journal: if
-    /// [`LogMedium::journal_has_room`] said no, all journal packs must be merged before.
+    /// [`LogMedium::journal_has_space`] said no, all journal packs must be merged before.
     fn write_batch(&mut self, batch: RecordBatch) -> Result<(), StoreError>;
 
     /// Whether the journal has room for both parts of a batch.
-    fn journal_has_room(&self, batch: &RecordBatch, journal_packs: &RecordBatch) -> bool;
+    fn journal_has_space(&self, batch: &RecordBatch, journal_packs: &RecordBatch) -> bool;
 
     /// Writes a batch like [`LogMedium::write_batch`], and with it packs that only a start after a
     /// crash reads. The journal must have room for both.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::codec::{self, FolderSeed, KEY_LOG, Unpacked};
+use crate::codec::{self, DecodedPack, FolderSeed, KEY_LOG};
 use crate::{Entry, StoreError};
 
 /// Ordered records by key.
@@ -83,14 +83,14 @@ impl LogRecords {
     }
 
     /// Decodes the pack that begins with `record`.
-    pub(crate) fn unpack(&self, key: &[u8], record: &Bytes) -> Result<Unpacked, StoreError> {
+    pub(crate) fn unpack(&self, key: &[u8], record: &Bytes) -> Result<DecodedPack, StoreError> {
         codec::unpack(self.seed, key, record, &self.name, &|key| {
             self.reader.get(key)
         })
     }
 
     /// The pack that contains entry `index`, if any: the last one that begins at or before it.
-    pub(crate) fn pack_with(&self, index: u64) -> Result<Option<Unpacked>, StoreError> {
+    pub(crate) fn pack_with(&self, index: u64) -> Result<Option<DecodedPack>, StoreError> {
         let mut to = codec::log_key(index, 0);
         loop {
             let Some((key, record)) = self.reader.last_in(&[KEY_LOG], &to)? else {

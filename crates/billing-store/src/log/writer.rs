@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::codec::{self, ChainCrc, KEY_COMMITTED, KEY_PURGED, KEY_VOTE, PackBuilder, PackRef};
-use crate::log::high_water_mark::{HighMark, SLOTS};
+use crate::log::high_water_mark::{HighWaterMark, SLOTS};
 use crate::log::load::{self, LoadedLog};
 use crate::log::medium::{LogMedium, RecordBatch};
 use crate::log::pack_merger::PackMerger;
@@ -47,7 +47,7 @@ pub(crate) enum LogChange {
     Close,
 }
 
-pub(crate) struct Writer<M> {
+pub(crate) struct LogWriter<M> {
     medium: M,
     records: LogRecords,
     shared: Arc<SharedLog>,
@@ -80,7 +80,7 @@ pub(crate) struct Writer<M> {
 
 /// The newest content of the `high` file, and when to write and sync it again.
 struct HighFile {
-    written: HighMark,
+    written: HighWaterMark,
     written_at: Duration,
     /// The log is durable further than `written` says.
     needs_write: bool,
@@ -118,7 +118,7 @@ enum Acknowledge {
     Later,
 }
 
-impl<M: LogMedium> Writer<M> {
+impl<M: LogMedium> LogWriter<M> {
     pub(crate) fn new(
         medium: M,
         records: LogRecords,
@@ -127,7 +127,7 @@ impl<M: LogMedium> Writer<M> {
     ) -> Self {
         let now = medium.now();
         // After a kill -9 the log may reach further than the `high` file says.
-        let high_is_outdated = loaded.high.reach != loaded.end;
+        let high_is_outdated = loaded.high.durable_end != loaded.end;
         Self {
             medium,
             merger: PackMerger::new(records.seed),
@@ -162,7 +162,7 @@ impl<M: LogMedium> Writer<M> {
         &self.records.name
     }
 
-    /// How long until [`Writer::update_high`] must run. `None` while the `high` file is up to date.
+    /// How long until [`LogWriter::update_high`] must run. `None` while the `high` file is up to date.
     pub(crate) fn high_due_in(&self) -> Option<Duration> {
         let write = self.high.needs_write.then(|| self.high.write_due_at());
         let sync = self.high.needs_sync.then(|| self.high.sync_due_at());
@@ -303,15 +303,15 @@ impl<M: LogMedium> Writer<M> {
                 records.insert(codec::log_key(pack.first, 0), Some(record));
             }
         }
-        let has_room = self.medium.journal_has_room(&batch, &records);
-        if has_room && packs.len() == records.len() && !packs.is_empty() {
+        let has_space = self.medium.journal_has_space(&batch, &records);
+        if has_space && packs.len() == records.len() && !packs.is_empty() {
             for (pack, record) in packs.iter().zip(records.values().flatten()) {
                 self.packs.extend(self.merger.add(pack, record));
             }
             self.has_journal_packs = true;
             return self.medium.write_batch_with_journal_packs(batch, records);
         }
-        if !has_room || !packs.is_empty() {
+        if !has_space || !packs.is_empty() {
             self.put_all_merged()?;
         }
         self.packs.extend(packs);
@@ -426,7 +426,7 @@ impl<M: LogMedium> Writer<M> {
         Ok(())
     }
 
-    fn unpack(&self, index: u64) -> Result<codec::Unpacked, StoreError> {
+    fn unpack(&self, index: u64) -> Result<codec::DecodedPack, StoreError> {
         let found = self.records.pack_with(index)?;
         found
             .filter(|found| found.pack.last >= index)
@@ -523,7 +523,7 @@ impl<M: LogMedium> Writer<M> {
         }
     }
 
-    /// Writes or syncs the `high` file, as [`Writer::high_due_in`] asked for.
+    /// Writes or syncs the `high` file, as [`LogWriter::high_due_in`] asked for.
     pub(crate) async fn update_high(&mut self) -> Result<(), StoreError> {
         if self.high.is_sync_due(self.medium.now()) {
             return self.flush().await;
@@ -544,9 +544,9 @@ impl<M: LogMedium> Writer<M> {
     /// Writes the log's durable end and the vote into the unsynced slot. Without a sync this
     /// survives a kill -9, but no power cut.
     fn write_high(&mut self) -> Result<(), StoreError> {
-        let high = HighMark {
+        let high = HighWaterMark {
             sequence: self.high.written.sequence + 1,
-            reach: self.end,
+            durable_end: self.end,
             vote_sequence: self.vote_sequence,
             vote: self.vote.clone(),
         };

@@ -8,12 +8,12 @@ use std::thread::JoinHandle;
 
 use crate::StoreError;
 use crate::error::io;
-use crate::log::front::{QUEUED_REQUESTS_MAX, Submit};
+use crate::log::front::{QUEUED_REQUESTS_MAX, SubmitRequest};
 use crate::log::medium::LogMedium;
-use crate::log::writer::{WriteRequest, Writer};
+use crate::log::writer::{LogWriter, WriteRequest};
 
 /// Waits for the thread when dropped, so that the folder can be opened again afterwards. Drop the
-/// [`Submit`] first: the thread ends when it is gone.
+/// [`SubmitRequest`] first: the thread ends when it is gone.
 pub(crate) struct WriterThread(Option<JoinHandle<()>>);
 
 impl Drop for WriterThread {
@@ -27,9 +27,9 @@ impl Drop for WriterThread {
 
 /// Starts the thread. After a failure it leaks `leaked_on_failure` instead of dropping it.
 pub(crate) fn start<M: LogMedium>(
-    writer: Writer<M>,
+    writer: LogWriter<M>,
     leaked_on_failure: impl Send + 'static,
-) -> Result<(Submit, WriterThread), StoreError> {
+) -> Result<(SubmitRequest, WriterThread), StoreError> {
     let (sender, inbox) = sync_channel(QUEUED_REQUESTS_MAX);
     let name = writer.name().to_owned();
     let thread = std::thread::Builder::new()
@@ -45,7 +45,7 @@ pub(crate) fn start<M: LogMedium>(
 }
 
 fn run<M: LogMedium>(
-    mut writer: Writer<M>,
+    mut writer: LogWriter<M>,
     inbox: &Receiver<WriteRequest>,
     leaked_on_failure: impl Send,
 ) {
@@ -67,7 +67,7 @@ fn run<M: LogMedium>(
 }
 
 fn serve<M: LogMedium>(
-    writer: &mut Writer<M>,
+    writer: &mut LogWriter<M>,
     inbox: &Receiver<WriteRequest>,
 ) -> Result<(), StoreError> {
     loop {

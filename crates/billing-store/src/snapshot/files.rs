@@ -49,12 +49,12 @@ pub(crate) trait SnapshotFiles: Send + Sync + 'static {
     ) -> impl Future<Output = Result<T, StoreError>> + Send;
 }
 
-pub(crate) struct FolderFiles {
+pub(crate) struct SnapshotFolder {
     folder: PathBuf,
     _lock: Arc<FileLock>,
 }
 
-impl FolderFiles {
+impl SnapshotFolder {
     pub(crate) fn new(folder: PathBuf, lock: Arc<FileLock>) -> Self {
         Self {
             folder,
@@ -67,7 +67,7 @@ impl FolderFiles {
     }
 }
 
-impl SnapshotFiles for FolderFiles {
+impl SnapshotFiles for SnapshotFolder {
     type Handle = File;
 
     fn names(&self) -> Result<Vec<String>, StoreError> {

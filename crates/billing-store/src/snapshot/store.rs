@@ -10,8 +10,8 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
 use crate::codec::{
-    self, ENVELOPE_BYTES, FieldReader, FolderSeed, KIND_SNAPSHOT, KIND_SNAPSHOT_CHUNK,
-    KIND_SNAPSHOT_END, Unsealed,
+    self, CheckedRecord, ENVELOPE_BYTES, FieldReader, FolderSeed, KIND_SNAPSHOT,
+    KIND_SNAPSHOT_CHUNK, KIND_SNAPSHOT_END,
 };
 use crate::error::is_lost;
 use crate::snapshot::files::SnapshotFiles;
@@ -23,7 +23,7 @@ use crate::{
 const SUFFIX: &str = ".snap";
 const SUFFIX_TEMPORARY: &str = ".tmp";
 /// The newest damaged snapshot keeps this name, for analysis.
-const SET_ASIDE: &str = "damaged";
+const DAMAGED_FILE: &str = "damaged";
 
 const KEY_HEAD: &[u8] = b"head";
 const KEY_END: &[u8] = b"end";
@@ -86,18 +86,18 @@ pub(crate) fn parse_name(name: &str) -> Option<SnapshotId> {
     (file_name(id) == name).then_some(id)
 }
 
-pub(crate) struct Snapshots<F: SnapshotFiles> {
-    inner: Arc<Inner<F>>,
+pub(crate) struct FileSnapshotStore<F: SnapshotFiles> {
+    shared: Arc<SharedSnapshots<F>>,
 }
 
-struct Inner<F: SnapshotFiles> {
+struct SharedSnapshots<F: SnapshotFiles> {
     files: Arc<F>,
     seed: FolderSeed,
-    state: Mutex<State>,
+    state: Mutex<SnapshotList>,
 }
 
 #[derive(Default)]
-struct State {
+struct SnapshotList {
     /// Newest first.
     listed: Vec<SnapshotInfo>,
     damaged: Vec<StoreError>,
@@ -107,7 +107,7 @@ struct State {
 /// More reports of one process would tell the operator nothing new.
 const DAMAGED_REPORTS_MAX: usize = 16;
 
-impl<F: SnapshotFiles> Inner<F> {
+impl<F: SnapshotFiles> SharedSnapshots<F> {
     fn damaged(&self, id: SnapshotId, what: &str) -> StoreError {
         StoreError::SnapshotDamaged {
             what: what.to_owned(),
@@ -144,7 +144,7 @@ impl<F: SnapshotFiles> Inner<F> {
         let bytes = record.len() as u64;
         self.check_room(written, bytes)?;
         let appended = self.files.append(handle, record);
-        appended.map_err(|error| if_full(error, written, bytes))
+        appended.map_err(|error| postpone_if_disk_full(error, written, bytes))
     }
 
     fn open_record<'a>(
@@ -155,9 +155,9 @@ impl<F: SnapshotFiles> Inner<F> {
         record: &'a [u8],
     ) -> Result<&'a [u8], StoreError> {
         match codec::unseal(self.seed, key, kind, record) {
-            Unsealed::Body(body) => Ok(body),
-            Unsealed::Damaged(what) => Err(self.damaged(id, what)),
-            Unsealed::Newer(found) => Err(StoreError::NewerFormat {
+            CheckedRecord::Body(body) => Ok(body),
+            CheckedRecord::Damaged(what) => Err(self.damaged(id, what)),
+            CheckedRecord::Newer(found) => Err(StoreError::NewerFormat {
                 location: self.files.display_path(&file_name(id)),
                 found,
                 reads: codec::FORMAT,
@@ -235,7 +235,7 @@ impl<F: SnapshotFiles> Inner<F> {
         ))
     }
 
-    fn open(&self, id: SnapshotId) -> Result<Reading<F::Handle>, StoreError> {
+    fn open(&self, id: SnapshotId) -> Result<ReadProgress<F::Handle>, StoreError> {
         let Some(handle) = self.files.open(&file_name(id))? else {
             // The store takes a snapshot from the list before it removes the file.
             let is_listed = self.state.lock().listed.iter().any(|info| info.id == id);
@@ -245,7 +245,7 @@ impl<F: SnapshotFiles> Inner<F> {
             });
         };
         let (info, offset, chunks_end) = self.read_info(id, &handle)?;
-        Ok(Reading {
+        Ok(ReadProgress {
             info,
             handle,
             offset,
@@ -255,7 +255,10 @@ impl<F: SnapshotFiles> Inner<F> {
         })
     }
 
-    fn read_chunk(&self, reading: &mut Reading<F::Handle>) -> Result<Option<Bytes>, StoreError> {
+    fn read_chunk(
+        &self,
+        reading: &mut ReadProgress<F::Handle>,
+    ) -> Result<Option<Bytes>, StoreError> {
         let id = reading.info.id;
         if reading.offset == reading.chunks_end {
             if reading.sum != reading.info.sum {
@@ -282,10 +285,10 @@ impl<F: SnapshotFiles> Inner<F> {
 
     /// Renames a damaged snapshot, removes it from the list, and keeps the error for
     /// [`SnapshotStore::damaged`].
-    fn set_aside(&self, id: SnapshotId, error: &StoreError) {
+    fn quarantine(&self, id: SnapshotId, error: &StoreError) {
         tracing::error!(%error, "a damaged snapshot is not used any more");
         self.state.lock().listed.retain(|info| info.id != id);
-        if let Err(error) = self.files.rename(&file_name(id), SET_ASIDE) {
+        if let Err(error) = self.files.rename(&file_name(id), DAMAGED_FILE) {
             tracing::warn!(%error, "the damaged snapshot could not be renamed");
         }
         let mut state = self.state.lock();
@@ -296,14 +299,14 @@ impl<F: SnapshotFiles> Inner<F> {
 
     fn checked<T>(&self, id: SnapshotId, outcome: Result<T, StoreError>) -> Result<T, StoreError> {
         if let Err(error @ StoreError::SnapshotDamaged { .. }) = &outcome {
-            self.set_aside(id, error);
+            self.quarantine(id, error);
         }
         outcome
     }
 
     fn finish(
         &self,
-        mut writing: Writing<F::Handle>,
+        mut writing: WriteProgress<F::Handle>,
         expected: Option<SnapshotSum>,
     ) -> Result<SnapshotInfo, StoreError> {
         let SnapshotInfo { id, sum, .. } = writing.info;
@@ -343,7 +346,7 @@ impl<F: SnapshotFiles> Inner<F> {
 
 /// Replaces the error of a write to a full disk by one that does not end the node. The snapshot has
 /// `written` bytes on the disk, and needs at least `bytes` more.
-fn if_full(error: StoreError, written: u64, bytes: u64) -> StoreError {
+fn postpone_if_disk_full(error: StoreError, written: u64, bytes: u64) -> StoreError {
     match error {
         StoreError::DiskFull { .. } => StoreError::NoRoomForSnapshot {
             bytes: written.saturating_add(bytes),
@@ -358,47 +361,47 @@ fn temporary_name(id: SnapshotId) -> String {
     format!("{id}{SUFFIX_TEMPORARY}")
 }
 
-impl<F: SnapshotFiles> Snapshots<F> {
+impl<F: SnapshotFiles> FileSnapshotStore<F> {
     /// Lists complete snapshots, renames damaged ones, and removes unfinished ones.
     pub(crate) fn open(files: F, seed: FolderSeed) -> Result<Self, StoreError> {
-        let inner = Arc::new(Inner {
+        let shared = Arc::new(SharedSnapshots {
             files: Arc::new(files),
             seed,
             state: Mutex::default(),
         });
-        for name in inner.files.names()? {
+        for name in shared.files.names()? {
             if name.ends_with(SUFFIX_TEMPORARY) {
-                inner.files.remove(&name)?;
+                shared.files.remove(&name)?;
                 continue;
             }
             let Some(id) = parse_name(&name) else {
                 continue;
             };
             {
-                let mut state = inner.state.lock();
+                let mut state = shared.state.lock();
                 state.serial_last = state.serial_last.max(id.serial);
             }
-            match inner.open(id) {
-                Ok(reading) => inner.list_and_prune(reading.info)?,
-                Err(error @ StoreError::SnapshotDamaged { .. }) => inner.set_aside(id, &error),
+            match shared.open(id) {
+                Ok(reading) => shared.list_and_prune(reading.info)?,
+                Err(error @ StoreError::SnapshotDamaged { .. }) => shared.quarantine(id, &error),
                 Err(error) => return Err(error),
             }
         }
-        Ok(Self { inner })
+        Ok(Self { shared })
     }
 }
 
-impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
+impl<F: SnapshotFiles> SnapshotStore for FileSnapshotStore<F> {
     fn list(&self) -> Vec<SnapshotInfo> {
-        self.inner.state.lock().listed.clone()
+        self.shared.state.lock().listed.clone()
     }
 
     fn damaged(&self) -> Vec<StoreError> {
-        self.inner.state.lock().damaged.clone()
+        self.shared.state.lock().damaged.clone()
     }
 
     fn check_room(&self, bytes: u64) -> Result<(), StoreError> {
-        self.inner.check_room(0, bytes)
+        self.shared.check_room(0, bytes)
     }
 
     fn create(&self, index: u64, meta: Bytes) -> StoreFuture<'_, Box<dyn SnapshotWriter>> {
@@ -410,26 +413,27 @@ impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
                 )));
             }
             let serial = {
-                let mut state = self.inner.state.lock();
+                let mut state = self.shared.state.lock();
                 state.serial_last += 1;
                 state.serial_last
             };
             let id = SnapshotId { index, serial };
-            let seed = self.inner.seed;
-            let inner = Arc::clone(&self.inner);
-            let writing = self.inner.files.run(move |files| {
+            let seed = self.shared.seed;
+            let shared = Arc::clone(&self.shared);
+            let writing = self.shared.files.run(move |files| {
                 let head = head_frame(seed, id, &meta);
-                inner.check_room(0, head.len() as u64)?;
+                shared.check_room(0, head.len() as u64)?;
                 let name = temporary_name(id);
                 let created = files.create(&name);
-                let mut handle = created.map_err(|error| if_full(error, 0, head.len() as u64))?;
-                if let Err(error) = inner.append(&mut handle, 0, &head) {
+                let mut handle =
+                    created.map_err(|error| postpone_if_disk_full(error, 0, head.len() as u64))?;
+                if let Err(error) = shared.append(&mut handle, 0, &head) {
                     // The next start removes the file if this fails.
                     let _ = files.remove(&name);
                     return Err(error);
                 }
                 let sum = SnapshotSum::default();
-                Ok(Writing {
+                Ok(WriteProgress {
                     info: SnapshotInfo { id, meta, sum },
                     handle,
                     number: 0,
@@ -437,7 +441,7 @@ impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
             });
             let writing = writing.await?;
             let writer = ChunkWriter {
-                inner: Arc::clone(&self.inner),
+                shared: Arc::clone(&self.shared),
                 id,
                 writing: Some(writing),
                 buffer: BytesMut::new(),
@@ -448,15 +452,15 @@ impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
 
     fn read(&self, id: SnapshotId) -> StoreFuture<'_, Box<dyn SnapshotReader>> {
         Box::pin(async move {
-            let inner = Arc::clone(&self.inner);
+            let shared = Arc::clone(&self.shared);
             let reading = self
-                .inner
+                .shared
                 .files
-                .run(move |_| inner.checked(id, inner.open(id)))
+                .run(move |_| shared.checked(id, shared.open(id)))
                 .await?;
             let info = reading.info.clone();
             Ok(Box::new(ChunkReader {
-                inner: Arc::clone(&self.inner),
+                shared: Arc::clone(&self.shared),
                 info,
                 reading: Some(reading),
             }) as Box<dyn SnapshotReader>)
@@ -472,7 +476,7 @@ impl<F: SnapshotFiles> SnapshotStore for Snapshots<F> {
     }
 }
 
-struct Writing<H> {
+struct WriteProgress<H> {
     /// Its sum covers the chunks so far.
     info: SnapshotInfo,
     handle: H,
@@ -481,10 +485,10 @@ struct Writing<H> {
 }
 
 struct ChunkWriter<F: SnapshotFiles> {
-    inner: Arc<Inner<F>>,
+    shared: Arc<SharedSnapshots<F>>,
     id: SnapshotId,
     /// `None` during a write, and after one that failed or was cancelled.
-    writing: Option<Writing<F::Handle>>,
+    writing: Option<WriteProgress<F::Handle>>,
     buffer: BytesMut,
 }
 
@@ -496,10 +500,10 @@ impl<F: SnapshotFiles> ChunkWriter<F> {
             .writing
             .take()
             .ok_or_else(|| StoreError::misuse(ABANDONED))?;
-        let inner = Arc::clone(&self.inner);
-        let step = self.inner.files.run(move |_| {
-            let record = chunk_frame(inner.seed, writing.info.id, writing.number, &chunk);
-            inner.append(&mut writing.handle, writing.info.sum.bytes, &record)?;
+        let shared = Arc::clone(&self.shared);
+        let step = self.shared.files.run(move |_| {
+            let record = chunk_frame(shared.seed, writing.info.id, writing.number, &chunk);
+            shared.append(&mut writing.handle, writing.info.sum.bytes, &record)?;
             writing.number += 1;
             writing.info.sum.add(&chunk);
             Ok(writing)
@@ -513,9 +517,9 @@ impl<F: SnapshotFiles> SnapshotWriter for ChunkWriter<F> {
     fn write(&mut self, mut piece: Bytes) -> StoreFuture<'_, ()> {
         Box::pin(async move {
             while !piece.is_empty() {
-                let room = SNAPSHOT_CHUNK_BYTES - self.buffer.len();
+                let chunk_space = SNAPSHOT_CHUNK_BYTES - self.buffer.len();
                 self.buffer
-                    .extend_from_slice(&piece.split_to(room.min(piece.len())));
+                    .extend_from_slice(&piece.split_to(chunk_space.min(piece.len())));
                 if self.buffer.len() == SNAPSHOT_CHUNK_BYTES {
                     let chunk = self.buffer.split().freeze();
                     self.write_chunk(chunk).await?;
@@ -538,11 +542,11 @@ impl<F: SnapshotFiles> SnapshotWriter for ChunkWriter<F> {
                 .writing
                 .take()
                 .ok_or_else(|| StoreError::misuse(ABANDONED))?;
-            let inner = Arc::clone(&self.inner);
+            let shared = Arc::clone(&self.shared);
             let step = self
-                .inner
+                .shared
                 .files
-                .run(move |_| inner.finish(writing, expected));
+                .run(move |_| shared.finish(writing, expected));
             step.await
         })
     }
@@ -551,13 +555,13 @@ impl<F: SnapshotFiles> SnapshotWriter for ChunkWriter<F> {
 impl<F: SnapshotFiles> Drop for ChunkWriter<F> {
     fn drop(&mut self) {
         // After `finish` the temporary name no longer exists.
-        if let Err(error) = self.inner.files.remove(&temporary_name(self.id)) {
+        if let Err(error) = self.shared.files.remove(&temporary_name(self.id)) {
             tracing::warn!(%error, "an unfinished snapshot was not removed; the next start removes it");
         }
     }
 }
 
-struct Reading<H> {
+struct ReadProgress<H> {
     info: SnapshotInfo,
     handle: H,
     offset: u64,
@@ -567,10 +571,10 @@ struct Reading<H> {
 }
 
 struct ChunkReader<F: SnapshotFiles> {
-    inner: Arc<Inner<F>>,
+    shared: Arc<SharedSnapshots<F>>,
     info: SnapshotInfo,
     /// `None` during a read, and after one that failed or was cancelled.
-    reading: Option<Reading<F::Handle>>,
+    reading: Option<ReadProgress<F::Handle>>,
 }
 
 impl<F: SnapshotFiles> SnapshotReader for ChunkReader<F> {
@@ -583,10 +587,10 @@ impl<F: SnapshotFiles> SnapshotReader for ChunkReader<F> {
             let mut reading = self.reading.take().ok_or_else(|| {
                 StoreError::misuse("an earlier read of this snapshot failed or was cancelled")
             })?;
-            let inner = Arc::clone(&self.inner);
-            let step = self.inner.files.run(move |_| {
-                let outcome = inner.read_chunk(&mut reading);
-                let chunk = inner.checked(reading.info.id, outcome)?;
+            let shared = Arc::clone(&self.shared);
+            let step = self.shared.files.run(move |_| {
+                let outcome = shared.read_chunk(&mut reading);
+                let chunk = shared.checked(reading.info.id, outcome)?;
                 Ok((chunk, reading))
             });
             let (chunk, reading) = step.await?;
@@ -617,12 +621,12 @@ pub(crate) fn write_whole(
 /// Reads a whole snapshot: meta and contents.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn read_whole<F: SnapshotFiles>(
-    store: &Snapshots<F>,
+    store: &FileSnapshotStore<F>,
     id: SnapshotId,
 ) -> Result<(Bytes, Vec<u8>), StoreError> {
-    let mut reading = store.inner.open(id)?;
+    let mut reading = store.shared.open(id)?;
     let mut contents = Vec::new();
-    while let Some(chunk) = store.inner.read_chunk(&mut reading)? {
+    while let Some(chunk) = store.shared.read_chunk(&mut reading)? {
         contents.extend_from_slice(&chunk);
     }
     Ok((reading.info.meta, contents))

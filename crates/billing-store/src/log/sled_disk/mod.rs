@@ -25,13 +25,13 @@ use crate::file_system::space::SpaceMeter;
 use crate::file_system::watched_file::WatchedFile;
 use crate::log::check::LogFiles;
 use crate::log::front::LogFront;
-use crate::log::high_water_mark::{HighMark, SLOT_BYTES, SLOT_STRIDE, SLOTS};
+use crate::log::high_water_mark::{HighWaterMark, SLOT_BYTES, SLOT_STRIDE, SLOTS};
 use crate::log::journal::{self, JOURNAL_BYTES, Journal};
 use crate::log::load;
 use crate::log::medium::{LogMedium, RecordBatch};
 use crate::log::records::{LogRecords, RecordReader};
 use crate::log::view::SharedLog;
-use crate::log::writer::Writer;
+use crate::log::writer::LogWriter;
 use crate::log::writer_thread;
 use crate::panics;
 
@@ -306,7 +306,7 @@ impl LogMedium for SledMedium {
         Ok(())
     }
 
-    fn journal_has_room(&self, batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
+    fn journal_has_space(&self, batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
         self.journal.fits_both(batch, journal_packs)
     }
 
@@ -395,7 +395,7 @@ pub(crate) fn create(
     sync_folder(&path)?;
     let high_path = folder.join(HIGH_FILE);
     let mut contents = vec![0; (SLOT_STRIDE * SLOTS as u64) as usize];
-    contents[..SLOT_BYTES].copy_from_slice(&HighMark::OF_NEW_LOG.encode(seed, 0));
+    contents[..SLOT_BYTES].copy_from_slice(&HighWaterMark::OF_NEW_LOG.encode(seed, 0));
     write_durably(&high_path, &contents)?;
     journal::create(&folder.join(JOURNAL_FILE), seed, journal_bytes)?;
     sync_folder(folder)
@@ -486,7 +486,7 @@ pub(crate) fn open(
     };
     let files = medium.files()?;
     let shared = Arc::new(SharedLog::new(&mut loaded));
-    let writer = Writer::new(medium, records.clone(), Arc::clone(&shared), loaded);
+    let writer = LogWriter::new(medium, records.clone(), Arc::clone(&shared), loaded);
     let (submit, thread) = writer_thread::start(writer, leaked_on_failure)?;
     let size = FolderSize::new(folder);
     let log = LogFront::new(

@@ -38,7 +38,7 @@ impl LogMedium for RecordingMedium {
         self.step("write batch")
     }
 
-    fn journal_has_room(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
+    fn journal_has_space(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
         journal_packs
             .values()
             .flatten()
@@ -89,7 +89,7 @@ impl LogMedium for RecordingMedium {
 }
 
 struct Scene {
-    writer: Writer<RecordingMedium>,
+    writer: LogWriter<RecordingMedium>,
 }
 
 impl Scene {
@@ -99,10 +99,10 @@ impl Scene {
             seed: FolderSeed(7),
             name: "recording".into(),
         };
-        let high = [HighMark::OF_NEW_LOG.encode(records.seed, 0), vec![]];
+        let high = [HighWaterMark::OF_NEW_LOG.encode(records.seed, 0), vec![]];
         let mut empty = load::load(&records, &high).expect("an empty log");
         let shared = Arc::new(SharedLog::new(&mut empty));
-        let writer = Writer::new(RecordingMedium::default(), records, shared, empty);
+        let writer = LogWriter::new(RecordingMedium::default(), records, shared, empty);
         Self { writer }
     }
 
@@ -254,7 +254,14 @@ async fn the_high_file_is_written_every_10_ms_and_synced_every_100_ms() -> Resul
         scene.later(wait);
         waited += wait;
         scene.writer.update_high().await?;
-        if scene.writer.high.written.reach.map(|(index, _)| index) < Some(251) {
+        if scene
+            .writer
+            .high
+            .written
+            .durable_end
+            .map(|(index, _)| index)
+            < Some(251)
+        {
             continue;
         }
         let steps = scene.done();
@@ -265,7 +272,12 @@ async fn the_high_file_is_written_every_10_ms_and_synced_every_100_ms() -> Resul
         }
     }
     assert_eq!(
-        scene.writer.high.written.reach.map(|(index, _)| index),
+        scene
+            .writer
+            .high
+            .written
+            .durable_end
+            .map(|(index, _)| index),
         Some(251)
     );
     Ok(())
