@@ -6,7 +6,7 @@ use crate::database::{Database, IdType, Sql};
 use crate::error::Error;
 use crate::row::{Row, take};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
 /// Values of a flag or a time that mean "no".
 const UNSET: [&str; 6] = ["", "0", "f", "false", "n", "no"];
@@ -16,7 +16,7 @@ pub struct DoubtColumns {
     /// All of the query before its list of ids.
     select: String,
     id_type: IdType,
-    columns: Vec<(String, Sign)>,
+    columns: Vec<(String, ColumnSign)>,
 }
 
 impl DoubtColumns {
@@ -24,13 +24,13 @@ impl DoubtColumns {
     pub fn new(
         table: &TableSchema,
         (id, id_type): (&str, IdType),
-        is_ignored: impl Fn(&str, Sign) -> bool,
+        is_ignored: impl Fn(&str, ColumnSign) -> bool,
     ) -> Option<DoubtColumns> {
         let dialect = table.dialect;
         let cell = |name: &str| format!("t.{}", dialect.quoted(name));
         let (mut cells, mut columns) = (vec![id_type.text(dialect, &cell(id))], Vec::new());
         for column in table.columns.iter().filter(|column| column.readable) {
-            let sign = Sign::of(column).filter(|sign| is_judged(*sign));
+            let sign = ColumnSign::of(column).filter(|sign| is_judged(*sign));
             if let Some(sign) = sign.filter(|sign| is_ignored(&column.name, *sign)) {
                 cells.push(dialect.amount_text(&cell(&column.name), &column.sql_type));
                 columns.push((column.name.clone(), sign));
@@ -67,9 +67,11 @@ impl DoubtColumns {
         let mut columns = self.columns.iter().zip(cells);
         columns.find_map(|((name, sign), value)| {
             let meaning = match sign {
-                Sign::Removed if is_set(value) => "deleted or void",
-                Sign::PaidAmount if number(value)? > 0.0 => "partly paid",
-                Sign::OpenAmount if number(value)? < number(&row.raw.amount)? => "partly paid",
+                ColumnSign::Removed if is_set(value) => "deleted or void",
+                ColumnSign::PaidAmount if number(value)? > 0.0 => "partly paid",
+                ColumnSign::OpenAmount if number(value)? < number(&row.raw.amount)? => {
+                    "partly paid"
+                }
                 _ => return None,
             };
             Some((
@@ -102,12 +104,19 @@ impl DoubtColumns {
     }
 }
 
-fn is_about_debt(sign: Sign) -> bool {
-    matches!(sign, Sign::Removed | Sign::PaidAmount | Sign::OpenAmount)
+fn is_about_debt(sign: ColumnSign) -> bool {
+    matches!(
+        sign,
+        ColumnSign::Removed | ColumnSign::PaidAmount | ColumnSign::OpenAmount
+    )
 }
 
-fn is_judged(sign: Sign) -> bool {
-    is_about_debt(sign) || matches!(sign, Sign::DocumentType | Sign::Tenant | Sign::Status)
+fn is_judged(sign: ColumnSign) -> bool {
+    is_about_debt(sign)
+        || matches!(
+            sign,
+            ColumnSign::DocumentType | ColumnSign::Tenant | ColumnSign::Status
+        )
 }
 
 fn is_set(value: &str) -> bool {
@@ -117,16 +126,16 @@ fn is_set(value: &str) -> bool {
 }
 
 /// Finds the doubtful ones among the rows that would be charged.
-pub struct Reviewer<'a> {
+pub struct DoubtFinder<'a> {
     columns: &'a DoubtColumns,
     database: &'a Database,
     /// The id and the cells of the first row.
     first: Option<(String, Vec<String>)>,
 }
 
-impl<'a> Reviewer<'a> {
+impl<'a> DoubtFinder<'a> {
     pub fn new(columns: &'a DoubtColumns, database: &'a Database) -> Self {
-        Reviewer {
+        DoubtFinder {
             columns,
             database,
             first: None,

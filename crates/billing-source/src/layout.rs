@@ -74,7 +74,7 @@ pub(crate) trait Layout: Send + Sync {
     async fn check_statements(&self) -> Result<(), Error>;
 
     /// Says why a result would miss this owed row, or hit others. `None`: it would not.
-    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error>;
+    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error>;
 
     async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error>;
 

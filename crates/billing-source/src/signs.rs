@@ -32,7 +32,7 @@ const TENANT: &str = "tenant company organization organisation org workspace tea
 
 /// What a column says about the debt of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum ColumnSign {
     /// A time or flag: the row is deleted, voided or cancelled.
     Removed,
     /// The part of the amount that is paid.
@@ -52,24 +52,24 @@ pub enum Sign {
     Status,
 }
 
-impl Sign {
+impl ColumnSign {
     pub fn meaning(self) -> &'static str {
         match self {
-            Sign::Removed => "the mark of a deleted or void row",
-            Sign::PaidAmount => "a part that is paid already",
-            Sign::OpenAmount => "what remains to be paid",
-            Sign::Credit => "a credit, deposit, discount or surcharge",
-            Sign::Settled => "the mark of a paid row",
-            Sign::Hold => "a reason not to charge a row",
-            Sign::DocumentType => {
+            ColumnSign::Removed => "the mark of a deleted or void row",
+            ColumnSign::PaidAmount => "a part that is paid already",
+            ColumnSign::OpenAmount => "what remains to be paid",
+            ColumnSign::Credit => "a credit, deposit, discount or surcharge",
+            ColumnSign::Settled => "the mark of a paid row",
+            ColumnSign::Hold => "a reason not to charge a row",
+            ColumnSign::DocumentType => {
                 "the kind of document, such as invoice, credit note or vendor bill"
             }
-            Sign::Tenant => "the seller, and one worker collects for one seller's account",
-            Sign::Status => "another status, such as draft or void",
+            ColumnSign::Tenant => "the seller, and one worker collects for one seller's account",
+            ColumnSign::Status => "another status, such as draft or void",
         }
     }
 
-    pub fn of(column: &Column) -> Option<Sign> {
+    pub fn of(column: &Column) -> Option<ColumnSign> {
         let name = folded(&column.name);
         let is_event = |stems| has_stem(&name, stems, EVENT_WORDS);
         let is_amount = |stems| column.is_number() && has_stem(&name, stems, AMOUNT_WORDS);
@@ -79,24 +79,27 @@ impl Sign {
             column.is_number() && !column.is_integer() && !column.sql_type.is_empty();
         let is_sum = |stems| is_amount(stems) && (has_fraction || !is_bare(stems));
         let signs = [
-            (Sign::PaidAmount, is_sum(PAID)),
+            (ColumnSign::PaidAmount, is_sum(PAID)),
             (
-                Sign::OpenAmount,
+                ColumnSign::OpenAmount,
                 is_amount(OPEN) || (is_amount(OPEN_WITH_AMOUNT) && !is_bare(OPEN_WITH_AMOUNT)),
             ),
             (
-                Sign::Credit,
+                ColumnSign::Credit,
                 is_sum(CREDIT) || is_amount("credit deposit refund"),
             ),
-            (Sign::Removed, is_event(REMOVED) && !has_fraction),
-            (Sign::Settled, is_event(SETTLED) && !is_bare("payment")),
-            (Sign::Hold, is_event(HOLD)),
+            (ColumnSign::Removed, is_event(REMOVED) && !has_fraction),
             (
-                Sign::DocumentType,
+                ColumnSign::Settled,
+                is_event(SETTLED) && !is_bare("payment"),
+            ),
+            (ColumnSign::Hold, is_event(HOLD)),
+            (
+                ColumnSign::DocumentType,
                 is_bare(DOCUMENT_TYPE) || is_event(DOCUMENT_FLAG),
             ),
-            (Sign::Tenant, has_stem(&name, TENANT, KEY_WORDS)),
-            (Sign::Status, is_status(&name)),
+            (ColumnSign::Tenant, has_stem(&name, TENANT, KEY_WORDS)),
+            (ColumnSign::Status, is_status(&name)),
         ];
         signs
             .into_iter()
@@ -160,29 +163,32 @@ mod tests {
     fn columns_are_recognised_by_name_and_type() {
         for (sign, columns) in [
             (
-                Some(Sign::Removed),
+                Some(ColumnSign::Removed),
                 "deletedAt:timestamp is_deleted:tinyint(1) voided_at:text date_cancelled:date",
             ),
             (
-                Some(Sign::PaidAmount),
+                Some(ColumnSign::PaidAmount),
                 "amountPaid:numeric total_paid_amount_cents:bigint paid_to_date:decimal paid:real",
             ),
             (
-                Some(Sign::OpenAmount),
+                Some(ColumnSign::OpenAmount),
                 "due_amount:int amount_residual:numeric outstanding_amount:decimal balance:int",
             ),
-            (Some(Sign::Credit), "credit_notes_amount_cents:bigint"),
+            (Some(ColumnSign::Credit), "credit_notes_amount_cents:bigint"),
             (
-                Some(Sign::Settled),
+                Some(ColumnSign::Settled),
                 "paid:integer is_paid:boolean paid_at:integer paid_date:int",
             ),
             (
-                Some(Sign::DocumentType),
+                Some(ColumnSign::DocumentType),
                 "move_type:text self_billed:boolean is_return:int",
             ),
-            (Some(Sign::Tenant), "company_id:int organizationId:uuid"),
             (
-                Some(Sign::Status),
+                Some(ColumnSign::Tenant),
+                "company_id:int organizationId:uuid",
+            ),
+            (
+                Some(ColumnSign::Status),
                 "docstatus:int payment_state:text status_id:int",
             ),
             (
@@ -200,7 +206,7 @@ mod tests {
                     readable: true,
                     required: false,
                 };
-                assert_eq!(Sign::of(&column), sign, "{name}");
+                assert_eq!(ColumnSign::of(&column), sign, "{name}");
             }
         }
     }

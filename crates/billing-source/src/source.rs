@@ -7,7 +7,7 @@ use billing_core::FencingToken;
 use crate::columns::ResultColumns;
 use crate::config::{Config, Location};
 use crate::database::Sql;
-use crate::doubts::Reviewer;
+use crate::doubts::DoubtFinder;
 use crate::error::Error;
 use crate::layout::{Layout, Written, json, source_name};
 use crate::queries::Queries;
@@ -148,7 +148,7 @@ impl Source {
         self.check_server().await?;
         let mut row = self.rows(&[id]).await?.pop();
         if let Some(row) = row.as_mut().filter(|row| row.owed)
-            && let Some(why) = self.layout.obstacle(id).await?
+            && let Some(why) = self.layout.write_obstacle(id).await?
         {
             row.hold = Some(why.to_owned());
         }
@@ -223,9 +223,9 @@ impl Source {
         &*self.layout
     }
 
-    pub(crate) fn reviewer(&self) -> Option<Reviewer<'_>> {
+    pub(crate) fn doubt_finder(&self) -> Option<DoubtFinder<'_>> {
         let columns = self.layout.doubt_columns()?;
-        Some(Reviewer::new(columns, self.layout.database()))
+        Some(DoubtFinder::new(columns, self.layout.database()))
     }
 
     async fn check_server(&self) -> Result<(), Error> {

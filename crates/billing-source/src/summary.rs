@@ -7,7 +7,7 @@ use std::path::Path;
 use billing_core::{CustomerId, money::grouped};
 use billing_sheets::Totals;
 
-use crate::doubts::Reviewer;
+use crate::doubts::DoubtFinder;
 use crate::error::Error;
 use crate::row::{Debt, Row, RowState};
 use crate::source::{Batches, Source};
@@ -63,7 +63,7 @@ pub struct Summary {
 /// Reads all due rows, one batch at a time, and adds them up.
 pub struct Survey<'a> {
     batches: Batches<'a>,
-    reviewer: Option<Reviewer<'a>>,
+    doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
 }
 
@@ -72,7 +72,7 @@ impl<'a> Survey<'a> {
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
             batches: source.due_rows(folder).await?,
-            reviewer: source.reviewer(),
+            doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
         })
     }
@@ -85,8 +85,8 @@ impl<'a> Survey<'a> {
         let Some(rows) = self.batches.next().await? else {
             return Ok(None);
         };
-        let mut doubts = match &mut self.reviewer {
-            Some(reviewer) => reviewer.doubts(&rows).await?,
+        let mut doubts = match &mut self.doubt_finder {
+            Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
         let (summary, mut charges) = (&mut self.summary, Vec::new());

@@ -22,7 +22,7 @@ use crate::layout::{Layout, POLICIES_REFUSE, Written, json};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
 /// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
 /// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
@@ -74,8 +74,8 @@ impl ResultColumns {
             config: config.clone(),
             database,
             table: schema.quoted(),
-            amount_is_open: Sign::of(schema.column(&config.columns.amount)?)
-                == Some(Sign::OpenAmount),
+            amount_is_open: ColumnSign::of(schema.column(&config.columns.amount)?)
+                == Some(ColumnSign::OpenAmount),
             doubts: DoubtColumns::new(schema, id, is_ignored),
             statements,
         };
@@ -252,7 +252,7 @@ impl Layout for ResultColumns {
         self.database.session().await?.validate(&update).await
     }
 
-    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
         let Some(sql) = &self.statements.policies_refuse else {
             return Ok(None);
         };

@@ -27,9 +27,9 @@ const DEFINITIONS: &str = "
     FROM information_schema.triggers WHERE event_object_schema = database()";
 
 /// Statements with their names for messages.
-pub type Named = Vec<(String, Sql)>;
+pub type NamedStatements = Vec<(String, Sql)>;
 
-pub fn reads(statements: &Statements) -> Named {
+pub fn reads(statements: &Statements) -> NamedStatements {
     let mut named = vec![("owed".to_owned(), statements.all_owed(true))];
     for (name, query) in [
         ("state", &statements.state),
@@ -45,10 +45,10 @@ pub fn reads(statements: &Statements) -> Named {
 }
 
 /// The user's statements that write or lock.
-pub fn writes(statements: &Statements, unit: Unit) -> Named {
+pub fn writes(statements: &Statements, unit: Unit) -> NamedStatements {
     let lock = statements.lock(None, LOCK_CLAUSE);
     let name = "the statement that locks an invoice's row (`lock` in billing.toml)";
-    let mut named = Named::from_iter(lock.map(|sql| (name.to_owned(), sql)));
+    let mut named = NamedStatements::from_iter(lock.map(|sql| (name.to_owned(), sql)));
     for kind in EventKind::ALL {
         for statement in statements.on(kind) {
             let mut sql = statement.bind(&values("", &any_event(), unit, None, None));
@@ -61,7 +61,7 @@ pub fn writes(statements: &Statements, unit: Unit) -> Named {
 }
 
 /// All that the worker does in its own tables.
-pub fn own_writes(tables: &OwnTables) -> Named {
+pub fn own_writes(tables: &OwnTables) -> NamedStatements {
     let result = StoredResult {
         fence: FencingToken(0),
         source: None,
@@ -98,7 +98,7 @@ fn any_event() -> Event {
 /// statement to which a policy applies: a hidden payment would be charged again.
 pub async fn validate(
     database: &Database,
-    statements: &Named,
+    statements: &NamedStatements,
     accepted_row_security: bool,
 ) -> Result<(), Error> {
     let mut session = database.session().await?;

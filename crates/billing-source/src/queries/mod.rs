@@ -18,7 +18,7 @@ use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;
 use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
-use self::write::{Booking, standing_payments};
+use self::write::{ResultTransaction, standing_payments};
 use crate::config::QueryConfig;
 use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
@@ -27,7 +27,7 @@ use crate::layout::{Layout, POLICIES_REFUSE, Written, json, source_name};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
 /// A database that has accepted the user's queries.
 pub(crate) struct Queries {
@@ -137,14 +137,14 @@ impl Queries {
         result: &InvoiceResult,
     ) -> Result<Written, Error> {
         session.begin().await?;
-        let mut booking = Booking {
+        let mut transaction = ResultTransaction {
             session,
             reader: self.reader(),
             tables: &self.tables,
             id,
             result,
         };
-        let written = booking.write(token).await;
+        let written = transaction.write(token).await;
         match session.end(written).await {
             Err(Error::Locked(_)) => Ok(Written::Later),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
@@ -175,12 +175,12 @@ async fn doubt_columns(
         return Ok(None);
     }
     let is_mentioned = |name: &str| words.contains(&name.to_lowercase());
-    let is_balance = |sign| matches!(sign, Sign::PaidAmount | Sign::OpenAmount);
+    let is_balance = |sign| matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount);
     let mut mentioned = table
         .columns
         .iter()
         .filter(|column| is_mentioned(&column.name));
-    let counts_payments = mentioned.any(|column| Sign::of(column).is_some_and(is_balance));
+    let counts_payments = mentioned.any(|column| ColumnSign::of(column).is_some_and(is_balance));
     let is_ignored =
         |name: &str, sign| !(is_mentioned(name) || counts_payments && is_balance(sign));
     let id = (&*origin.column, statements.id_type);
@@ -317,7 +317,7 @@ impl Layout for Queries {
         checks::validate(database, &all, self.config.row_security).await
     }
 
-    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
         let statements = &self.statements;
         let Some(find_row) = statements
             .find_row

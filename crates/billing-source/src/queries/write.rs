@@ -8,7 +8,7 @@ mod tests;
 use billing_core::FencingToken;
 
 pub use self::plan::standing_payments;
-use self::plan::{Books, Phase, Run};
+use self::plan::{BookingPhase, EventPlanner, StatementRule};
 use super::own_tables::{Event, OwnTables};
 use super::read::{Reader, is_closed};
 use super::statements::EventKind;
@@ -25,7 +25,7 @@ pub const LOCK_CLAUSE: &str = "FOR UPDATE NOWAIT";
 const VERBS_WITHOUT_COUNT: [&str; 3] = ["select", "with", "call"];
 
 /// The transaction for one invoice.
-pub struct Booking<'a, 'b> {
+pub struct ResultTransaction<'a, 'b> {
     pub session: &'a mut Session<'b>,
     pub reader: Reader<'a>,
     pub tables: &'a OwnTables,
@@ -33,7 +33,7 @@ pub struct Booking<'a, 'b> {
     pub result: &'a InvoiceResult,
 }
 
-impl Booking<'_, '_> {
+impl ResultTransaction<'_, '_> {
     /// The caller has begun the transaction, and commits it after a success.
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
         let (id, result) = (self.id, self.result);
@@ -49,7 +49,7 @@ impl Booking<'_, '_> {
             Error::Refused("a policy hides its row in the table of results".to_owned())
         })?;
         let has = |kind| !self.reader.statements.on(kind).is_empty();
-        let mut books = Books {
+        let mut planner = EventPlanner {
             result,
             stored,
             unit: self.reader.unit,
@@ -58,21 +58,21 @@ impl Booking<'_, '_> {
             events: self.tables.events(self.session, id).await?,
             unbooked: None,
         };
-        let known_events = books.events.len();
-        for phase in Phase::ALL {
-            if !books.has_work(phase) {
+        let known_events = planner.events.len();
+        for phase in BookingPhase::ALL {
+            if !planner.has_work(phase) {
                 continue;
             }
             let row = self.locked_row().await?;
-            for (mut event, run) in books.plan(phase, &row) {
+            for (mut event, run) in planner.plan(phase, &row) {
                 event.applied = self.apply(&event, run, &row).await?;
                 let insert = self.tables.insert_event(id, &event);
                 self.session.execute(&insert).await?;
-                books.events.push(event);
+                planner.events.push(event);
             }
         }
-        let (mut next, problem) = books.outcome();
-        if next.state != RowState::Open && books.events.len() > known_events {
+        let (mut next, problem) = planner.next_result();
+        if next.state != RowState::Open && planner.events.len() > known_events {
             next.closed = is_closed(&self.read_row().await?);
         }
         let paid_at_s = result.payment().and_then(|it| it.paid_at_s);
@@ -84,16 +84,16 @@ impl Booking<'_, '_> {
     }
 
     /// Returns whether the event counts as applied.
-    async fn apply(&mut self, event: &Event, run: Run, row: &Row) -> Result<bool, Error> {
+    async fn apply(&mut self, event: &Event, run: StatementRule, row: &Row) -> Result<bool, Error> {
         match run {
-            Run::No => Ok(false),
-            Run::Yes => self.run_statements(event, row).await.map(|_| true),
-            Run::MayChange => self.run_statements(event, row).await,
-            Run::MustChange => match self.run_statements(event, row).await? {
+            StatementRule::No => Ok(false),
+            StatementRule::Yes => self.run_statements(event, row).await.map(|_| true),
+            StatementRule::MayChange => self.run_statements(event, row).await,
+            StatementRule::MustChange => match self.run_statements(event, row).await? {
                 true => Ok(true),
                 false => Err(Error::Refused("on_paid has found no row to change".into())),
             },
-            Run::MustRaise(amount) => {
+            StatementRule::MustRaise(amount) => {
                 let open = |row: Row| row.debt.map_or(0, |debt| debt.amount.get());
                 let wanted = open(self.read_row().await?) + amount;
                 self.session.script("SAVEPOINT billingd_part").await?;

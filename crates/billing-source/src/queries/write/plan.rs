@@ -8,15 +8,15 @@ use crate::row::{Row, RowState, Unit, amount_text, exact_amount};
 
 /// The statements of one phase change the row that the next one sees.
 #[derive(Clone, Copy)]
-pub enum Phase {
+pub enum BookingPhase {
     Returns,
     OldPayments,
     NewPayments,
     Failure,
 }
 
-impl Phase {
-    pub const ALL: [Phase; 4] = [
+impl BookingPhase {
+    pub const ALL: [BookingPhase; 4] = [
         Self::Returns,
         Self::OldPayments,
         Self::NewPayments,
@@ -26,7 +26,7 @@ impl Phase {
 
 /// Whether the user's statements run for an event, and what they must achieve.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Run {
+pub enum StatementRule {
     No,
     /// They need not change a row.
     Yes,
@@ -40,7 +40,7 @@ pub enum Run {
 }
 
 /// An invoice's result, and what billingd's tables have of it.
-pub struct Books<'a> {
+pub struct EventPlanner<'a> {
     pub result: &'a InvoiceResult,
     pub stored: StoredResult,
     /// The caller adds each event that it has recorded.
@@ -52,28 +52,30 @@ pub struct Books<'a> {
     pub unbooked: Option<String>,
 }
 
-impl<'a> Books<'a> {
+impl<'a> EventPlanner<'a> {
     /// False: the phase needs neither the row nor its lock.
-    pub fn has_work(&self, phase: Phase) -> bool {
+    pub fn has_work(&self, phase: BookingPhase) -> bool {
         let is_disputed = |paid| !self.disputes(paid, false).is_empty();
         match phase {
-            Phase::Returns => self.returned().next().is_some() || self.unknown_return().is_some(),
-            Phase::OldPayments => {
+            BookingPhase::Returns => {
+                self.returned().next().is_some() || self.unknown_return().is_some()
+            }
+            BookingPhase::OldPayments => {
                 self.unconfirmed().next().is_some() || self.standing().any(is_disputed)
             }
-            Phase::NewPayments => !self.new_payments().is_empty(),
-            Phase::Failure => {
-                self.outcome().0.state == RowState::Failed
+            BookingPhase::NewPayments => !self.new_payments().is_empty(),
+            BookingPhase::Failure => {
+                self.next_result().0.state == RowState::Failed
                     && !has(&self.events, Failed, &self.attempt())
             }
         }
     }
 
     /// The new events, in order. `row.counted` has the payments that the application lists.
-    pub fn plan(&mut self, phase: Phase, row: &Row) -> Vec<(Event, Run)> {
+    pub fn plan(&mut self, phase: BookingPhase, row: &Row) -> Vec<(Event, StatementRule)> {
         match phase {
-            Phase::Returns => self.plan_returns(row),
-            Phase::OldPayments => {
+            BookingPhase::Returns => self.plan_returns(row),
+            BookingPhase::OldPayments => {
                 if !self
                     .unconfirmed()
                     .all(|it| self.is_known(row, &it.reference))
@@ -83,16 +85,23 @@ impl<'a> Books<'a> {
                 let disputes = |paid| self.disputes(paid, self.may_undo(paid, row));
                 self.standing().flat_map(disputes).collect()
             }
-            Phase::NewPayments => self.plan_payments(row),
-            Phase::Failure => {
+            BookingPhase::NewPayments => self.plan_payments(row),
+            BookingPhase::Failure => {
                 let event = self.event(Failed, &self.attempt(), self.result.due, row);
-                vec![(event, if row.owed { Run::Yes } else { Run::No })]
+                vec![(
+                    event,
+                    if row.owed {
+                        StatementRule::Yes
+                    } else {
+                        StatementRule::No
+                    },
+                )]
             }
         }
     }
 
     /// The row for the table of results, and what a person must know about it.
-    pub fn outcome(&self) -> (StoredResult, Option<String>) {
+    pub fn next_result(&self) -> (StoredResult, Option<String>) {
         let (result, stored) = (self.result, &self.stored);
         // Another payment's event must not make the row name one that it has not taken.
         let stays_paid = stored.state == RowState::Paid && result.due == 0;
@@ -129,7 +138,7 @@ impl<'a> Books<'a> {
     }
 
     /// A payment of 80 is struck after its dispute of 30 was booked, so 50 go back.
-    fn plan_returns(&self, row: &Row) -> Vec<(Event, Run)> {
+    fn plan_returns(&self, row: &Row) -> Vec<(Event, StatementRule)> {
         let (result, mut events) = (self.result, Vec::new());
         for paid in self.returned() {
             let is_undone =
@@ -146,18 +155,25 @@ impl<'a> Books<'a> {
                 event.amount = self.amount(booked.get().saturating_sub(undone));
             }
             let runs = self.may_undo(paid, row);
-            events.push((event, if runs { Run::MayChange } else { Run::No }));
+            events.push((
+                event,
+                if runs {
+                    StatementRule::MayChange
+                } else {
+                    StatementRule::No
+                },
+            ));
         }
-        let stays_paid = says_paid(row) && events.iter().all(|(_, run)| *run == Run::No);
+        let stays_paid = says_paid(row) && events.iter().all(|(_, run)| *run == StatementRule::No);
         if let Some(reference) = self.unknown_return().filter(|_| stays_paid) {
             let event = self.event(Returned, reference, result.debt.amount.get(), row);
-            events.push((event, Run::No));
+            events.push((event, StatementRule::No));
         }
         events
     }
 
     /// `on_paid` runs for transfers of 30 and 50 only if the row asks for exactly 80.
-    fn plan_payments(&mut self, row: &Row) -> Vec<(Event, Run)> {
+    fn plan_payments(&mut self, row: &Row) -> Vec<(Event, StatementRule)> {
         let (result, new) = (self.result, self.new_payments());
         if let Some(old) = new.iter().find(|it| has(&self.events, Paid, &it.reference)) {
             self.unbooked = Some(result.unbooked(old, "this payment was returned before"));
@@ -166,7 +182,7 @@ impl<'a> Books<'a> {
         let is_known = |it: &&Payment| self.is_known(row, &it.reference);
         let (known, lacking): (Vec<_>, Vec<_>) = new.into_iter().partition(is_known);
         let event = |it: &Payment| self.event(Paid, &it.reference, it.amount, row);
-        let mut events = Vec::from_iter(known.iter().map(|it| (event(it), Run::No)));
+        let mut events = Vec::from_iter(known.iter().map(|it| (event(it), StatementRule::No)));
         let outside = lacking.iter().find(|it| it.made_by == MadeBy::OtherProgram);
         if let Some(payment) = outside.filter(|_| row.owed) {
             self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
@@ -174,7 +190,14 @@ impl<'a> Books<'a> {
             for (nth, paid) in lacking.into_iter().map(event).enumerate() {
                 let disputes = self.disputes(&paid, self.can_undo());
                 // Statements that only set a status find no row for a second payment.
-                events.push((paid, if nth == 0 { Run::MustChange } else { Run::Yes }));
+                events.push((
+                    paid,
+                    if nth == 0 {
+                        StatementRule::MustChange
+                    } else {
+                        StatementRule::Yes
+                    },
+                ));
                 events.extend(disputes);
             }
         } else if let Some(last) = lacking.last() {
@@ -188,7 +211,7 @@ impl<'a> Books<'a> {
             // no later write may close that row with them.
             if !row.owed && !row.is_hidden() {
                 why += ": billingd will not book it; make sure that the application has it";
-                events.extend(lacking.iter().map(|it| (event(it), Run::No)));
+                events.extend(lacking.iter().map(|it| (event(it), StatementRule::No)));
             }
             self.unbooked = Some(result.unbooked(last, &why));
         }
@@ -196,7 +219,7 @@ impl<'a> Books<'a> {
     }
 
     /// The disputed parts of a payment that have no event yet.
-    fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, Run)> {
+    fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, StatementRule)> {
         let parts = self.result.disputes_of(&paid.reference);
         let new = parts.filter(|it| self.books_payments() && !has(&self.events, Returned, &it.id));
         Vec::from_iter(new.map(|dispute| {
@@ -207,9 +230,9 @@ impl<'a> Books<'a> {
                 ..paid.clone()
             };
             match (may_undo, self.has_on_paid) {
-                (false, _) => (event, Run::No),
-                (true, false) => (event, Run::Yes),
-                (true, true) => (event, Run::MustRaise(dispute.amount)),
+                (false, _) => (event, StatementRule::No),
+                (true, false) => (event, StatementRule::Yes),
+                (true, true) => (event, StatementRule::MustRaise(dispute.amount)),
             }
         }))
     }

@@ -25,7 +25,7 @@ fn each_result_adds_its_events() {
         };
         for write in story.split('|') {
             let cells: Vec<_> = write.split('/').map(str::trim).collect();
-            let mut books = Books {
+            let mut planner = EventPlanner {
                 result: &result(cells[0]),
                 stored,
                 events,
@@ -35,19 +35,19 @@ fn each_result_adds_its_events() {
                 unbooked: None,
             };
             let mut shown = Vec::new();
-            for phase in Phase::ALL {
-                if books.has_work(phase) {
-                    for (mut event, run) in books.plan(phase, &row(cells[1])) {
+            for phase in BookingPhase::ALL {
+                if planner.has_work(phase) {
+                    for (mut event, run) in planner.plan(phase, &row(cells[1])) {
                         shown.push(format!("{} {} {run:?}", event.kind.name(), event.amount));
-                        event.applied = run != Run::No;
-                        books.events.push(event);
+                        event.applied = run != StatementRule::No;
+                        planner.events.push(event);
                     }
                 }
             }
-            let (next, problem) = books.outcome();
+            let (next, problem) = planner.next_result();
             shown.extend(problem.map(|_| "!".to_owned()));
             assert_eq!(shown.join(", "), cells[2].replace('-', ""), "{story}");
-            (stored, events) = (next, books.events);
+            (stored, events) = (next, planner.events);
             stored.closed = stored.state == RowState::Paid;
         }
     }

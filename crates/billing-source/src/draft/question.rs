@@ -6,9 +6,9 @@ pub const GUESS_MARK: char = '?';
 
 /// How much a question matters. The first rank comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rank {
+pub enum QuestionRank {
     /// The draft lacks a part, such as the unit or the due date.
-    Gap,
+    MissingPart,
     /// A column or table behaves like money that was paid.
     Payments,
     /// Some open rows have a known sign, or a mark that paid rows rarely have.
@@ -20,11 +20,11 @@ pub enum Rank {
     /// The same for a key, a free text, or a table that does not look like payments.
     Minor,
     /// No open row is affected today.
-    Idle,
+    NoEffectToday,
 }
 
 pub struct Question {
-    pub rank: Rank,
+    pub rank: QuestionRank,
     /// The money at stake, which orders the questions of one rank.
     pub weight: f64,
     /// What the data shows. `source check` prints only this.
@@ -35,9 +35,9 @@ pub struct Question {
 }
 
 impl Question {
-    pub fn gap(answer: String, advice: String) -> Question {
+    pub fn missing_part(answer: String, advice: String) -> Question {
         Question {
-            rank: Rank::Gap,
+            rank: QuestionRank::MissingPart,
             weight: 0.0,
             finding: String::new(),
             advice,

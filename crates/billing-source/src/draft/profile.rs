@@ -12,7 +12,7 @@ const LIST_VALUES_MAX: usize = 30;
 pub const CODE_MAX: f64 = 12.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum InvoiceCategory {
     Due,
     DueLater,
     Paid,
@@ -21,19 +21,23 @@ pub enum Standing {
 
 /// An invoice as the file reads it. Amounts are in the unit of the database.
 #[derive(Clone, Copy)]
-pub struct Invoice {
-    pub standing: Standing,
+pub struct SampledInvoice {
+    pub category: InvoiceCategory,
     pub owed: f64,
     pub total: f64,
     /// With the minor units in an amount of 1. `None` while the currency or the unit is unknown.
     pub currency: Option<(Currency, u32)>,
 }
 
-impl Invoice {
+impl SampledInvoice {
     /// Its total is `owed`, until a column shows another one.
-    pub fn new(standing: Standing, owed: f64, currency: Option<(Currency, u32)>) -> Invoice {
-        Invoice {
-            standing,
+    pub fn new(
+        category: InvoiceCategory,
+        owed: f64,
+        currency: Option<(Currency, u32)>,
+    ) -> SampledInvoice {
+        SampledInvoice {
+            category,
             owed,
             total: owed,
             currency,
@@ -41,13 +45,16 @@ impl Invoice {
     }
 
     pub fn is_open(&self) -> bool {
-        matches!(self.standing, Standing::Due | Standing::DueLater)
+        matches!(
+            self.category,
+            InvoiceCategory::Due | InvoiceCategory::DueLater
+        )
     }
 }
 
 /// Some invoices. Prints the open ones, as `3 due rows, 412.50 EUR`.
 #[derive(Clone, Default)]
-pub struct Group {
+pub struct InvoiceGroup {
     pub rows: u64,
     pub open: u64,
     pub paid: u64,
@@ -55,11 +62,11 @@ pub struct Group {
     sums: BTreeMap<Option<(Currency, u32)>, f64>,
 }
 
-impl Group {
-    pub fn add(&mut self, invoice: &Invoice, amount: f64) {
+impl InvoiceGroup {
+    pub fn add(&mut self, invoice: &SampledInvoice, amount: f64) {
         self.rows += 1;
-        self.paid += u64::from(invoice.standing == Standing::Paid);
-        self.has_later |= invoice.standing == Standing::DueLater;
+        self.paid += u64::from(invoice.category == InvoiceCategory::Paid);
+        self.has_later |= invoice.category == InvoiceCategory::DueLater;
         if invoice.is_open() {
             self.open += 1;
             *self.sums.entry(invoice.currency).or_default() += amount;
@@ -71,12 +78,12 @@ impl Group {
     }
 
     /// Whether its share of all paid rows is below a quarter of its share of all open rows.
-    pub fn is_rarely_paid(&self, all: &Group) -> bool {
+    pub fn is_rarely_paid(&self, all: &InvoiceGroup) -> bool {
         4 * self.paid * all.open < self.open * all.paid
     }
 }
 
-impl fmt::Display for Group {
+impl fmt::Display for InvoiceGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.has_later { "open" } else { "due" };
         let rows = if self.open == 1 { "row" } else { "rows" };
@@ -96,24 +103,24 @@ impl fmt::Display for Group {
 
 /// Compares a number of each invoice with the invoice's amounts.
 #[derive(Clone, Default)]
-pub struct Amounts {
-    pub all: Group,
+pub struct AmountComparison {
+    pub all: InvoiceGroup,
     /// Its sums are those of the number itself.
-    pub nonzero: Group,
-    pub equals_total: Group,
+    pub nonzero: InvoiceGroup,
+    pub equals_total: InvoiceGroup,
     /// The number is below zero or above the total.
-    pub misfits: Group,
+    pub misfits: InvoiceGroup,
     /// The number is more than the file has taken off the total.
-    pub uncounted: Group,
-    below_owed: Group,
+    pub uncounted: InvoiceGroup,
+    below_owed: InvoiceGroup,
     /// The number turns the total into the amount that the file charges.
-    converts: Group,
+    converts: InvoiceGroup,
     /// Its sums are those that the file charges.
-    pub not_one: Group,
+    pub not_one: InvoiceGroup,
 }
 
-impl Amounts {
-    pub fn add(&mut self, invoice: &Invoice, number: f64) {
+impl AmountComparison {
+    pub fn add(&mut self, invoice: &SampledInvoice, number: f64) {
         const NOISE: f64 = 0.0005;
         let (size, total) = (number.abs(), invoice.total.abs());
         if number != 1.0 {
@@ -149,7 +156,7 @@ impl Amounts {
         equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
     }
 
-    /// No row contradicts [`Amounts::looks_paid`], and an open row has 0, as no net amount would.
+    /// No row contradicts [`AmountComparison::looks_paid`], and an open row has 0, as no net amount would.
     pub fn is_surely_paid(&self) -> bool {
         self.looks_paid()
             && self.equals_total.paid == self.all.paid
@@ -171,23 +178,23 @@ impl Amounts {
 
 /// The values of one column.
 #[derive(Clone, Default)]
-pub struct Profile {
-    pub all: Group,
-    pub set: Group,
-    pub unset: Group,
+pub struct ColumnProfile {
+    pub all: InvoiceGroup,
+    pub set: InvoiceGroup,
+    pub unset: InvoiceGroup,
     /// The value is a day after today.
-    pub future: Group,
+    pub future: InvoiceGroup,
     /// The first distinct values. `None` is NULL.
-    pub values: BTreeMap<Option<String>, Group>,
-    pub amounts: Amounts,
+    pub values: BTreeMap<Option<String>, InvoiceGroup>,
+    pub amounts: AmountComparison,
     pub largest: f64,
     numbers: u64,
     dates: u64,
 }
 
-impl Profile {
+impl ColumnProfile {
     /// `today` is a day such as 2026-12-31.
-    pub fn add(&mut self, invoice: &Invoice, cell: &Option<String>, today: &str) {
+    pub fn add(&mut self, invoice: &SampledInvoice, cell: &Option<String>, today: &str) {
         let text = cell.as_deref().filter(|text| is_set(text));
         let (number, day) = (text.and_then(number), text.and_then(day));
         self.numbers += u64::from(number.is_some());
@@ -226,7 +233,7 @@ impl Profile {
 
     /// An invoice of 100 USD with a rate of 0.9 may show an open amount of 90, which is in EUR.
     pub fn looks_like_rate(&self) -> bool {
-        let Amounts {
+        let AmountComparison {
             converts, not_one, ..
         } = &self.amounts;
         let is_often_one = not_one.open > 0 && not_one.open < self.all.open && self.unset.open == 0;
@@ -274,8 +281,9 @@ impl Profile {
 
     /// Whether the application seems to change the column when it books a payment.
     pub fn follows_payment(&self) -> bool {
-        let is_only_paid =
-            |it: &Group| it.paid > 0 && it.paid == self.all.paid && 2 * it.open < self.all.open;
+        let is_only_paid = |it: &InvoiceGroup| {
+            it.paid > 0 && it.paid == self.all.paid && 2 * it.open < self.all.open
+        };
         self.amounts.looks_paid()
             || is_only_paid(&self.set)
             || is_only_paid(&self.unset)

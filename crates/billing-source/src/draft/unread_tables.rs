@@ -1,13 +1,13 @@
 //! Decides from its rows whether a table that refers to the invoices may change what is owed.
 
-use super::evidence::{Evidence, Referring};
-use super::profile::Profile;
-use super::question::{Question, Rank, guess, option};
+use super::evidence::{Evidence, ReferringRows};
+use super::inspector::DistinctValues;
+use super::profile::ColumnProfile;
+use super::question::{Question, QuestionRank, guess, option};
 use super::references::{Reference, points_at};
-use super::survey::Values;
 use crate::error::Error;
 use crate::schema::Column;
-use crate::signs::{Sign, folded};
+use crate::signs::{ColumnSign, folded};
 
 /// Each costs one query. A note names the tables behind further references.
 const REFERENCES_MAX: usize = 100;
@@ -21,7 +21,7 @@ impl<'a> Evidence<'_, 'a> {
         is_open: bool,
     ) -> Result<Vec<Question>, Error> {
         let has_amounts = |it: &Reference<'_>| {
-            let mut amounts = self.survey.amount_columns(it.table);
+            let mut amounts = self.inspector.amount_columns(it.table);
             amounts.any(|own| own.name != it.column.name)
         };
         let mut unread = self
@@ -48,7 +48,7 @@ impl<'a> Evidence<'_, 'a> {
                 questions.push(self.table_question(*reference, &rows, is_open));
             }
         }
-        unread.for_each(|it| self.survey.note_skipped(it.table));
+        unread.for_each(|it| self.inspector.note_skipped(it.table));
         Ok(questions)
     }
 
@@ -56,17 +56,17 @@ impl<'a> Evidence<'_, 'a> {
     pub fn instalment_question(
         &self,
         reference: Reference<'a>,
-        rows: &Referring<'a>,
+        rows: &ReferringRows<'a>,
     ) -> Option<Question> {
         let (date, values) = rows.columns.iter().find(|(_, it)| it.future.open > 0)?;
         let (_, sums) = rows.sums.iter().find(|(_, it)| it.equals_total.open > 0)?;
         let (table, later) = (
             &reference.table.name,
-            format!("NOT ({})", self.has_come(date, values)),
+            format!("NOT ({})", self.is_not_in_future(date, values)),
         );
-        let none = self.has_none(reference, Some(&later));
+        let none = self.not_exists(reference, Some(&later));
         Some(Question {
-            rank: Rank::Gap,
+            rank: QuestionRank::MissingPart,
             weight: 0.0,
             finding: format!(
                 "{table:?} seems to hold instalments: its rows add up to the total of {}, and {:?} is in the future in {} of its rows",
@@ -81,8 +81,8 @@ impl<'a> Evidence<'_, 'a> {
         })
     }
 
-    fn is_dismissed(&self, reference: Reference<'a>, rows: &Referring<'a>) -> bool {
-        let is_own = reference.table.name == self.survey.table.name;
+    fn is_dismissed(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> bool {
+        let is_own = reference.table.name == self.inspector.table.name;
         let is_uniform = self.is_uniform(reference, rows);
         let Some((_, sums)) = rows.sums.first() else {
             return reference.is_weak || rows.with.open == 0 || is_uniform;
@@ -91,23 +91,23 @@ impl<'a> Evidence<'_, 'a> {
         let are_items = rows.with.open > 0
             && rows.with.rows > 2
             && sums.equals_total.rows == sums.all.rows
-            && !names_payments(reference)
+            && !is_payments_table(reference)
             && is_uniform;
-        let mut tables = self.survey.tables.iter();
+        let mut tables = self.inspector.tables.iter();
         let is_other_key = tables.any(|it| points_at(&reference.column.name, &it.name));
         let fits =
             sums.nonzero.open > 0 && 2 * sums.misfits.rows < sums.nonzero.rows && !is_other_key;
-        let is_chance =
+        let is_coincidence =
             reference.is_weak && !fits && 4 * sums.equals_total.rows < rows.with.rows.max(1);
-        are_items || is_chance || is_own && rows.with.open == 0
+        are_items || is_coincidence || is_own && rows.with.open == 0
     }
 
     /// Whether every invoice has rows, and those of open and paid invoices look alike. Two
     /// instalments of 50 add up to 100 as items do, but one of them may be paid or due next month.
-    fn is_uniform(&self, reference: Reference<'a>, rows: &Referring<'a>) -> bool {
+    fn is_uniform(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> bool {
         rows.without.rows == 0
             && !self
-                .kinds(reference, rows)
+                .state_columns(reference, rows)
                 .iter()
                 .any(|(_, it)| it.is_unusual())
     }
@@ -115,21 +115,24 @@ impl<'a> Evidence<'_, 'a> {
     fn table_question(
         &self,
         reference: Reference<'a>,
-        rows: &Referring<'a>,
+        rows: &ReferringRows<'a>,
         is_open: bool,
     ) -> Question {
         let Reference { table, column, .. } = reference;
-        let (kinds, ignore) = (self.kinds(reference, rows), option("ignore", &table.name));
-        let none = self.has_none(
+        let (state_columns, ignore) = (
+            self.state_columns(reference, rows),
+            option("ignore", &table.name),
+        );
+        let none = self.not_exists(
             reference,
-            (rows.without.open == 0 && !kinds.is_empty()).then_some("..."),
+            (rows.without.open == 0 && !state_columns.is_empty()).then_some("..."),
         );
         let skip = option("where", &none);
         let mut question = Question {
             rank: if rows.with.paid == 0 || rows.without.rows == 0 {
-                Rank::Differs
+                QuestionRank::Differs
             } else {
-                Rank::Minor
+                QuestionRank::Minor
             },
             weight: rows.with.weight(),
             finding: format!(
@@ -137,7 +140,7 @@ impl<'a> Evidence<'_, 'a> {
                 table.name,
                 column.name,
                 rows.with,
-                described(&kinds)
+                describe_values(&state_columns)
             ),
             advice: format!("Pass {skip} to leave them out, or {ignore}"),
             answer: guess("where", &none),
@@ -145,17 +148,17 @@ impl<'a> Evidence<'_, 'a> {
         let Some((amount, sums)) = rows.sums.first() else {
             return question;
         };
-        let is_payments = sums.looks_paid() || names_payments(reference);
+        let is_payments = sums.looks_paid() || is_payments_table(reference);
         question.rank = if is_payments {
-            Rank::Payments
+            QuestionRank::Payments
         } else if rows.with.open == 0 {
-            Rank::Idle
+            QuestionRank::NoEffectToday
         } else if self.is_uniform(reference, rows) {
-            Rank::Minor
+            QuestionRank::Minor
         } else if reference.is_weak || rows.without.rows == 0 {
-            Rank::Amount
+            QuestionRank::Amount
         } else {
-            Rank::Unusual
+            QuestionRank::Unusual
         };
         question.finding += &format!(
             ". {:?} has a sum for {}{}",
@@ -173,7 +176,7 @@ impl<'a> Evidence<'_, 'a> {
         {
             sum += &format!(" BY {}", column.name);
         }
-        if !kinds.is_empty() {
+        if !state_columns.is_empty() {
             sum += " WHERE ...";
         }
         let counted = match is_open && is_payments {
@@ -188,31 +191,35 @@ impl<'a> Evidence<'_, 'a> {
             "Pass {counted}{deduct} to charge that much less, {skip} to leave those rows out, or {ignore}"
         );
         question.answer = match question.rank {
-            Rank::Payments if is_open => guess("payments", &sum),
+            QuestionRank::Payments if is_open => guess("payments", &sum),
             _ if sums.is_surely_paid()
-                && kinds.is_empty()
-                && names_payments(reference)
+                && state_columns.is_empty()
+                && is_payments_table(reference)
                 && !reference.is_weak =>
             {
                 deduct
             }
-            Rank::Minor => guess("ignore", &table.name),
+            QuestionRank::Minor => guess("ignore", &table.name),
             _ => guess("deduct", &sum),
         };
         question
     }
 
     /// The flags, dates and lists that may say which of the rows count, such as a payment's state.
-    pub fn kinds<'r>(
+    pub fn state_columns<'r>(
         &self,
         reference: Reference<'a>,
-        rows: &'r Referring<'a>,
-    ) -> Vec<&'r (&'a Column, Profile)> {
-        let is_kind = |(column, it): &&(&Column, Profile)| {
+        rows: &'r ReferringRows<'a>,
+    ) -> Vec<&'r (&'a Column, ColumnProfile)> {
+        let is_state_column = |(column, it): &&(&Column, ColumnProfile)| {
             let is_mark = (it.is_flag() || it.has_dates()) && it.set.rows > 0 && it.unset.rows > 0;
-            let is_list =
-                it.is_list() && it.values.len() > 1 && !self.survey.is_key(reference.table, column);
-            let is_named = matches!(Sign::of(column), Some(Sign::Status | Sign::Removed));
+            let is_list = it.is_list()
+                && it.values.len() > 1
+                && !self.inspector.is_key(reference.table, column);
+            let is_named = matches!(
+                ColumnSign::of(column),
+                Some(ColumnSign::Status | ColumnSign::Removed)
+            );
             let is_amount = rows
                 .sums
                 .first()
@@ -221,30 +228,30 @@ impl<'a> Evidence<'_, 'a> {
                 && !is_amount
                 && column.name != reference.column.name
         };
-        rows.columns.iter().filter(is_kind).collect()
+        rows.columns.iter().filter(is_state_column).collect()
     }
 
     /// SQL: no row that satisfies `condition` refers to the invoice.
-    pub fn has_none(&self, reference: Reference<'a>, condition: Option<&str>) -> String {
-        let rows = reference.subquery(self.survey, "1", condition);
+    pub fn not_exists(&self, reference: Reference<'a>, condition: Option<&str>) -> String {
+        let rows = reference.subquery(self.inspector, "1", condition);
         format!("NOT EXISTS {rows}")
     }
 }
 
-pub fn names_payments(reference: Reference<'_>) -> bool {
+pub fn is_payments_table(reference: Reference<'_>) -> bool {
     folded(&reference.table.name)
         .trim_end_matches('s')
         .ends_with("payment")
 }
 
 /// A further sentence for each column, with its values.
-pub fn described(kinds: &[&(&Column, Profile)]) -> String {
-    let kinds = kinds.iter().map(|(column, it)| {
+pub fn describe_values(state_columns: &[&(&Column, ColumnProfile)]) -> String {
+    let state_columns = state_columns.iter().map(|(column, it)| {
         format!(
             ". {:?} has {}",
             column.name,
-            Values(it.values.keys().cloned().collect())
+            DistinctValues(it.values.keys().cloned().collect())
         )
     });
-    kinds.collect()
+    state_columns.collect()
 }

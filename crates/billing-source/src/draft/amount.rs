@@ -3,27 +3,32 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::inspector::SAMPLE_MAX;
 use super::question::{guess, guess_column, option};
 use super::references::Reference;
-use super::survey::SAMPLE_MAX;
-use super::unread_tables::names_payments;
-use super::{FileVersion, Proposer};
+use super::unread_tables::is_payments_table;
+use super::{Drafter, FileVersion};
 use crate::config::Unit;
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, DECIMAL_STRING, TableSchema};
-use crate::signs::{Sign, folded};
+use crate::signs::{ColumnSign, folded};
 
 /// Removes the noise of floating point, and keeps the decimals of every currency.
 const ROUNDED_PLACES: u32 = 4;
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let signed = |sign| -> Vec<_> {
             let columns = self.unexamined().into_iter();
-            columns.filter(|it| Sign::of(it) == Some(sign)).collect()
+            columns
+                .filter(|it| ColumnSign::of(it) == Some(sign))
+                .collect()
         };
-        let (balances, mut paid) = (signed(Sign::OpenAmount), signed(Sign::PaidAmount));
+        let (balances, mut paid) = (
+            signed(ColumnSign::OpenAmount),
+            signed(ColumnSign::PaidAmount),
+        );
         if self.is_chosen("amount_paid") {
             paid = self.candidates("amount_paid")?;
         }
@@ -38,9 +43,9 @@ impl<'a> Proposer<'a> {
         let Some(first) = found.first() else {
             return self.sum_items().await;
         };
-        self.find_unit(self.survey.table, first).await?;
+        self.find_unit(self.inspector.table, first).await?;
         let amount = self.take("amount", &found);
-        self.plan.total = amount;
+        self.findings.total = amount;
         if self.version == FileVersion::Columns {
             return Ok(());
         }
@@ -53,42 +58,42 @@ impl<'a> Proposer<'a> {
         };
         if let Some(paid) = paid {
             self.compare_units(amount, paid);
-            let number = self.survey.number(paid);
+            let number = self.inspector.number(paid);
             let returned = self.rounded(paid, &format!("{number} - :amount"));
             let booked = self.rounded(paid, &format!("coalesce({number}, 0) + :amount"));
-            self.plan.stays_partly_paid = Some(format!("{returned} > 0"));
+            self.findings.stays_partly_paid = Some(format!("{returned} > 0"));
             self.change(paid, &booked, &returned);
         }
-        let number = self.survey.number(amount);
+        let number = self.inspector.number(amount);
         self.check_precision(amount).await?;
         let is_balance = self.is_balance(amount, paid).await?;
-        if is_balance || Sign::of(amount) == Some(Sign::OpenAmount) {
-            self.plan
+        if is_balance || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount) {
+            self.findings
                 .examined
                 .extend(self.totals().first().map(|it| &*it.name));
         }
         let rest = if is_balance {
-            self.plan.total = self.totals().first().copied();
+            self.findings.total = self.totals().first().copied();
             let booked = self.rounded(amount, &format!("{number} - :amount"));
             let returned = self.rounded(amount, &format!("{number} + :amount"));
             if let (None, [total]) = (paid, &self.totals()[..]) {
-                self.plan.stays_partly_paid =
-                    Some(format!("{returned} < {}", self.survey.number(total)));
+                self.findings.stays_partly_paid =
+                    Some(format!("{returned} < {}", self.inspector.number(total)));
             }
             self.change(amount, &booked, &returned);
             number
         } else if let Some(paid) = paid {
-            format!("{number} - coalesce({}, 0)", self.survey.number(paid))
+            format!("{number} - coalesce({}, 0)", self.inspector.number(paid))
         } else {
             number
         };
-        self.plan.amount_is_open = is_balance || paid.is_some();
+        self.findings.amount_is_open = is_balance || paid.is_some();
         self.deduct_from(amount, rest).await
     }
 
     async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
         let terms = self.deductions().await?;
-        if terms.is_empty() && !self.plan.amount_is_open {
+        if terms.is_empty() && !self.findings.amount_is_open {
             // SQLite would round the text "12,50" to 12.
             let rounded = self.rounded(amount, &rest);
             let is_float = ["real", "double", "float"]
@@ -96,38 +101,41 @@ impl<'a> Proposer<'a> {
                 .any(|it| amount.sql_type.starts_with(it));
             let owed = match is_float && rounded != rest {
                 true => format!("iif(typeof({rest}) = 'real', {rounded}, {rest})"),
-                false if amount.sql_type == DECIMAL_STRING && self.plan.total.is_some() => {
-                    self.survey.name(&amount.name)
+                false if amount.sql_type == DECIMAL_STRING && self.findings.total.is_some() => {
+                    self.inspector.name(&amount.name)
                 }
                 false => rest,
             };
-            self.plan.expressions.insert("amount", owed);
+            self.findings.expressions.insert("amount", owed);
             return Ok(());
         }
         let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
         let owed = self.rounded(amount, &owed);
         self.check_deductions(amount, &rest, &owed, &terms).await?;
         // Deducting a discount of 10 does not make 90 the rest of a partly paid row of 100.
-        let paid = self.survey.count(&self.is_paid()).await?;
+        let paid = self.inspector.count(&self.is_paid()).await?;
         let cleared = self
-            .survey
+            .inspector
             .count(&format!("{} AND {owed} = 0", self.is_paid()))
             .await?;
-        self.plan.amount_is_open |= 2 * cleared > paid
-            || (self.plan.sums.iter())
-                .any(|it| self.plan.status.is_none() || names_payments(it.reference));
-        self.plan.is_unpaid.push(format!("{owed} > 0"));
-        self.plan.is_paid = self.plan.amount_is_open.then(|| format!("{owed} = 0"));
-        self.plan.expressions.insert("amount", owed);
+        self.findings.amount_is_open |= 2 * cleared > paid
+            || (self.findings.sums.iter())
+                .any(|it| self.findings.status.is_none() || is_payments_table(it.reference));
+        self.findings.is_unpaid.push(format!("{owed} > 0"));
+        self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
+        self.findings.expressions.insert("amount", owed);
         Ok(())
     }
 
     /// A float of 32 bits stores 131,072.01 as 131,072.02, and the draft reads two decimal places.
     async fn check_precision(&mut self, amount: &Column) -> Result<(), Error> {
-        if !self.survey.is_short_float(amount) || self.is_confirmed(&amount.name) {
+        if !self.inspector.is_short_float(amount) || self.is_confirmed(&amount.name) {
             return Ok(());
         }
-        let (name, number) = (self.survey.name(&amount.name), self.survey.number(amount));
+        let (name, number) = (
+            self.inspector.name(&amount.name),
+            self.inspector.number(amount),
+        );
         let rows = self
             .count_owed(&format!(
                 "{name} >= 131072 OR abs({name} - {number}) > abs({name}) / 1e7"
@@ -142,7 +150,7 @@ impl<'a> Proposer<'a> {
     fn totals(&self) -> Vec<&'a Column> {
         let mut totals = match self.is_chosen("amount_open") {
             true => self.candidates("amount").unwrap_or_default(),
-            false => usual_columns(self.survey.table, "amount"),
+            false => usual_columns(self.inspector.table, "amount"),
         };
         totals.retain(|column| column.is_number());
         totals
@@ -160,19 +168,19 @@ impl<'a> Proposer<'a> {
 
             return Ok(false);
         }
-        let (name, number) = (&amount.name, self.survey.number(amount));
+        let (name, number) = (&amount.name, self.inspector.number(amount));
         let is_chosen = self.choices.columns.get("amount_open") == Some(name);
-        let is_named = is_chosen || Sign::of(amount) == Some(Sign::OpenAmount);
-        let is_paid = match self.plan.status {
+        let is_named = is_chosen || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount);
+        let is_paid = match self.findings.status {
             None if is_named => format!("{number} = 0"),
             None | Some(_) => self.is_paid(),
         };
         let cleared = self
-            .survey
+            .inspector
             .count(&format!("{is_paid} AND {number} = 0"))
             .await?;
         let kept = self
-            .survey
+            .inspector
             .count(&format!("{is_paid} AND {number} <> 0"))
             .await?;
         if !is_named {
@@ -196,31 +204,31 @@ impl<'a> Proposer<'a> {
         let fits = |total: &&Column| match paid {
             Some(paid) => format!(
                 "abs({} - coalesce({}, 0) - {number}) < 0.0001",
-                self.survey.number(total),
-                self.survey.number(paid)
+                self.inspector.number(total),
+                self.inspector.number(paid)
             ),
             None => format!(
                 "abs({number}) <= abs({}) + 0.0001",
-                self.survey.number(total)
+                self.inspector.number(total)
             ),
         };
         let fits = totals.iter().map(fits).collect::<Vec<_>>().join(" OR ");
         let (mut misfits, mut is_unused, mut has_fallen) = (0, false, cleared > 0 || is_chosen);
-        if let Some(total) = totals.first().map(|it| self.survey.number(it)) {
+        if let Some(total) = totals.first().map(|it| self.inspector.number(it)) {
             misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
             is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
                 && self.count_owed(&format!("{total} > 0")).await? > 0
-                && (self.plan.status.as_ref()).is_some_and(|it| it.is_open.is_some());
+                && (self.findings.status.as_ref()).is_some_and(|it| it.is_open.is_some());
             // A partly paid row shows it, too: 50 beside a total of 200 and a paid amount of 150.
             let is_lower = format!("({fits}) AND {number} < {total}");
-            has_fallen |= paid.is_some() && self.survey.count(&is_lower).await? > 0;
+            has_fallen |= paid.is_some() && self.inspector.count(&is_lower).await? > 0;
         }
         let finding = match (misfits, kept) {
             (0, 0) if is_unused => "it is 0 in every open row".to_owned(),
             (0, 0)
                 if has_fallen
                     || self
-                        .plan
+                        .findings
                         .status
                         .as_ref()
                         .is_some_and(|it| it.paid.is_none()) =>
@@ -254,7 +262,7 @@ impl<'a> Proposer<'a> {
 
     /// For a table without an amount: proposes the sum of the invoice's items.
     async fn sum_items(&mut self) -> Result<(), Error> {
-        let mut references = self.plan.references.iter().filter(|it| !it.is_weak);
+        let mut references = self.findings.references.iter().filter(|it| !it.is_weak);
         let items = references.find_map(|it| Some((*it, item_amount(it.table)?)));
         let (Some((reference, amount)), FileVersion::Queries) = (items, self.version) else {
             let mut columns = self.unexamined();
@@ -266,17 +274,17 @@ impl<'a> Proposer<'a> {
             if self.choices.amounts.is_none() {
                 self.ask(guess("amounts", ""), "does an amount of 1250 mean 12.50 (--amounts minor) or 1250.00 (--amounts decimal)?".to_owned());
             }
-            self.plan.unit = self.choices.amounts;
+            self.findings.unit = self.choices.amounts;
             return Ok(());
         };
         let Reference { table, column, .. } = reference;
-        self.survey.learn_names(table, [column, amount]).await?;
-        let sum = self.rounded(amount, &format!("sum({})", self.survey.number(amount)));
-        let sum = reference.subquery(&self.survey, &sum, None);
-        self.plan
+        self.inspector.learn_names(table, [column, amount]).await?;
+        let sum = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
+        let sum = reference.subquery(&self.inspector, &sum, None);
+        self.findings
             .references
             .retain(|it| it.table.name != table.name);
-        self.plan.reads.push((table, "SELECT".to_owned()));
+        self.findings.reads.push((table, "SELECT".to_owned()));
         self.ask(String::new(), format!(
             "does an invoice owe the sum of {:?} in {:?}? The draft charges that, without taxes, quantities or payments from elsewhere. Edit the amount in owed, or pass --columns amount=NAME",
             amount.name, table.name
@@ -290,20 +298,20 @@ impl<'a> Proposer<'a> {
     async fn find_unit(&mut self, table: &TableSchema, column: &Column) -> Result<(), Error> {
         let scale = column.sql_type.split([',', ')']).nth(1);
         let has_scale = scale.is_some_and(|it| it.trim().parse::<u32>().is_ok_and(|it| it > 0));
-        self.plan.unit = (self.choices.amounts)
+        self.findings.unit = (self.choices.amounts)
             .or(names_minor_units(column).then_some(Unit::Minor))
             .or((has_scale || column.sql_type == "money").then_some(Unit::Decimal));
-        if self.plan.unit.is_some() {
+        if self.findings.unit.is_some() {
             return Ok(());
         }
         let name = table.dialect.quoted(&column.name);
         let text = table.dialect.amount_text(&name, &column.sql_type);
         let sql = format!("SELECT {text} FROM {} LIMIT {SAMPLE_MAX}", table.quoted());
-        let sample = self.survey.database.values(&sql, &[]).await?;
+        let sample = self.inspector.database.values(&sql, &[]).await?;
         // One stray fraction among whole numbers is no evidence.
         let fractions = sample.iter().filter(|amount| amount.contains('.')).count();
         if fractions * 2 > sample.len() && !column.is_integer() {
-            self.plan.unit = Some(Unit::Decimal);
+            self.findings.unit = Some(Unit::Decimal);
             return Ok(());
         }
         let mut numbers = sample
@@ -322,20 +330,21 @@ impl<'a> Proposer<'a> {
     /// Some applications store hundredths of every currency. Read as minor units, that would charge
     /// yen a hundred times.
     pub(super) async fn compare_decimals(&mut self) -> Result<(), Error> {
-        let (Some(amount), Some(currency)) =
-            (self.plan.columns.get("amount"), self.expression("currency"))
-        else {
+        let (Some(amount), Some(currency)) = (
+            self.findings.columns.get("amount"),
+            self.expression("currency"),
+        ) else {
             return Ok(());
         };
         if self.version == FileVersion::Columns
-            || self.plan.unit == Some(Unit::Decimal)
+            || self.findings.unit == Some(Unit::Decimal)
             || self.is_confirmed(&amount.name)
             || folded(&amount.name).ends_with("minor")
         {
             return Ok(());
         }
-        let table = self.survey.table;
-        let mut conditions = self.plan.is_invoice.clone();
+        let table = self.inspector.table;
+        let mut conditions = self.findings.is_invoice.clone();
         conditions.push("1 = 1".to_owned());
         let sql = format!(
             "SELECT DISTINCT upper({}) FROM {} WHERE {} ORDER BY 1 LIMIT {SAMPLE_MAX}",
@@ -343,7 +352,7 @@ impl<'a> Proposer<'a> {
             table.quoted(),
             conditions.join(" AND ")
         );
-        let mut codes = self.survey.database.values(&sql, &[]).await?;
+        let mut codes = self.inspector.database.values(&sql, &[]).await?;
         codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
         if !codes.is_empty() {
             self.ask(guess("confirm", &amount.name), format!(
@@ -357,9 +366,9 @@ impl<'a> Proposer<'a> {
 
     /// Rounds `sql` if the database computes with `column` in floating point.
     fn rounded(&self, column: &Column, sql: &str) -> String {
-        let is_float = self.survey.table.dialect == Dialect::Sqlite
-            && (!column.is_integer() || self.plan.unit == Some(Unit::Decimal));
-        match is_float && self.plan.unit != Some(Unit::Minor) {
+        let is_float = self.inspector.table.dialect == Dialect::Sqlite
+            && (!column.is_integer() || self.findings.unit == Some(Unit::Decimal));
+        match is_float && self.findings.unit != Some(Unit::Minor) {
             true => format!("round({sql}, {ROUNDED_PLACES})"),
             false => sql.to_owned(),
         }

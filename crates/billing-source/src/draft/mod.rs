@@ -2,21 +2,21 @@
 //! charge different money, it asks, and names the option that decides. Only reads the database.
 
 mod amount;
-mod booking;
-mod candidates;
+mod columns_file;
 mod constraints;
+mod data_questions;
 mod deductions;
-mod doubts;
-mod draft;
 mod evidence;
 mod fields;
+mod inspector;
+mod known_columns;
 mod lookups;
-mod mapping;
+mod payment_statements;
 mod profile;
+mod queries_file;
 mod question;
 mod references;
 mod status;
-mod survey;
 mod unread;
 mod unread_columns;
 mod unread_tables;
@@ -30,13 +30,13 @@ use crate::config::{Location, Unit};
 use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
-use crate::signs::Sign;
-use booking::Booking;
+use crate::signs::ColumnSign;
+use inspector::TableInspector;
+use payment_statements::PaymentStatements;
 use question::Question;
 pub use question::{GUESS_MARK, option};
 use references::{Reference, TableSum};
-use status::Status;
-use survey::Survey;
+use status::StatusColumn;
 pub use unread::Unread;
 
 /// The fields of `--columns` that the worker of a version 1 file writes.
@@ -83,7 +83,7 @@ pub struct Choices {
 
 /// The text of a file, and the statements that prepare the database for it.
 #[derive(Debug)]
-pub struct Proposal {
+pub struct ConfigDraft {
     pub version: FileVersion,
     pub table: String,
     /// `None` if there are questions and the version cannot hold them.
@@ -99,38 +99,38 @@ pub struct Proposal {
     pub grants: Vec<String>,
 }
 
-impl Proposal {
+impl ConfigDraft {
     /// A relative path in `location` is relative to the folder of the file.
     pub async fn new(
         database: &Database,
         location: Location,
         choices: &Choices,
-    ) -> Result<Proposal, Error> {
+    ) -> Result<ConfigDraft, Error> {
         let tables = TableSchema::list_by_values(database).await?;
         let table = fields::find_table(&tables, choices.table.as_deref())?;
-        let mut proposer = Proposer {
-            survey: Survey::new(database, &tables, table).await?,
+        let mut drafter = Drafter {
+            inspector: TableInspector::new(database, &tables, table).await?,
             choices,
             version: version(table, choices)?,
-            plan: Plan::default(),
+            findings: Findings::default(),
         };
-        proposer.check_choices().await?;
-        proposer.find_fields().await?;
-        proposer.plan.references = proposer.survey.references(proposer.row_key()).await?;
-        proposer.find_status().await?;
-        proposer.find_amount().await?;
-        proposer.settle_status();
-        proposer.find_currency().await?;
-        proposer.compare_decimals().await?;
-        proposer.find_payers().await?;
-        proposer.examine_columns().await?;
-        proposer.examine_customers();
-        proposer.examine_parents().await?;
-        proposer.examine_data().await?;
-        question::sort(&mut proposer.plan.questions);
-        match proposer.version {
-            FileVersion::Columns => proposer.mapping(location),
-            FileVersion::Queries => proposer.draft(&location).await,
+        drafter.check_choices().await?;
+        drafter.find_fields().await?;
+        drafter.findings.references = drafter.inspector.references(drafter.row_key()).await?;
+        drafter.find_status().await?;
+        drafter.find_amount().await?;
+        drafter.finish_status();
+        drafter.find_currency().await?;
+        drafter.compare_decimals().await?;
+        drafter.find_payers().await?;
+        drafter.examine_columns().await?;
+        drafter.examine_customers();
+        drafter.examine_parents().await?;
+        drafter.examine_data().await?;
+        question::sort(&mut drafter.findings.questions);
+        match drafter.version {
+            FileVersion::Columns => drafter.columns_file(location),
+            FileVersion::Queries => drafter.queries_file(&location).await,
         }
     }
 }
@@ -160,17 +160,17 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
     }
 }
 
-/// Each file of this module adds one step of [`Proposal::new`].
-struct Proposer<'a> {
-    survey: Survey<'a>,
+/// Each file of this module adds one step of [`ConfigDraft::new`].
+struct Drafter<'a> {
+    inspector: TableInspector<'a>,
     choices: &'a Choices,
     version: FileVersion,
-    plan: Plan<'a>,
+    findings: Findings<'a>,
 }
 
 /// What the steps have found so far.
 #[derive(Default)]
-struct Plan<'a> {
+struct Findings<'a> {
     /// The table's own columns, by field of `--columns`.
     columns: BTreeMap<&'static str, &'a Column>,
     /// The SQL of the result columns of `owed`, where it is not just a column.
@@ -178,17 +178,17 @@ struct Plan<'a> {
     /// Columns that a step has dealt with, beside `columns`.
     examined: BTreeSet<&'a str>,
     unit: Option<Unit>,
-    status: Option<Status<'a>>,
+    status: Option<StatusColumn<'a>>,
     /// Nothing tells the paid rows from the open ones.
     lacks_status: bool,
     /// The amount before payments.
     total: Option<&'a Column>,
     /// Columns with a known name that no step could turn into a condition.
-    signs: BTreeMap<&'a str, Sign>,
+    signs: BTreeMap<&'a str, ColumnSign>,
     references: Vec<Reference<'a>>,
     /// The sum of `--payments` is first.
     sums: Vec<TableSum<'a>>,
-    booking: Option<Booking<'a>>,
+    booking: Option<PaymentStatements<'a>>,
     /// SQL: the row is an invoice to collect, whether it is paid or not.
     is_invoice: Vec<String>,
     /// SQL: the row is not paid, apart from its status.
@@ -199,7 +199,7 @@ struct Plan<'a> {
     stays_partly_paid: Option<String>,
     /// The amount is what remains after earlier payments.
     amount_is_open: bool,
-    changes: Vec<Change<'a>>,
+    changes: Vec<ColumnChange<'a>>,
     /// What `owed` reads in other tables, as in a GRANT: `SELECT (id, code) ON currencies`.
     reads: Vec<(&'a TableSchema, String)>,
     questions: Vec<Question>,
@@ -207,25 +207,27 @@ struct Plan<'a> {
 }
 
 /// The new values of a column, in SQL.
-struct Change<'a> {
+struct ColumnChange<'a> {
     column: &'a Column,
     on_paid: String,
     on_returned: String,
 }
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     /// Asks about a gap in the draft.
     fn ask(&mut self, answer: String, advice: String) {
-        self.plan.questions.push(Question::gap(answer, advice));
+        self.findings
+            .questions
+            .push(Question::missing_part(answer, advice));
     }
 
     fn questions(&self) -> Vec<String> {
-        self.plan.questions.iter().map(Question::text).collect()
+        self.findings.questions.iter().map(Question::text).collect()
     }
 
     fn answers(&self) -> Vec<String> {
         let mut seen = BTreeSet::from([""]);
-        let answers = self.plan.questions.iter().map(|it| &*it.answer);
+        let answers = self.findings.questions.iter().map(|it| &*it.answer);
         answers
             .filter(|it| seen.insert(it))
             .map(str::to_owned)
@@ -234,12 +236,12 @@ impl<'a> Proposer<'a> {
 
     /// SQL: the row is known to be paid.
     fn is_paid(&self) -> String {
-        let known = self.has_paid_status().or(self.plan.is_paid.clone());
+        let known = self.has_paid_status().or(self.findings.is_paid.clone());
         known.unwrap_or("1 = 0".to_owned())
     }
 
     fn change(&mut self, column: &'a Column, on_paid: &str, on_returned: &str) {
-        self.plan.changes.push(Change {
+        self.findings.changes.push(ColumnChange {
             column,
             on_paid: on_paid.to_owned(),
             on_returned: on_returned.to_owned(),
@@ -259,35 +261,43 @@ impl<'a> Proposer<'a> {
 
     /// Whether `field` is read from this column of the invoice.
     fn is_used_as(&self, field: &str, column: &Column) -> bool {
-        let used = self.plan.columns.get(field);
+        let used = self.findings.columns.get(field);
         used.is_some_and(|it| it.name == column.name)
     }
 
     /// Whether a payment writes this column.
     fn is_changed(&self, column: &Column) -> bool {
-        let mut changes = self.plan.changes.iter();
+        let mut changes = self.findings.changes.iter();
         changes.any(|it| it.column.name == column.name)
     }
 
     fn is_in_condition(&self, name: &str) -> bool {
         let mut conditions = self.choices.conditions.iter();
-        conditions.any(|sql| self.survey.reads_column(sql, name))
+        conditions.any(|sql| self.inspector.reads_column(sql, name))
     }
 
     /// The columns that neither a step nor `--ignore` has dealt with.
     fn unexamined(&self) -> Vec<&'a Column> {
         let is_new = |column: &&Column| {
             !self.is_ignored(&column.name)
-                && !self.plan.examined.contains(&*column.name)
-                && !(self.plan.columns.values()).any(|used| used.name == column.name)
+                && !self.findings.examined.contains(&*column.name)
+                && !(self.findings.columns.values()).any(|used| used.name == column.name)
         };
-        self.survey.table.columns.iter().filter(is_new).collect()
+        self.inspector.table.columns.iter().filter(is_new).collect()
     }
 
     /// The conditions of `owed`, as far as they are known.
     fn conditions(&self) -> Vec<String> {
-        let is_open = self.plan.status.as_ref().and_then(|it| it.is_open.clone());
-        let others = self.plan.is_invoice.iter().chain(&self.plan.is_unpaid);
+        let is_open = self
+            .findings
+            .status
+            .as_ref()
+            .and_then(|it| it.is_open.clone());
+        let others = self
+            .findings
+            .is_invoice
+            .iter()
+            .chain(&self.findings.is_unpaid);
         is_open.into_iter().chain(others.cloned()).collect()
     }
 
@@ -295,33 +305,37 @@ impl<'a> Proposer<'a> {
     async fn count_owed(&self, condition: &str) -> Result<u64, Error> {
         let mut conditions = self.conditions();
         conditions.push(format!("({condition})"));
-        self.survey.count(&conditions.join(" AND ")).await
+        self.inspector.count(&conditions.join(" AND ")).await
     }
 
     /// Refuses names that the database does not have, because a typing error would answer nothing.
     async fn check_choices(&mut self) -> Result<(), Error> {
         fields::check_names(self.choices.columns.keys())?;
         for name in &self.choices.confirm {
-            self.survey.table.column(name)?;
+            self.inspector.table.column(name)?;
         }
         for name in &self.choices.ignore {
-            let is_known = self.survey.table.column(name).is_ok()
-                || self.survey.tables.iter().any(|table| table.name == *name);
+            let is_known = self.inspector.table.column(name).is_ok()
+                || self
+                    .inspector
+                    .tables
+                    .iter()
+                    .any(|table| table.name == *name);
             if !is_known {
                 return Err(setup_error!(
                     "--ignore: {name:?} is neither a table nor a column of {:?}",
-                    self.survey.table.name
+                    self.inspector.table.name
                 ));
             }
         }
         for sql in &self.choices.conditions {
-            let counted = self.survey.count(&format!("({sql})")).await;
+            let counted = self.inspector.count(&format!("({sql})")).await;
             counted.map_err(|error| setup_error!("--where {sql:?}: {error}"))?;
-            self.plan.is_invoice.push(enclosed(sql));
+            self.findings.is_invoice.push(parenthesized(sql));
         }
-        for table in self.survey.other_tables() {
+        for table in self.inspector.other_tables() {
             if (self.choices.conditions.iter()).any(|sql| constraints::mentions(sql, &table.name)) {
-                self.plan.reads.push((table, "SELECT".to_owned()));
+                self.findings.reads.push((table, "SELECT".to_owned()));
             }
         }
         Ok(())
@@ -329,7 +343,7 @@ impl<'a> Proposer<'a> {
 }
 
 /// The condition `sql` in a form that can stand beside an AND.
-fn enclosed(sql: &str) -> String {
+fn parenthesized(sql: &str) -> String {
     match sql.contains("||")
         || constraints::mentions(sql, "or")
         || constraints::mentions(sql, "xor")

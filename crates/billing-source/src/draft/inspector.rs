@@ -21,7 +21,7 @@ pub const CELL_CHARS_MAX: usize = 128;
 const SHOWN_VALUES_MAX: usize = 12;
 const SHOWN_CHARS_MAX: usize = 40;
 
-pub struct Survey<'a> {
+pub struct TableInspector<'a> {
     pub database: &'a Database,
     pub tables: &'a [TableSchema],
     /// The table of invoices.
@@ -44,9 +44,9 @@ pub struct Link<'a> {
 }
 
 /// The distinct values of a column, the most frequent first. `None` is NULL.
-pub struct Values(pub Vec<Option<String>>);
+pub struct DistinctValues(pub Vec<Option<String>>);
 
-impl Values {
+impl DistinctValues {
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         self.0.iter().flatten()
     }
@@ -62,7 +62,7 @@ impl Values {
     }
 }
 
-impl std::fmt::Display for Values {
+impl std::fmt::Display for DistinctValues {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let shown = self
             .0
@@ -83,13 +83,13 @@ impl std::fmt::Display for Values {
     }
 }
 
-impl<'a> Survey<'a> {
+impl<'a> TableInspector<'a> {
     pub async fn new(
         database: &'a Database,
         tables: &'a [TableSchema],
         table: &'a TableSchema,
-    ) -> Result<Survey<'a>, Error> {
-        let mut survey = Survey {
+    ) -> Result<TableInspector<'a>, Error> {
+        let mut inspector = TableInspector {
             database,
             tables,
             table,
@@ -97,8 +97,8 @@ impl<'a> Survey<'a> {
             is_plain: BTreeMap::new(),
             skipped: Mutex::default(),
         };
-        survey.learn_names(table, &table.columns).await?;
-        Ok(survey)
+        inspector.learn_names(table, &table.columns).await?;
+        Ok(inspector)
     }
 
     /// Asks the database which names need quotes, because each version reserves other words.
@@ -186,7 +186,7 @@ impl<'a> Survey<'a> {
     }
 
     /// SQL: the flag or time in `column` is not set. `None` if `values` follow no known convention.
-    pub fn is_unset(&self, column: &Column, values: &Values) -> Option<String> {
+    pub fn is_unset(&self, column: &Column, values: &DistinctValues) -> Option<String> {
         let name = self.name(&column.name);
         let is_number = |value: &String| value.parse::<f64>().is_ok();
         if column.is_boolean() && self.table.dialect == Dialect::Postgres {
@@ -216,12 +216,12 @@ impl<'a> Survey<'a> {
         Ok(values.first().and_then(|it| it.parse().ok()).unwrap_or(0))
     }
 
-    pub async fn values(&self, column: &Column) -> Result<Values, Error> {
+    pub async fn values(&self, column: &Column) -> Result<DistinctValues, Error> {
         self.values_where(self.table, column, "1 = 1").await
     }
 
     /// The rows' values with each value of an enum or a CHECK, and whether such a list exists.
-    pub async fn possible_values(&self, column: &Column) -> Result<(Values, bool), Error> {
+    pub async fn possible_values(&self, column: &Column) -> Result<(DistinctValues, bool), Error> {
         let mut values = self.values(column).await?;
         let allowed = allowed_values(self.database, self.table, column).await?;
         let is_closed_list = !allowed.is_empty();
@@ -238,14 +238,14 @@ impl<'a> Survey<'a> {
         table: &TableSchema,
         column: &Column,
         condition: &str,
-    ) -> Result<Values, Error> {
+    ) -> Result<DistinctValues, Error> {
         let text = cell(table.dialect, column);
         let sql = format!(
             "SELECT {text} FROM {} WHERE {condition} GROUP BY 1 ORDER BY count(*) DESC, 1 LIMIT {SAMPLE_MAX}",
             table.quoted()
         );
         let rows = self.database.query(&sql, &[]).await?;
-        Ok(Values(rows.into_iter().flatten().collect()))
+        Ok(DistinctValues(rows.into_iter().flatten().collect()))
     }
 
     /// Passes on the newest rows that satisfy `condition`, with a cell for each column.
@@ -288,7 +288,7 @@ impl<'a> Survey<'a> {
     }
 
     pub fn skipped(&self) -> Option<String> {
-        let tables = Values(self.skipped.lock().iter().cloned().map(Some).collect());
+        let tables = DistinctValues(self.skipped.lock().iter().cloned().map(Some).collect());
         let rows = grouped(ROWS_MAX as u64);
         (!tables.0.is_empty()).then(|| format!("warning: did not examine all of {tables}: the role lacks a privilege, a table has more than {rows} rows, or too many tables refer to the invoices"))
     }

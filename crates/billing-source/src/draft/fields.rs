@@ -1,8 +1,8 @@
 //! Finds the table, and its columns by their usual names.
 
+use super::inspector::{SAMPLE_MAX, cell};
 use super::question::guess_column;
-use super::survey::{SAMPLE_MAX, cell};
-use super::{FileVersion, Proposer};
+use super::{Drafter, FileVersion};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
@@ -123,10 +123,10 @@ pub fn usual_columns<'a>(table: &'a TableSchema, field: &str) -> Vec<&'a Column>
     tiers.find(|found| !found.is_empty()).unwrap_or_default()
 }
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     /// The column that the operator has chosen, or else those with a usual name.
     pub(super) fn candidates(&self, field: &str) -> Result<Vec<&'a Column>, Error> {
-        let table = self.survey.table;
+        let table = self.inspector.table;
         match self.choices.columns.get(field).map(String::as_str) {
             Some("") => Ok(Vec::new()),
             Some(name) => Ok(vec![table.column(name)?]),
@@ -147,11 +147,13 @@ impl<'a> Proposer<'a> {
         match found {
             [] => None,
             [column] => {
-                self.plan.columns.insert(field, column);
+                self.findings.columns.insert(field, column);
                 Some(column)
             }
             _ => {
-                self.plan.examined.extend(found.iter().map(|it| &*it.name));
+                self.findings
+                    .examined
+                    .extend(found.iter().map(|it| &*it.name));
                 self.ask_for_column(field, found);
                 None
             }
@@ -180,8 +182,8 @@ impl<'a> Proposer<'a> {
             columns.retain(|column| !column.is_time() && !column.is_boolean());
             columns.sort_by_key(|it| {
                 (
-                    self.survey.link(it).is_none(),
-                    !self.survey.is_key(self.survey.table, it),
+                    self.inspector.link(it).is_none(),
+                    !self.inspector.is_key(self.inspector.table, it),
                 )
             });
             self.ask_for_column("customer", &columns);
@@ -189,28 +191,30 @@ impl<'a> Proposer<'a> {
         self.find("customer")?;
         for field in ["id", "customer"] {
             // The worker itself converts MySQL's BINARY(16), and so keeps the use of its index.
-            let dialect = self.survey.table.dialect;
+            let dialect = self.inspector.table.dialect;
             let is_converted =
                 |it: &Column| dialect == Dialect::MySql && it.sql_type == "binary(16)";
             if let Some(column) = self
-                .plan
+                .findings
                 .columns
                 .get(field)
                 .filter(|it| it.is_binary() && !is_converted(it))
             {
-                self.plan.expressions.insert(field, cell(dialect, column));
+                self.findings
+                    .expressions
+                    .insert(field, cell(dialect, column));
             }
         }
         self.find_due()?;
-        self.plan.notes.push(match self.expression("due") {
-            Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.survey.database.time_zone().await?),
+        self.findings.notes.push(match self.expression("due") {
+            Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.inspector.database.time_zone().await?),
             None => "the file names no due date: every open row is due at once".to_owned(),
         });
         Ok(())
     }
 
     fn find_id(&mut self) -> Result<(), Error> {
-        let table = self.survey.table;
+        let table = self.inspector.table;
         let unique: Vec<_> = table.columns.iter().filter(|it| it.unique).collect();
         let mut found = self.candidates("id")?;
         if !self.is_chosen("id") && !unique.is_empty() && !found.iter().any(|it| it.unique) {
@@ -236,21 +240,21 @@ impl<'a> Proposer<'a> {
 
     /// Follows `--columns due=DATE+DAYS`.
     fn add_days(&mut self, start: &'a Column, days: &'a str) -> Result<(), Error> {
-        let table = self.survey.table;
+        let table = self.inspector.table;
         if self.version == FileVersion::Columns {
             return Err(setup_error!(
                 "due=DATE+DAYS needs a version 2 file: pass --file-version 2"
             ));
         }
-        self.plan.examined.extend([&start.name, days]);
+        self.findings.examined.extend([&start.name, days]);
         let days = match days.parse::<u16>() {
             Ok(days) => days.to_string(),
             Err(_) => format!(
                 "coalesce({}, 0)",
-                self.survey.name(&table.column(days)?.name)
+                self.inspector.name(&table.column(days)?.name)
             ),
         };
-        let name = self.survey.name(&start.name);
+        let name = self.inspector.name(&start.name);
         let time = match start.is_integer() {
             true => table.dialect.time(&name),
             false => name.clone(),
@@ -264,13 +268,13 @@ impl<'a> Proposer<'a> {
             }
         };
         // An invoice with 30 days to pay is not due before it has been issued.
-        self.plan.is_unpaid.push(format!("{name} IS NOT NULL"));
-        self.plan.expressions.insert("due", due);
+        self.findings.is_unpaid.push(format!("{name} IS NOT NULL"));
+        self.findings.expressions.insert("due", due);
         Ok(())
     }
 
     fn find_due(&mut self) -> Result<(), Error> {
-        let table = self.survey.table;
+        let table = self.inspector.table;
         let chosen = self
             .choices
             .columns
@@ -281,10 +285,10 @@ impl<'a> Proposer<'a> {
         }
         if let Some(due) = self.find("due")?
             && self.version == FileVersion::Queries
-            && self.survey.table.dialect != Dialect::Sqlite
+            && self.inspector.table.dialect != Dialect::Sqlite
             && !due.is_time()
         {
-            self.plan.columns.remove("due");
+            self.findings.columns.remove("due");
             self.ask(guess_column("due", ""), format!(
                 "{:?} is no date, but {}. Pass --columns due=NAME+0 for unix seconds, convert it in owed and call it due, or pass --columns due= to charge every open row at once",
                 due.name, due.sql_type

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::constraints::mentions;
+use super::inspector::{CELL_CHARS_MAX, ROWS_MAX, TableInspector, cell, position};
 use super::profile::{day, is_set};
-use super::survey::{CELL_CHARS_MAX, ROWS_MAX, Survey, cell, position};
 use crate::database::Cells;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
@@ -40,8 +40,13 @@ pub struct TableSum<'a> {
 
 impl Reference<'_> {
     /// A subquery over the rows that refer to the invoice and satisfy `condition`.
-    pub fn subquery(self, survey: &Survey<'_>, value: &str, condition: Option<&str>) -> String {
-        survey.subquery(value, self.table, self.column, self.key, condition)
+    pub fn subquery(
+        self,
+        inspector: &TableInspector<'_>,
+        value: &str,
+        condition: Option<&str>,
+    ) -> String {
+        inspector.subquery(value, self.table, self.column, self.key, condition)
     }
 }
 
@@ -58,7 +63,7 @@ impl TableSum<'_> {
     }
 }
 
-impl<'a> Survey<'a> {
+impl<'a> TableInspector<'a> {
     /// The weak references come last.
     pub async fn references(&self, id: &'a Column) -> Result<Vec<Reference<'a>>, Error> {
         let invoices = self.newest(self.table).await?;

@@ -1,33 +1,33 @@
 //! Applies `--deduct` and `--payments`, and asks where the data contradicts them.
 
-use super::booking::Booking;
-use super::evidence::{Evidence, Referring};
-use super::question::{Question, Rank, guess, option};
+use super::evidence::{Evidence, ReferringRows};
+use super::payment_statements::PaymentStatements;
+use super::question::{Question, QuestionRank, guess, option};
 use super::references::{Reference, TableSum};
-use super::unread_tables::{described, names_payments};
-use super::{Proposer, enclosed};
+use super::unread_tables::{describe_values, is_payments_table};
+use super::{Drafter, parenthesized};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     /// The deducted column that equals `total` in most paid rows, so a payment must raise it.
     pub(super) async fn deducted_paid_amount(
         &self,
         total: &Column,
     ) -> Result<Option<&'a Column>, Error> {
-        let (survey, is_paid) = (&self.survey, self.is_paid());
+        let (inspector, is_paid) = (&self.inspector, self.is_paid());
         let columns = self
             .choices
             .deduct
             .iter()
-            .filter_map(|name| survey.table.column(name).ok());
+            .filter_map(|name| inspector.table.column(name).ok());
         for column in columns.filter(|it| it.is_number() && total.is_number()) {
             let is_equal = format!(
                 "{is_paid} AND abs({} - {}) < 0.0001",
-                survey.number(column),
-                survey.number(total)
+                inspector.number(column),
+                inspector.number(total)
             );
-            if 2 * survey.count(&is_equal).await? > survey.count(&is_paid).await? {
+            if 2 * inspector.count(&is_equal).await? > inspector.count(&is_paid).await? {
                 return Ok(Some(column));
             }
         }
@@ -36,30 +36,30 @@ impl<'a> Proposer<'a> {
 
     /// The SQL that follows the amount, such as ` - coalesce(credit, 0)`, with each term's column.
     pub(super) async fn deductions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
-        let (choices, table, mut terms) = (self.choices, self.survey.table, Vec::new());
+        let (choices, table, mut terms) = (self.choices, self.inspector.table, Vec::new());
         if let Some(text) = &choices.payments {
             let sum = self.table_sum(text, choices.deduct.contains(text)).await?;
-            self.plan.sums.push(sum);
+            self.findings.sums.push(sum);
         }
         for text in std::collections::BTreeSet::from_iter(&choices.deduct) {
             match table.column(text) {
                 Ok(column) if self.is_used_as("amount_paid", column) => {}
                 Ok(column) => {
                     let is_negative = self.is_negative(table, column, None).await?;
-                    self.plan.examined.insert(&column.name);
-                    terms.push((term(&self.survey.number(column), is_negative), column));
+                    self.findings.examined.insert(&column.name);
+                    terms.push((term(&self.inspector.number(column), is_negative), column));
                 }
                 Err(_) if choices.payments.as_ref() == Some(text) => {}
                 Err(_) => {
                     let sum = self.table_sum(text, true).await?;
-                    self.plan.sums.push(sum);
+                    self.findings.sums.push(sum);
                 }
             }
         }
-        for sum in self.plan.sums.iter().filter(|it| it.is_deducted) {
-            let value = format!("sum({})", self.survey.number(sum.amount));
+        for sum in self.findings.sums.iter().filter(|it| it.is_deducted) {
+            let value = format!("sum({})", self.inspector.number(sum.amount));
             let condition = sum.condition.as_deref();
-            let sql = sum.reference.subquery(&self.survey, &value, condition);
+            let sql = sum.reference.subquery(&self.inspector, &value, condition);
             terms.push((term(&sql, sum.is_negative), sum.amount));
         }
         Ok(terms)
@@ -71,23 +71,23 @@ impl<'a> Proposer<'a> {
         let (name, by) = split(rest, " by ");
         let found = name.rsplit_once('.').and_then(|(table, column)| {
             let tables = self
-                .survey
+                .inspector
                 .tables
                 .iter()
                 .filter(|it| it.name == table || it.full_name() == table);
             Some((
-                tables.min_by_key(|it| it.schema != self.survey.table.schema)?,
+                tables.min_by_key(|it| it.schema != self.inspector.table.schema)?,
                 column,
             ))
         });
         let (table, amount) = found.ok_or_else(|| {
             setup_error!(
                 "{name:?} is neither a column of {:?} nor TABLE.COLUMN",
-                self.survey.table.name
+                self.inspector.table.name
             )
         })?;
         let amount = table.column(amount)?;
-        let mut known = self.plan.references.clone();
+        let mut known = self.findings.references.clone();
         known.retain(|it| {
             it.table.full_name() == table.full_name() && by.is_none_or(|by| it.column.name == by)
         });
@@ -100,7 +100,7 @@ impl<'a> Proposer<'a> {
                     key: self.row_key(),
                     is_weak: false,
                 };
-                self.plan.references.push(reference);
+                self.findings.references.push(reference);
                 reference
             }
             (_, None) => {
@@ -110,13 +110,13 @@ impl<'a> Proposer<'a> {
                 ));
             }
         };
-        self.survey.learn_names(table, &table.columns).await?;
-        self.plan.reads.push((table, "SELECT".to_owned()));
+        self.inspector.learn_names(table, &table.columns).await?;
+        self.findings.reads.push((table, "SELECT".to_owned()));
         let is_negative = self.is_negative(table, amount, condition).await;
         Ok(TableSum {
             reference,
             amount,
-            condition: condition.map(enclosed),
+            condition: condition.map(parenthesized),
             is_deducted,
             is_negative: is_negative.map_err(|error| setup_error!("{text:?}: {error}"))?,
         })
@@ -136,13 +136,13 @@ impl<'a> Proposer<'a> {
                 column.sql_type
             ));
         }
-        let number = self.survey.number(column);
+        let number = self.inspector.number(column);
         let sql = format!(
             "SELECT CASE WHEN min({number}) < 0 AND max({number}) <= 0 THEN 'yes' END FROM {} WHERE {}",
             table.quoted(),
             condition.unwrap_or("1 = 1")
         );
-        Ok(!self.survey.database.values(&sql, &[]).await?.is_empty())
+        Ok(!self.inspector.database.values(&sql, &[]).await?.is_empty())
     }
 
     /// Asks if `owed`, which is `rest` with `terms`, seems to have a wrong sign or unit, or to take
@@ -158,9 +158,9 @@ impl<'a> Proposer<'a> {
             return Ok(());
         }
         let is_paid = self.is_paid();
-        let paid = self.survey.count(&is_paid).await?;
+        let paid = self.inspector.count(&is_paid).await?;
         let overpaid = self
-            .survey
+            .inspector
             .count(&format!("{is_paid} AND {owed} < 0"))
             .await?;
         let finding = if self
@@ -176,7 +176,7 @@ impl<'a> Proposer<'a> {
             .any(|(_, it)| it.is_integer() != amount.is_integer())
         {
             "the columns may have different units"
-        } else if paid == 0 && (terms.len() > 1 || self.plan.amount_is_open) {
+        } else if paid == 0 && (terms.len() > 1 || self.findings.amount_is_open) {
             "no paid row shows that it takes no money off twice"
         } else {
             return Ok(());
@@ -192,9 +192,9 @@ impl<'a> Proposer<'a> {
         evidence: &Evidence<'_, 'a>,
         questions: &mut Vec<Question>,
         notes: &mut Vec<String>,
-    ) -> Result<Option<Booking<'a>>, Error> {
+    ) -> Result<Option<PaymentStatements<'a>>, Error> {
         let mut booking = None;
-        for sum in &self.plan.sums {
+        for sum in &self.findings.sums {
             let mut rows = evidence
                 .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
                 .await?;
@@ -202,7 +202,7 @@ impl<'a> Proposer<'a> {
             questions.extend(self.sum_questions(evidence, sum, &rows).await?);
             // Without a status, an invoice with a full credit note counts as paid, too.
             let looks_paid = rows.sums.iter().any(|(_, it)| it.looks_paid())
-                && (self.plan.status.is_some() || self.plan.sums.len() == 1);
+                && (self.findings.status.is_some() || self.findings.sums.len() == 1);
             let all = evidence.follow(sum.reference, "1 = 1").await?;
             questions.extend(evidence.instalment_question(sum.reference, &all));
             let awaits_payment = all
@@ -213,10 +213,12 @@ impl<'a> Proposer<'a> {
                 notes.push(format!("warning: on_paid leaves {:?} untouched, because it has rows for the open amounts already. Add an UPDATE, or pass it to --payments for an INSERT", sum.reference.table.name));
                 continue;
             }
-            let is_own = sum.reference.table.name == self.survey.table.name;
+            let is_own = sum.reference.table.name == self.inspector.table.name;
             if booking.is_none()
                 && !is_own
-                && (self.choices.payments.is_some() || looks_paid || names_payments(sum.reference))
+                && (self.choices.payments.is_some()
+                    || looks_paid
+                    || is_payments_table(sum.reference))
             {
                 booking = Some(self.booking(sum, &rows, notes).await?);
             }
@@ -228,13 +230,13 @@ impl<'a> Proposer<'a> {
         &self,
         evidence: &Evidence<'_, 'a>,
         sum: &TableSum<'a>,
-        rows: &Referring<'a>,
+        rows: &ReferringRows<'a>,
     ) -> Result<Vec<Question>, Error> {
         let (table, mut questions) = (&sum.reference.table.name, Vec::new());
         let ignore = option("ignore", table);
         let mut ask = |finding, advice, answer| {
             questions.push(Question {
-                rank: Rank::Payments,
+                rank: QuestionRank::Payments,
                 weight: 0.0,
                 finding,
                 advice,
@@ -242,7 +244,7 @@ impl<'a> Proposer<'a> {
             });
         };
         if let Some((_, sums)) = rows.sums.first().filter(|(_, it)| {
-            !sum.is_deducted && it.uncounted.open > 0 && self.plan.total.is_some()
+            !sum.is_deducted && it.uncounted.open > 0 && self.findings.total.is_some()
         }) {
             ask(
                 format!("{table:?} has more payments than the amount counts for {}", sums.uncounted),
@@ -250,13 +252,13 @@ impl<'a> Proposer<'a> {
                 String::new(),
             );
         }
-        let mut kinds = evidence.kinds(sum.reference, rows);
-        kinds.retain(|(it, _)| !sum.selects_by(it));
-        if !kinds.is_empty() && !self.is_ignored(table) {
+        let mut state_columns = evidence.state_columns(sum.reference, rows);
+        state_columns.retain(|(it, _)| !sum.selects_by(it));
+        if !state_columns.is_empty() && !self.is_ignored(table) {
             ask(
                 format!(
                     "the draft counts rows of {table:?} that may differ{}",
-                    described(&kinds)
+                    describe_values(&state_columns)
                 ),
                 format!(
                     "Select those that count, as in \"{table}.{} WHERE ...\", or pass {ignore} if all do",
@@ -273,21 +275,21 @@ impl<'a> Proposer<'a> {
         {
             let is_left_out = format!("({condition}) IS NOT TRUE");
             let others = evidence.follow(sum.reference, &is_left_out).await?;
-            let kinds: Vec<_> = others
+            let state_columns: Vec<_> = others
                 .columns
                 .iter()
                 .filter(|(it, _)| sum.selects_by(it))
                 .collect();
-            let example = kinds
+            let example = state_columns
                 .first()
-                .map(|(it, _)| format!("{} IN (...)", self.survey.name(&it.name)));
-            let none = evidence.has_none(sum.reference, example.as_deref());
+                .map(|(it, _)| format!("{} IN (...)", self.inspector.name(&it.name)));
+            let none = evidence.not_exists(sum.reference, example.as_deref());
             if others.with.open > 0 {
                 ask(
                     format!(
                         "{table:?} has further rows for {}{}",
                         others.with,
-                        described(&kinds)
+                        describe_values(&state_columns)
                     ),
                     format!(
                         "If one is a payment on its way, leave its invoice out, as with {}. Otherwise pass {ignore}",

@@ -1,6 +1,6 @@
 //! Turns the findings into a version 1 file.
 
-use super::{FileVersion, Proposal, Proposer};
+use super::{ConfigDraft, Drafter, FileVersion};
 use crate::columns::{IdType, grants, missing_columns};
 use crate::config::{ColumnConfig, Columns, Location, Results, StatusValues};
 use crate::error::Error;
@@ -8,9 +8,9 @@ use crate::error::Error;
 const HEADING: &str =
     "# Tells billing-worker where the invoices are. Test it with `billingctl source check`.";
 
-impl Proposer<'_> {
-    pub(super) fn mapping(mut self, location: Location) -> Result<Proposal, Error> {
-        let table = self.survey.table;
+impl Drafter<'_> {
+    pub(super) fn columns_file(mut self, location: Location) -> Result<ConfigDraft, Error> {
+        let table = self.inspector.table;
         let results = Results {
             reference: self.required_result("reference")?,
             paid_at: self.required_result("paid_at")?,
@@ -19,30 +19,30 @@ impl Proposer<'_> {
             next_attempt: self.result("next_attempt")?,
         };
         let config = self.column_config(location, results);
-        let mut proposal = Proposal {
+        let mut draft = ConfigDraft {
             version: FileVersion::Columns,
             table: table.name.clone(),
             text: None,
             questions: self.questions(),
             answers: self.answers(),
-            notes: self.plan.notes,
+            notes: self.findings.notes,
             preparation: Vec::new(),
             grants: Vec::new(),
         };
-        if let Some(config) = config.filter(|_| proposal.questions.is_empty()) {
+        if let Some(config) = config.filter(|_| draft.questions.is_empty()) {
             IdType::of(table, &config.columns.id)?;
             config.check()?;
-            proposal.text = Some(format!("{HEADING}\n{}", config.to_toml()?));
-            proposal.preparation = missing_columns(&config, table);
-            proposal.grants = grants(&config, table, &self.choices.role);
+            draft.text = Some(format!("{HEADING}\n{}", config.to_toml()?));
+            draft.preparation = missing_columns(&config, table);
+            draft.grants = grants(&config, table, &self.choices.role);
         }
-        Ok(proposal)
+        Ok(draft)
     }
 
     /// `None` if a question has left a gap.
     fn column_config(&self, location: Location, results: Results) -> Option<ColumnConfig> {
-        let (table, status) = (self.survey.table, self.plan.status.as_ref()?);
-        let column = |field| self.plan.columns.get(field).map(|it| it.name.clone());
+        let (table, status) = (self.inspector.table, self.findings.status.as_ref()?);
+        let column = |field| self.findings.columns.get(field).map(|it| it.name.clone());
         let mut ignore = self.choices.ignore.clone();
         ignore.retain(|name| table.column(name).is_ok());
         Some(ColumnConfig {
@@ -52,7 +52,7 @@ impl Proposer<'_> {
             fingerprints: Vec::new(),
             schema: table.schema.clone(),
             table: table.name.clone(),
-            amounts: self.plan.unit?,
+            amounts: self.findings.unit?,
             time_zone: self.choices.time_zone.clone(),
             currency: self.choices.currency.clone(),
             payers: self.choices.payers.clone(),

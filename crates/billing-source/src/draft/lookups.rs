@@ -3,16 +3,16 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::inspector::Link;
 use super::question::{guess, guess_column, option};
-use super::survey::Link;
-use super::{FileVersion, Proposer};
+use super::{Drafter, FileVersion};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 use crate::signs::{folded, is_among};
 
 const CURRENCY_CODE_NAMES: &str = "code iso_code currency_code iso currency name";
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn find_currency(&mut self) -> Result<(), Error> {
         if self.take_chosen_lookup("currency").await? {
             return Ok(());
@@ -20,11 +20,11 @@ impl<'a> Proposer<'a> {
         let found = self.candidates("currency")?;
         if let Some(code) = &self.choices.currency {
             Currency::new(code).map_err(|error| setup_error!("{error}"))?;
-            let literal = self.survey.text_literal(code);
-            self.plan.expressions.insert("currency", literal);
+            let literal = self.inspector.text_literal(code);
+            self.findings.expressions.insert("currency", literal);
             for column in found {
                 self.compare_currency(column, code).await?;
-                self.plan.examined.insert(&column.name);
+                self.findings.examined.insert(&column.name);
             }
             return Ok(());
         }
@@ -48,7 +48,7 @@ impl<'a> Proposer<'a> {
             return Ok(());
         };
         self.compare_currencies(column).await?;
-        let values = self.survey.values(column).await?;
+        let values = self.inspector.values(column).await?;
         let has_codes = match values.texts().next() {
             Some(_) => values.texts().any(|value| is_currency(value)),
             None => !folded(&column.name).ends_with("id") && !column.is_integer(),
@@ -83,7 +83,7 @@ impl<'a> Proposer<'a> {
             if !is_rival || self.is_chosen("currency") || self.is_in_condition(&other.name) {
                 continue;
             }
-            let [ours, theirs] = [column, other].map(|it| self.survey.name(&it.name));
+            let [ours, theirs] = [column, other].map(|it| self.inspector.name(&it.name));
             if self.count_owed(&format!("{ours} <> {theirs}")).await? > 0 {
                 self.ask_for_column("currency", &[column, other]);
             }
@@ -93,7 +93,7 @@ impl<'a> Proposer<'a> {
 
     /// Asks if rows seem to have another currency than `--currency`.
     async fn compare_currency(&mut self, column: &'a Column, code: &str) -> Result<(), Error> {
-        let values = self.survey.values(column).await?;
+        let values = self.inspector.values(column).await?;
         let is_other = |value: &String| is_currency(value) && !value.eq_ignore_ascii_case(code);
         if (values.texts().count() > 1 || values.texts().any(is_other))
             && !self.is_in_condition(&column.name)
@@ -112,13 +112,16 @@ impl<'a> Proposer<'a> {
         &self,
         from: &'a Column,
     ) -> Result<Option<(Link<'a>, &'a Column)>, Error> {
-        let Some(link) = self.survey.link(from) else {
+        let Some(link) = self.inspector.link(from) else {
             return Ok(None);
         };
         for name in CURRENCY_CODE_NAMES.split(' ') {
             let mut columns = link.table.columns.iter();
             if let Some(code) = columns.find(|it| it.readable && is_among(&it.name, name)) {
-                let values = self.survey.values_where(link.table, code, "1 = 1").await?;
+                let values = self
+                    .inspector
+                    .values_where(link.table, code, "1 = 1")
+                    .await?;
                 if values.texts().all(|value| is_currency(value)) {
                     return Ok(Some((link, code)));
                 }
@@ -142,7 +145,7 @@ impl<'a> Proposer<'a> {
             if let [column] = own[..]
                 && field == "payment_method"
                 && !self.is_chosen(field)
-                && !self.has_ids(self.survey.table, column, prefixes).await?
+                && !self.has_ids(self.inspector.table, column, prefixes).await?
             {
                 own.clear();
             }
@@ -167,7 +170,7 @@ impl<'a> Proposer<'a> {
             }
         }
         if !has_payers {
-            self.plan.notes.push(
+            self.findings.notes.push(
                 "the file names no payment methods: without --payers, the worker charges a test card".to_owned(),
             );
         }
@@ -181,7 +184,7 @@ impl<'a> Proposer<'a> {
         column: &Column,
         prefixes: &str,
     ) -> Result<bool, Error> {
-        let values = self.survey.values_where(table, column, "1 = 1").await?;
+        let values = self.inspector.values_where(table, column, "1 = 1").await?;
         let is_id = |value: &String| {
             (value.split_once('_')).is_some_and(|(prefix, _)| is_among(prefix, prefixes))
         };
@@ -189,12 +192,12 @@ impl<'a> Proposer<'a> {
     }
 
     pub(super) fn customer_link(&self) -> Option<Link<'a>> {
-        self.survey.link(self.plan.columns.get("customer")?)
+        self.inspector.link(self.findings.columns.get("customer")?)
     }
 
     /// Follows `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
     async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
-        let own = self.survey.table;
+        let own = self.inspector.table;
         let chosen = self.choices.columns.get(field);
         let chosen = chosen.filter(|name| own.column(name).is_err());
         let Some((table, column)) = chosen.and_then(|name| name.rsplit_once('.')) else {
@@ -205,7 +208,10 @@ impl<'a> Proposer<'a> {
                 "a column of another table needs a version 2 file: pass --file-version 2"
             ));
         }
-        let links = own.columns.iter().filter_map(|from| self.survey.link(from));
+        let links = own
+            .columns
+            .iter()
+            .filter_map(|from| self.inspector.link(from));
         let links: Vec<_> = links.filter(|link| link.table.name == table).collect();
         // An invoice may refer to one table twice, as to its customer and to its author.
         let is_expected = |link: &&Link<'_>| {
@@ -234,19 +240,19 @@ impl<'a> Proposer<'a> {
         column: &'a Column,
         is_certain: bool,
     ) -> Result<(), Error> {
-        self.survey
+        self.inspector
             .learn_names(link.table, [link.key, column])
             .await?;
         let (key, value) = (
-            self.survey.name(&link.key.name),
-            self.survey.name(&column.name),
+            self.inspector.name(&link.key.name),
+            self.inspector.name(&column.name),
         );
         let subquery = self
-            .survey
+            .inspector
             .subquery(&value, link.table, link.key, link.from, None);
-        self.plan.expressions.insert(field, subquery);
+        self.findings.expressions.insert(field, subquery);
         let privilege = format!("SELECT ({key}, {value})");
-        self.plan.reads.push((link.table, privilege));
+        self.findings.reads.push((link.table, privilege));
         if !is_certain {
             let source = format!("{}.{}", link.table.name, column.name);
             let other = match field {

@@ -1,13 +1,13 @@
 //! Goes through the remaining columns with a known name, and the rows to which an invoice refers.
 //! Each that may change what is owed becomes a condition or a question.
 
+use super::inspector::{DistinctValues, names_a_time};
 use super::question::{Question, guess, option};
 use super::status::{DUE, ISSUED, NOT_OWED, PAID, PARTLY_PAID, UNPAID, is_main_status};
-use super::survey::{Values, names_a_time};
-use super::{FileVersion, Proposer};
+use super::{Drafter, FileVersion};
 use crate::error::Error;
 use crate::schema::Column;
-use crate::signs::{Sign, folded, is_among};
+use crate::signs::{ColumnSign, folded, is_among};
 
 const INVOICE_TYPES: &str = "invoice out_invoice sales_invoice customer_invoice accrec";
 const OTHER_TYPES: &str = "credit credit_note credit_memo refund out_refund in_invoice in_refund \
@@ -21,13 +21,13 @@ const COLLECTED_ELSEWHERE: &str = "stripe_invoice_id stripe_invoice stripe_id";
 const SURCHARGES: &str = "tax taxes tax_amount tax_cents tax_amount_cents tax_total tax_rate vat \
     vat_amount vat_cents vat_rate discount discount_amount discount_cents shipping late_fee";
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn examine_columns(&mut self) -> Result<(), Error> {
         for column in self.unexamined() {
             let Some(sign) = self.sign(column) else {
                 continue;
             };
-            self.plan.examined.insert(&column.name);
+            self.findings.examined.insert(&column.name);
             if !column.readable {
                 self.ask(guess("ignore", &column.name), format!(
                     "{:?} may change what is owed, but this role cannot read it. Grant SELECT on it, or pass {}",
@@ -41,40 +41,47 @@ impl<'a> Proposer<'a> {
                 FileVersion::Queries => self.examine(column, sign).await?,
             }
         }
-        let has_status = self.plan.status.is_some() || !self.candidates("status")?.is_empty();
+        let has_status = self.findings.status.is_some() || !self.candidates("status")?.is_empty();
         let needs_none = self.version == FileVersion::Queries
-            && (self.plan.is_paid.is_some() || self.is_chosen("status"));
-        self.plan.lacks_status = !has_status && !needs_none;
+            && (self.findings.is_paid.is_some() || self.is_chosen("status"));
+        self.findings.lacks_status = !has_status && !needs_none;
         Ok(())
     }
 
-    /// [`Sign::of`], and the weaker signs that are worth a question but would not hold a row.
-    fn sign(&self, column: &Column) -> Option<Sign> {
+    /// [`ColumnSign::of`], and the weaker signs that are worth a question but would not hold a row.
+    fn sign(&self, column: &Column) -> Option<ColumnSign> {
         let name = folded(&column.name);
-        let used = |field| self.plan.columns.get(field).map(|it| folded(&it.name));
+        let used = |field| self.findings.columns.get(field).map(|it| folded(&it.name));
         let amount = used("amount").unwrap_or_default();
-        let has_balance = self.plan.amount_is_open
-            && (self.plan.columns.get("amount"))
-                .is_some_and(|it| Sign::of(it) == Some(Sign::OpenAmount));
+        let has_balance = self.findings.amount_is_open
+            && (self.findings.columns.get("amount"))
+                .is_some_and(|it| ColumnSign::of(it) == Some(ColumnSign::OpenAmount));
         let is_gross = has_balance || contains_any(&amount, "total gross due");
-        let as_number = Sign::of(&Column {
+        let as_number = ColumnSign::of(&Column {
             name: column.name.clone(),
             sql_type: "integer".to_owned(),
             ..*column
         });
-        match Sign::of(column) {
-            _ if self.choices.columns.get("paid_at") == Some(&column.name) => Some(Sign::Settled),
+        match ColumnSign::of(column) {
+            _ if self.choices.columns.get("paid_at") == Some(&column.name) => {
+                Some(ColumnSign::Settled)
+            }
             Some(sign) => Some(sign),
-            None if is_among(&name, COLLECTED_ELSEWHERE) => Some(Sign::Hold),
-            None if is_among(&name, SURCHARGES) && !is_gross => Some(Sign::Credit),
+            None if is_among(&name, COLLECTED_ELSEWHERE) => Some(ColumnSign::Hold),
+            None if is_among(&name, SURCHARGES) && !is_gross => Some(ColumnSign::Credit),
             None => as_number.filter(|sign| {
-                column.is_text() && matches!(sign, Sign::PaidAmount | Sign::OpenAmount)
+                column.is_text() && matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount)
             }),
         }
     }
 
     /// SQL: `column` does not speak against charging the row. `None` if that takes a decision.
-    fn condition(&self, column: &Column, sign: Sign, values: &Values) -> Option<String> {
+    fn condition(
+        &self,
+        column: &Column,
+        sign: ColumnSign,
+        values: &DistinctValues,
+    ) -> Option<String> {
         let allow = |wanted: &[&str], others: &[&str]| {
             let wanted = values.among(&wanted.join(" "));
             let is_clear = |value: &Option<String>| {
@@ -83,15 +90,17 @@ impl<'a> Proposer<'a> {
                 })
             };
             (!wanted.is_empty() && values.0.iter().all(is_clear))
-                .then(|| self.survey.is_one_of(column, &wanted))
+                .then(|| self.inspector.is_one_of(column, &wanted))
         };
         match sign {
-            Sign::Removed | Sign::Settled => self.survey.is_unset(column, values),
-            Sign::DocumentType if !is_flag(column) => allow(&[INVOICE_TYPES], &[OTHER_TYPES]),
-            Sign::Hold | Sign::DocumentType => (self.survey.is_unset(column, values))
-                .filter(|_| !contains_any(&folded(&column.name), UNCLEAR_FLAGS)),
-            Sign::Status if is_main_status(column) && self.plan.status.is_some() => {
-                let partly_paid = if self.plan.amount_is_open {
+            ColumnSign::Removed | ColumnSign::Settled => self.inspector.is_unset(column, values),
+            ColumnSign::DocumentType if !is_flag(column) => allow(&[INVOICE_TYPES], &[OTHER_TYPES]),
+            ColumnSign::Hold | ColumnSign::DocumentType => {
+                (self.inspector.is_unset(column, values))
+                    .filter(|_| !contains_any(&folded(&column.name), UNCLEAR_FLAGS))
+            }
+            ColumnSign::Status if is_main_status(column) && self.findings.status.is_some() => {
+                let partly_paid = if self.findings.amount_is_open {
                     PARTLY_PAID
                 } else {
                     ""
@@ -101,23 +110,25 @@ impl<'a> Proposer<'a> {
                     &[NOT_OWED, PAID, "completed"],
                 )
             }
-            Sign::Status | Sign::Tenant | Sign::Credit | Sign::PaidAmount | Sign::OpenAmount => {
-                None
-            }
+            ColumnSign::Status
+            | ColumnSign::Tenant
+            | ColumnSign::Credit
+            | ColumnSign::PaidAmount
+            | ColumnSign::OpenAmount => None,
         }
     }
 
-    async fn examine(&mut self, column: &'a Column, sign: Sign) -> Result<(), Error> {
-        let values = &self.survey.possible_values(column).await?.0;
+    async fn examine(&mut self, column: &'a Column, sign: ColumnSign) -> Result<(), Error> {
+        let values = &self.inspector.possible_values(column).await?.0;
         let is_answered = self.is_in_condition(&column.name);
         match self.condition(column, sign, values) {
             _ if is_answered => {}
-            Some(condition) if sign == Sign::Settled => {
+            Some(condition) if sign == ColumnSign::Settled => {
                 let is_paid = match condition.strip_suffix(" IS NULL") {
                     Some(name) => format!("{name} IS NOT NULL"),
                     None => format!("NOT ({condition})"),
                 };
-                self.plan.is_paid.get_or_insert(is_paid);
+                self.findings.is_paid.get_or_insert(is_paid);
                 self.exclude_settled(column, condition).await?;
             }
             Some(condition) => {
@@ -125,19 +136,21 @@ impl<'a> Proposer<'a> {
                 let completed = values.among("completed");
                 if !completed.is_empty()
                     && self
-                        .count_owed(&self.survey.is_one_of(column, &completed))
+                        .count_owed(&self.inspector.is_one_of(column, &completed))
                         .await?
                         > 0
                 {
                     self.leave_unread(column, sign);
                 }
-                self.plan.is_invoice.push(condition);
+                self.findings.is_invoice.push(condition);
             }
             None => self.leave_unread(column, sign),
         }
         match sign {
-            Sign::Settled => self.mark_settled(column, values),
-            Sign::Status if is_main_status(column) => self.follow_status(column, values).await?,
+            ColumnSign::Settled => self.mark_settled(column, values),
+            ColumnSign::Status if is_main_status(column) => {
+                self.follow_status(column, values).await?
+            }
             _ => {}
         }
         Ok(())
@@ -145,9 +158,9 @@ impl<'a> Proposer<'a> {
 
     /// A time of payment in an open row may be that of a part, or a date that is only planned.
     async fn exclude_settled(&mut self, column: &Column, condition: String) -> Result<(), Error> {
-        let is_known_open = match &self.plan.status {
+        let is_known_open = match &self.findings.status {
             Some(status) => status.is_open.is_some(),
-            None => self.plan.amount_is_open,
+            None => self.findings.amount_is_open,
         };
         let rows = self.count_owed(&format!("NOT ({condition})")).await?;
         if rows > 0 && is_known_open {
@@ -158,17 +171,17 @@ impl<'a> Proposer<'a> {
                 option("ignore", &column.name)
             ));
         }
-        self.plan.is_unpaid.push(condition);
+        self.findings.is_unpaid.push(condition);
         Ok(())
     }
 
-    fn mark_settled(&mut self, column: &'a Column, values: &Values) {
-        let is_known = self.survey.is_unset(column, values).is_some();
+    fn mark_settled(&mut self, column: &'a Column, values: &DistinctValues) {
+        let is_known = self.inspector.is_unset(column, values).is_some();
         let is_time = column.is_time() || names_a_time(column);
         let is_number = column.is_number() && !column.sql_type.is_empty();
         match (is_known && !(is_time && is_number), is_time) {
             (true, true) => self.change(column, ":paid_at", "NULL"),
-            (true, false) if self.survey.has_booleans() && column.is_boolean() => {
+            (true, false) if self.inspector.has_booleans() && column.is_boolean() => {
                 self.change(column, "true", "false");
             }
             (true, false) => self.change(column, "1", "0"),
@@ -181,52 +194,65 @@ impl<'a> Proposer<'a> {
     }
 
     /// Moves a second status, too, if all paid rows share a value that means "done".
-    async fn follow_status(&mut self, column: &'a Column, values: &Values) -> Result<(), Error> {
-        let Some(status) = &self.plan.status else {
+    async fn follow_status(
+        &mut self,
+        column: &'a Column,
+        values: &DistinctValues,
+    ) -> Result<(), Error> {
+        let Some(status) = &self.findings.status else {
             return Ok(());
         };
         let Some(paid) = status.paid.clone() else {
             return Ok(());
         };
-        let is_paid = self.survey.is_one_of(status.column, &[paid]);
+        let is_paid = self.inspector.is_one_of(status.column, &[paid]);
         let when_paid = self
-            .survey
-            .values_where(self.survey.table, column, &is_paid)
+            .inspector
+            .values_where(self.inspector.table, column, &is_paid)
             .await?;
         let open = values.among(&[UNPAID, ISSUED, DUE].join(" "));
         if let ([Some(done)], Some(open)) = (&when_paid.0[..], open.first())
             && (is_among(done, PAID) || is_among(done, "completed"))
         {
-            let literal = |value| self.survey.literal(column, value);
+            let literal = |value| self.inspector.literal(column, value);
             self.change(column, &literal(done), &literal(open));
         }
         Ok(())
     }
 
     /// Leaves the column to `examine_data`, which asks about it and shows its effect.
-    fn leave_unread(&mut self, column: &'a Column, sign: Sign) {
-        self.plan.examined.remove(&*column.name);
-        self.plan.signs.insert(&column.name, sign);
+    fn leave_unread(&mut self, column: &'a Column, sign: ColumnSign) {
+        self.findings.examined.remove(&*column.name);
+        self.findings.signs.insert(&column.name, sign);
     }
 
     /// Version 1 has no conditions. Asks if the rows show that it would need one.
-    async fn examine_unmapped(&mut self, column: &Column, sign: Sign) -> Result<(), Error> {
-        let values = &self.survey.values(column).await?;
-        let number = self.survey.number(column);
-        let amount = self.plan.columns.get("amount").filter(|it| it.is_number());
+    async fn examine_unmapped(&mut self, column: &Column, sign: ColumnSign) -> Result<(), Error> {
+        let values = &self.inspector.values(column).await?;
+        let number = self.inspector.number(column);
+        let amount = self
+            .findings
+            .columns
+            .get("amount")
+            .filter(|it| it.is_number());
         let condition = match (sign, amount) {
-            (Sign::PaidAmount | Sign::Credit, _) if column.is_number() => {
+            (ColumnSign::PaidAmount | ColumnSign::Credit, _) if column.is_number() => {
                 Some(format!("coalesce({number}, 0) = 0"))
             }
-            (Sign::OpenAmount, Some(amount)) if column.is_number() => {
-                Some(format!("{number} = {}", self.survey.number(amount)))
+            (ColumnSign::OpenAmount, Some(amount)) if column.is_number() => {
+                Some(format!("{number} = {}", self.inspector.number(amount)))
             }
             _ => self.condition(column, sign, values),
         };
         // The worker holds a row on these three. A payment sets the fourth.
         let is_watched = matches!(
-            Sign::of(column),
-            Some(Sign::Removed | Sign::PaidAmount | Sign::OpenAmount | Sign::Settled)
+            ColumnSign::of(column),
+            Some(
+                ColumnSign::Removed
+                    | ColumnSign::PaidAmount
+                    | ColumnSign::OpenAmount
+                    | ColumnSign::Settled
+            )
         );
         let is_harmless = match condition {
             Some(condition) => {
@@ -241,8 +267,8 @@ impl<'a> Proposer<'a> {
                 "{name:?} may be {meaning}, which a version 1 file cannot take into account. It has {values}. Pass --file-version 2, or {} to charge every open row in full",
                 option("ignore", name)
             ));
-        } else if sign != Sign::Settled {
-            self.plan.notes.push(format!(
+        } else if sign != ColumnSign::Settled {
+            self.findings.notes.push(format!(
                 "{name:?} may be {meaning}. No open row differs in it today; only a version 2 file can select by it"
             ));
         }
@@ -252,32 +278,33 @@ impl<'a> Proposer<'a> {
     /// An instalment of 60 is not owed while its invoice of 60 is a draft, and that stands in the
     /// row to which the instalment refers.
     pub(super) async fn examine_parents(&mut self) -> Result<(), Error> {
-        let Some(total) = self.plan.total.filter(|it| it.is_number()) else {
+        let Some(total) = self.findings.total.filter(|it| it.is_number()) else {
             return Ok(());
         };
-        let (survey, mut questions) = (&self.survey, Vec::new());
-        let total = survey.number(total);
-        for from in survey
+        let (inspector, mut questions) = (&self.inspector, Vec::new());
+        let total = inspector.number(total);
+        for from in inspector
             .table
             .columns
             .iter()
             .filter(|it| it.readable && !it.unique)
         {
-            let same_name = survey.other_tables().into_iter().find_map(|table| {
+            let same_name = inspector.other_tables().into_iter().find_map(|table| {
                 let key = table.column(&from.name).ok()?;
                 (key.unique && key.readable && key.sql_type == from.sql_type && key.is_integer())
                     .then_some((table, key))
             });
-            let link = survey.link(from).map(|it| (it.table, it.key));
+            let link = inspector.link(from).map(|it| (it.table, it.key));
             let Some((table, key)) = link.or(same_name) else {
                 continue;
             };
-            let amounts = survey.amount_columns(table).filter(|it| it.readable);
+            let amounts = inspector.amount_columns(table).filter(|it| it.readable);
             let amounts: Vec<_> = amounts
-                .map(|it| survey.subquery(&survey.number(it), table, key, from, None))
+                .map(|it| inspector.subquery(&inspector.number(it), table, key, from, None))
                 .collect();
             let is_answered = self.is_ignored(&table.name)
-                || (self.choices.conditions.iter()).any(|sql| survey.reads_rows(sql, table, key));
+                || (self.choices.conditions.iter())
+                    .any(|sql| inspector.reads_rows(sql, table, key));
             if amounts.is_empty() || is_answered || self.is_used_as("customer", from) {
                 continue;
             }
@@ -290,13 +317,13 @@ impl<'a> Proposer<'a> {
             if rows > 0 {
                 let condition = format!(
                     "EXISTS {}",
-                    survey.subquery("1", table, key, from, Some("..."))
+                    inspector.subquery("1", table, key, from, Some("..."))
                 );
                 let (select, ignore) = (option("where", &condition), option("ignore", &table.name));
-                questions.push(Question::gap(guess("where", &condition), format!("{rows} of the open rows belong to a row of {:?} with the same amount, which may be a draft or void. on_paid does not change it. Select by it with {select}, or pass {ignore}", table.name)));
+                questions.push(Question::missing_part(guess("where", &condition), format!("{rows} of the open rows belong to a row of {:?} with the same amount, which may be a draft or void. on_paid does not change it. Select by it with {select}, or pass {ignore}", table.name)));
             }
         }
-        self.plan.questions.extend(questions);
+        self.findings.questions.extend(questions);
         Ok(())
     }
 
@@ -309,7 +336,10 @@ impl<'a> Proposer<'a> {
             return;
         };
         let is_balance = |column: &&Column| {
-            matches!(Sign::of(column), Some(Sign::OpenAmount | Sign::PaidAmount))
+            matches!(
+                ColumnSign::of(column),
+                Some(ColumnSign::OpenAmount | ColumnSign::PaidAmount)
+            )
         };
         let balances = customers.columns.iter().filter(is_balance);
         let names: Vec<_> = balances.map(|column| &column.name).collect();

@@ -4,42 +4,47 @@ use std::collections::BTreeMap;
 
 use billing_core::Currency;
 
-use super::evidence::{Evidence, PAID_ROWS_MAX, Reading};
-use super::profile::{Invoice, Standing, number};
-use super::question::{GUESS_MARK, Question, Rank, guess, guess_column};
+use super::evidence::{Evidence, PAID_ROWS_MAX, TableReading};
+use super::inspector::{ROWS_MAX, cell};
+use super::profile::{InvoiceCategory, SampledInvoice, number};
+use super::question::{GUESS_MARK, Question, QuestionRank, guess, guess_column};
 use super::references::Reference;
-use super::survey::{ROWS_MAX, cell};
-use super::unread_tables::described;
-use super::{FileVersion, Proposer, RESULT_FIELDS, scale};
+use super::unread_tables::describe_values;
+use super::{Drafter, FileVersion, RESULT_FIELDS, scale};
 use crate::database::Dialect;
 use crate::error::Error;
 use crate::row::take;
 use crate::schema::Column;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
         let reading = self.reading().await?;
-        let evidence = Evidence::read(&self.survey, &self.plan.references, reading).await?;
+        let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;
         let (mut questions, dismissed) = self.column_questions(&evidence);
         let mut notes = Vec::new();
-        questions.extend(self.plan.lacks_status.then(|| status_question(&evidence)));
+        questions.extend(
+            self.findings
+                .lacks_status
+                .then(|| status_question(&evidence)),
+        );
         let is_unread = |it: &Reference<'a>| {
-            !self.is_ignored(&it.table.name) && !self.plan.sums.iter().any(|sum| sum.follows(it))
+            !self.is_ignored(&it.table.name)
+                && !self.findings.sums.iter().any(|sum| sum.follows(it))
         };
         questions.extend(
             evidence
                 .table_questions(
                     is_unread,
                     |it| self.is_answered(it),
-                    self.plan.amount_is_open,
+                    self.findings.amount_is_open,
                 )
                 .await?,
         );
         let booking = self
             .examine_sums(&evidence, &mut questions, &mut notes)
             .await?;
-        if questions.is_empty() && self.plan.questions.is_empty() && !dismissed.is_empty() {
+        if questions.is_empty() && self.findings.questions.is_empty() && !dismissed.is_empty() {
             notes.push(format!("the file does not read {dismissed:?}: today's open rows give no reason to. `source check` looks at them again"));
         } else if !self.knows_open_rows() {
             notes.push(
@@ -47,11 +52,14 @@ impl<'a> Proposer<'a> {
                     .to_owned(),
             );
         }
-        notes.extend(self.untouched(&evidence));
-        notes.extend(self.survey.skipped());
+        notes.extend(self.untouched_columns_warning(&evidence));
+        notes.extend(self.inspector.skipped());
         // A column and a table may hold the same 150 of 200. Deducting both would charge nothing.
-        let mut may_deduct = !self.plan.amount_is_open;
-        for question in questions.iter_mut().filter(|it| it.rank != Rank::Gap) {
+        let mut may_deduct = !self.findings.amount_is_open;
+        for question in questions
+            .iter_mut()
+            .filter(|it| it.rank != QuestionRank::MissingPart)
+        {
             if question.answer.starts_with("--deduct")
                 && !question.answer.contains(GUESS_MARK)
                 && !std::mem::take(&mut may_deduct)
@@ -63,9 +71,9 @@ impl<'a> Proposer<'a> {
                 question.answer = guess("ignore", "");
             }
         }
-        self.plan.booking = booking;
-        self.plan.questions.extend(questions);
-        self.plan.notes.extend(notes);
+        self.findings.booking = booking;
+        self.findings.questions.extend(questions);
+        self.findings.notes.extend(notes);
         Ok(())
     }
 
@@ -73,33 +81,41 @@ impl<'a> Proposer<'a> {
         let mut conditions = self.choices.conditions.iter();
         self.is_ignored(&reference.table.name)
             || conditions.any(|sql| {
-                self.survey
+                self.inspector
                     .reads_rows(sql, reference.table, reference.column)
             })
     }
 
     /// The column that tells the rows apart, even while the question about the id is open.
     pub(super) fn row_key(&self) -> &'a Column {
-        let columns = &self.survey.table.columns;
-        let id = self.plan.columns.get("id").copied();
+        let columns = &self.inspector.table.columns;
+        let id = self.findings.columns.get("id").copied();
         id.or(columns.iter().find(|it| it.unique))
             .unwrap_or(&columns[0])
     }
 
-    async fn reading(&self) -> Result<Reading<'a>, Error> {
-        let (table, dialect, id) = (self.survey.table, self.survey.table.dialect, self.row_key());
+    async fn reading(&self) -> Result<TableReading<'a>, Error> {
+        let (table, dialect, id) = (
+            self.inspector.table,
+            self.inspector.table.dialect,
+            self.row_key(),
+        );
         let value = |field| dialect.text(&self.expression(field).unwrap_or("NULL".to_owned()));
         let is_time = dialect == Dialect::Sqlite
-            || self.plan.columns.get("due").is_none_or(|it| it.is_time());
+            || self
+                .findings
+                .columns
+                .get("due")
+                .is_none_or(|it| it.is_time());
         let due = self.expression("due").filter(|_| is_time);
         let is_due = due.map_or("1 = 1".to_owned(), |due| dialect.is_due(&due));
         let is_open = [self.conditions(), vec!["1 = 1".to_owned()]]
             .concat()
             .join(" AND ");
         let mut invoices = BTreeMap::new();
-        for (standing, condition, limit) in [
-            (Standing::Due, is_open, ROWS_MAX),
-            (Standing::Paid, self.is_paid(), PAID_ROWS_MAX),
+        for (category, condition, limit) in [
+            (InvoiceCategory::Due, is_open, ROWS_MAX),
+            (InvoiceCategory::Paid, self.is_paid(), PAID_ROWS_MAX),
         ] {
             let sql = format!(
                 "SELECT {}, {}, {}, CASE WHEN NOT {is_due} THEN 'later' END FROM {name} WHERE {condition} ORDER BY {name}.{} DESC LIMIT {limit}",
@@ -109,25 +125,25 @@ impl<'a> Proposer<'a> {
                 dialect.quoted(&id.name),
                 name = table.quoted(),
             );
-            for cells in self.survey.database.query(&sql, &[]).await? {
+            for cells in self.inspector.database.query(&sql, &[]).await? {
                 let [id, owed, code, later] = take(&mut cells.into_iter());
-                let is_later = standing == Standing::Due && !later.is_empty();
-                let standing = if is_later {
-                    Standing::DueLater
+                let is_later = category == InvoiceCategory::Due && !later.is_empty();
+                let category = if is_later {
+                    InvoiceCategory::DueLater
                 } else {
-                    standing
+                    category
                 };
-                let currency = Currency::new(code.trim()).ok().zip(self.plan.unit);
+                let currency = Currency::new(code.trim()).ok().zip(self.findings.unit);
                 let currency = currency.map(|(currency, unit)| scale(currency, unit));
                 let owed = number(&owed).unwrap_or(0.0);
-                invoices.insert(id, Invoice::new(standing, owed, currency));
+                invoices.insert(id, SampledInvoice::new(category, owed, currency));
             }
         }
-        Ok(Reading {
+        Ok(TableReading {
             id,
-            total: self.plan.total,
+            total: self.findings.total,
             invoices,
-            others: Standing::Other,
+            others: InvoiceCategory::Other,
         })
     }
 
@@ -150,12 +166,12 @@ impl<'a> Proposer<'a> {
         for (column, profile) in unread.into_iter().filter(|(it, profile)| {
             !self.is_in_condition(&it.name) || profile.amounts.shows_overcharge()
         }) {
-            let sign = self.plan.signs.get(&*column.name).copied();
+            let sign = self.findings.signs.get(&*column.name).copied();
             let is_due_date = asks_due && profile.future.open > 0 && profile.unset.open == 0;
             match evidence.column_question(column, profile, sign) {
                 Some(question)
                     if sign.is_some()
-                        || question.rank == Rank::Payments
+                        || question.rank == QuestionRank::Payments
                         || self.knows_open_rows() && !is_due_date =>
                 {
                     questions.push(question)
@@ -170,16 +186,19 @@ impl<'a> Proposer<'a> {
     /// Until then, every paid row counts as open, and nearly every column would be a question.
     fn knows_open_rows(&self) -> bool {
         self.expression("amount").is_some()
-            && (self.plan.status.as_ref())
-                .map_or(!self.plan.lacks_status, |it| it.is_open.is_some())
+            && (self.findings.status.as_ref())
+                .map_or(!self.findings.lacks_status, |it| it.is_open.is_some())
     }
 
     /// Warns of the columns that the application changes with a payment, and `on_paid` does not.
-    fn untouched(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
+    fn untouched_columns_warning(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
         let columns = evidence.columns.iter().filter(|(column, profile)| {
-            let is_named = matches!(Sign::of(column), Some(Sign::PaidAmount | Sign::Settled));
+            let is_named = matches!(
+                ColumnSign::of(column),
+                Some(ColumnSign::PaidAmount | ColumnSign::Settled)
+            );
             let reference = self.candidates("reference").unwrap_or_default();
-            let mut used = self.plan.columns.values().chain(&reference);
+            let mut used = self.findings.columns.values().chain(&reference);
             let is_used = self.is_changed(column) || used.any(|it| it.name == column.name);
             (is_named || profile.follows_payment()) && !is_used
         });
@@ -195,7 +214,7 @@ fn status_question(evidence: &Evidence<'_, '_>) -> Question {
         let may_tell = it.is_list() || it.has_dates() && it.unset.rows > 0;
         may_tell && it.values.len() > 1 && !column.unique
     });
-    Question::gap(
+    Question::missing_part(
         [
             guess_column("status", ""),
             guess("open", ""),
@@ -204,7 +223,7 @@ fn status_question(evidence: &Evidence<'_, '_>) -> Question {
         .join(" "),
         format!(
             "which rows are unpaid? Pass --columns status=NAME with --open and --paid, --columns amount_open=NAME, --columns paid_at=NAME --file-version 2, or else --columns status= and select them with --where{}",
-            described(&Vec::from_iter(lists))
+            describe_values(&Vec::from_iter(lists))
         ),
     )
 }

@@ -5,17 +5,17 @@ use std::path::Path;
 
 use billing_sheets::Totals;
 
-use super::evidence::{Evidence, Reading};
+use super::evidence::{Evidence, TableReading};
 use super::fields::usual_columns;
-use super::profile::{Invoice, Standing, number};
+use super::inspector::{ROWS_MAX, TableInspector};
+use super::profile::{InvoiceCategory, SampledInvoice, number};
 use super::question::sort;
-use super::survey::{ROWS_MAX, Survey};
 use super::{constraints::mentions, scale};
 use crate::config::Config;
 use crate::error::{Error, setup_error};
 use crate::row::RowState;
 use crate::schema::{Column, TableSchema};
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 use crate::source::Source;
 
 /// What may explain a difference between the due rows and the user's books.
@@ -60,14 +60,14 @@ impl Unread {
                 if invoices.len() == ROWS_MAX {
                     continue;
                 }
-                let standing = if row.due_later {
-                    Standing::DueLater
+                let category = if row.due_later {
+                    InvoiceCategory::DueLater
                 } else {
-                    Standing::Due
+                    InvoiceCategory::Due
                 };
                 let owed = number(&row.raw.amount).unwrap_or(0.0);
                 let currency = Some(scale(debt.currency, unit));
-                invoices.insert(row.id, Invoice::new(standing, owed, currency));
+                invoices.insert(row.id, SampledInvoice::new(category, owed, currency));
             }
         }
         // The file itself works, so a time-out in this search must not fail the check.
@@ -84,7 +84,7 @@ impl Unread {
         source: &Source,
         sql: &str,
         lock: Option<&str>,
-        invoices: BTreeMap<String, Invoice>,
+        invoices: BTreeMap<String, SampledInvoice>,
     ) -> Result<(), Error> {
         let (database, origin) = (source.layout().database(), source.layout().origin());
         let tables = TableSchema::list_by_values(database).await?;
@@ -111,22 +111,22 @@ impl Unread {
             });
         let (table, id) = found
             .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
-        let survey = Survey::new(database, &tables, table).await?;
-        let is_read = |column: &Column| survey.reads_column(sql, &column.name);
-        let amounts = survey.amount_columns(table).filter(|it| is_read(it));
+        let inspector = TableInspector::new(database, &tables, table).await?;
+        let is_read = |column: &Column| inspector.reads_column(sql, &column.name);
+        let amounts = inspector.amount_columns(table).filter(|it| is_read(it));
         let first = amounts.min_by_key(|it| (it.is_integer(), sql.find(&it.name)));
         let total = usual_columns(table, "amount").first().copied().or(first);
-        let references = survey.references(id).await?;
-        let reading = Reading {
+        let references = inspector.references(id).await?;
+        let reading = TableReading {
             id,
             total,
             invoices,
-            others: Standing::Paid,
+            others: InvoiceCategory::Paid,
         };
-        let evidence = Evidence::read(&survey, &references, reading).await?;
+        let evidence = Evidence::read(&inspector, &references, reading).await?;
         let mut questions = evidence
             .table_questions(
-                |it| !survey.reads_rows(sql, it.table, it.column),
+                |it| !inspector.reads_rows(sql, it.table, it.column),
                 |_| false,
                 false,
             )
@@ -137,9 +137,9 @@ impl Unread {
             .filter(|(it, profile)| !is_read(it) || profile.amounts.shows_overcharge())
             .collect();
         questions.extend(
-            columns
-                .iter()
-                .filter_map(|(it, profile)| evidence.column_question(it, profile, Sign::of(it))),
+            columns.iter().filter_map(|(it, profile)| {
+                evidence.column_question(it, profile, ColumnSign::of(it))
+            }),
         );
         questions.extend(
             evidence
@@ -148,7 +148,7 @@ impl Unread {
         );
         sort(&mut questions);
         self.candidates = questions.into_iter().map(|it| it.finding).collect();
-        self.notes.extend(survey.skipped());
+        self.notes.extend(inspector.skipped());
         Ok(())
     }
 }

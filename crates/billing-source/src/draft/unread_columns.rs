@@ -1,10 +1,10 @@
 //! Decides from its values whether a column that the file does not read may change what is owed.
 
 use super::evidence::Evidence;
-use super::profile::{Amounts, CODE_MAX, Group, Profile, is_set};
-use super::question::{Question, Rank, guess, guess_column, option};
+use super::profile::{AmountComparison, CODE_MAX, ColumnProfile, InvoiceGroup, is_set};
+use super::question::{Question, QuestionRank, guess, guess_column, option};
 use crate::schema::Column;
-use crate::signs::{Sign, folded, words};
+use crate::signs::{ColumnSign, folded, words};
 
 /// Values of a list that a question shows with their sums.
 const SHOWN_VALUES_MAX: usize = 6;
@@ -14,14 +14,14 @@ impl Evidence<'_, '_> {
     pub fn column_question(
         &self,
         column: &Column,
-        profile: &Profile,
-        sign: Option<Sign>,
+        profile: &ColumnProfile,
+        sign: Option<ColumnSign>,
     ) -> Option<Question> {
         let is_amount = matches!(
             sign,
-            Some(Sign::PaidAmount | Sign::OpenAmount | Sign::Credit)
+            Some(ColumnSign::PaidAmount | ColumnSign::OpenAmount | ColumnSign::Credit)
         ) || profile.amounts.equals_total.paid > 0 && column.is_text()
-            || self.survey.may_be_amount(self.survey.table, column)
+            || self.inspector.may_be_amount(self.inspector.table, column)
                 && profile.has_numbers()
                 && !(profile.has_dates() || profile.is_flag())
                 && (profile.largest > CODE_MAX || !column.is_integer());
@@ -46,8 +46,8 @@ impl Evidence<'_, '_> {
             ),
             None => format!("{name:?} {}", question.finding),
         };
-        if sign.is_some() && question.rank != Rank::Idle {
-            question.rank = question.rank.min(Rank::Unusual);
+        if sign.is_some() && question.rank != QuestionRank::NoEffectToday {
+            question.rank = question.rank.min(QuestionRank::Unusual);
         }
         Some(question)
     }
@@ -55,14 +55,14 @@ impl Evidence<'_, '_> {
     fn amount_question(
         &self,
         column: &Column,
-        profile: &Profile,
-        sign: Option<Sign>,
+        profile: &ColumnProfile,
+        sign: Option<ColumnSign>,
     ) -> Option<Question> {
         let (name, amounts, paid) = (&column.name, &profile.amounts, self.paid_word);
         let (deduct, ignore) = (option("deduct", name), option("ignore", name));
         let unset = self.is_unset(column, profile);
         let mut question = Question {
-            rank: Rank::Payments,
+            rank: QuestionRank::Payments,
             weight: amounts.nonzero.weight(),
             finding: format!("has an amount in {}", amounts.nonzero),
             advice: format!(
@@ -71,7 +71,7 @@ impl Evidence<'_, '_> {
             answer: guess("deduct", name),
         };
         if profile.looks_like_rate() && !column.is_integer() {
-            let condition = format!("{} = 1", self.survey.name(name));
+            let condition = format!("{} = 1", self.inspector.name(name));
             question.finding = format!(
                 "seems to be an exchange rate, so the amount may be in the company's currency in {}",
                 amounts.not_one
@@ -103,7 +103,7 @@ impl Evidence<'_, '_> {
             question.answer = guess_column("amount_open", name);
         } else if profile.set.open == 0 {
             sign?;
-            question.rank = Rank::Idle;
+            question.rank = QuestionRank::NoEffectToday;
             question.answer = guess("where", &unset);
         } else {
             // Without a paid row, a number that is never zero may still be the rest or a deposit.
@@ -111,13 +111,13 @@ impl Evidence<'_, '_> {
             if profile.unset.rows == 0 && sign.is_none() && !is_unproven {
                 return None;
             }
-            question.rank = Rank::Amount;
+            question.rank = QuestionRank::Amount;
             question.answer = guess("where", &unset);
         }
         Some(question)
     }
 
-    pub fn equals_total(&self, amounts: &Amounts) -> String {
+    pub fn equals_total(&self, amounts: &AmountComparison) -> String {
         match (amounts.equals_total.paid, amounts.all.paid) {
             (0, _) => String::new(),
             (equal, all) => format!(
@@ -130,17 +130,17 @@ impl Evidence<'_, '_> {
     fn selection_question(
         &self,
         column: &Column,
-        profile: &Profile,
-        sign: Option<Sign>,
+        profile: &ColumnProfile,
+        sign: Option<ColumnSign>,
     ) -> Option<Question> {
-        let Profile {
+        let ColumnProfile {
             all,
             set,
             unset,
             future,
             ..
         } = profile;
-        let is_key = self.survey.is_key(self.survey.table, column);
+        let is_key = self.inspector.is_key(self.inspector.table, column);
         let is_mark = profile.is_flag() || profile.has_dates();
         let is_list = !is_mark && (profile.is_list() || is_key && profile.has_repeats());
         let mut values: Vec<_> = profile
@@ -151,15 +151,20 @@ impl Evidence<'_, '_> {
         values.sort_by_key(|(_, it)| std::cmp::Reverse((it.paid, it.open)));
         let differs = values.first().map_or(0, |(_, it)| it.open) < all.open;
         let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
-        let is_shown_by_value =
-            is_list || matches!(sign, Some(Sign::Tenant | Sign::Status | Sign::DocumentType));
+        let is_shown_by_value = is_list
+            || matches!(
+                sign,
+                Some(ColumnSign::Tenant | ColumnSign::Status | ColumnSign::DocumentType)
+            );
         // The rows in doubt, what sets them apart, and the condition that leaves them out.
         let (doubted, finding, condition) = match &values[..] {
             [(usual, first), rest @ ..] if is_shown_by_value => {
                 let others = rest.iter().map(|(_, it)| *it);
                 let doubted = others.max_by_key(|it| (it.is_rarely_paid(all), it.weight() as u64));
                 let condition = match usual {
-                    Some(value) => self.survey.is_one_of(column, std::slice::from_ref(value)),
+                    Some(value) => self
+                        .inspector
+                        .is_one_of(column, std::slice::from_ref(value)),
                     None => self.is_unset(column, profile),
                 };
                 (
@@ -171,7 +176,7 @@ impl Evidence<'_, '_> {
             _ if future.open > 0 && !is_split => (
                 future,
                 format!("is in the future in {future}"),
-                self.has_come(column, profile),
+                self.is_not_in_future(column, profile),
             ),
             _ if set.open >= unset.open && unset.is_rarely_paid(all) => {
                 let finding = format!("is set in {set}, and not in {unset}");
@@ -189,12 +194,12 @@ impl Evidence<'_, '_> {
         };
         let is_unusual = all.paid == 0 || doubted.is_rarely_paid(all) || profile.follows_payment();
         let rank = if !(is_shown_by_value && differs || is_split || future.open > 0) {
-            sign.map(|_| Rank::Idle)?
+            sign.map(|_| QuestionRank::NoEffectToday)?
         } else {
             match (!is_key && (is_mark || is_list), is_unusual) {
-                (true, true) => Rank::Unusual,
-                (true, false) | (false, true) => Rank::Differs,
-                (false, false) => Rank::Minor,
+                (true, true) => QuestionRank::Unusual,
+                (true, false) | (false, true) => QuestionRank::Differs,
+                (false, false) => QuestionRank::Minor,
             }
         };
         let (select, ignore) = (option("where", &condition), option("ignore", &column.name));
@@ -205,18 +210,20 @@ impl Evidence<'_, '_> {
             advice: format!("Select the rows to charge, as with {select}, or pass {ignore}"),
             answer: match (sign, rank) {
                 // Today this changes nothing, and later it keeps a second seller's rows out.
-                (Some(Sign::Tenant), Rank::Idle) if all.open > 0 && profile.values.len() == 1 => {
+                (Some(ColumnSign::Tenant), QuestionRank::NoEffectToday)
+                    if all.open > 0 && profile.values.len() == 1 =>
+                {
                     select
                 }
-                (None, Rank::Minor) => guess("ignore", &column.name),
+                (None, QuestionRank::Minor) => guess("ignore", &column.name),
                 _ => guess("where", &condition),
             },
         })
     }
 
     /// For a file without a due date. `None`: no column in `unread` could give one.
-    pub fn due_question(&self, unread: &[&(&Column, Profile)]) -> Option<Question> {
-        let is_date = |(column, it): &&&(&Column, Profile)| {
+    pub fn due_question(&self, unread: &[&(&Column, ColumnProfile)]) -> Option<Question> {
+        let is_date = |(column, it): &&&(&Column, ColumnProfile)| {
             let is_named = column.is_time() && folded(&column.name).contains("due");
             is_named || it.has_dates() && (2 * it.set.open > it.all.open || it.future.open > 0)
         };
@@ -224,7 +231,7 @@ impl Evidence<'_, '_> {
         dates.sort_by_key(|(_, it)| std::cmp::Reverse(it.future.open));
         let days = unread.iter().filter(|(column, it)| {
             column.is_integer()
-                && self.survey.may_be_amount(self.survey.table, column)
+                && self.inspector.may_be_amount(self.inspector.table, column)
                 && (5.0..=366.0).contains(&it.largest)
         });
         let start = &dates.first()?.0.name;
@@ -246,7 +253,7 @@ impl Evidence<'_, '_> {
             _ => format!("{start:?} is in the future in {future}"),
         };
         Some(Question {
-            rank: Rank::Gap,
+            rank: QuestionRank::MissingPart,
             weight: 0.0,
             answer: guess_column("due", choices.first()?),
             finding: format!("one of {choices:?} may be the due date: {effect}"),
@@ -255,27 +262,32 @@ impl Evidence<'_, '_> {
     }
 
     /// SQL: the column has NULL, or one of its other spellings of "not set".
-    fn is_unset(&self, column: &Column, profile: &Profile) -> String {
-        let name = self.survey.name(&column.name);
+    fn is_unset(&self, column: &Column, profile: &ColumnProfile) -> String {
+        let name = self.inspector.name(&column.name);
         let spellings = profile.texts().filter(|it| !is_set(it));
-        let spellings: Vec<_> = spellings.map(|it| self.survey.text_literal(it)).collect();
-        if column.is_boolean() && self.survey.has_booleans() {
+        let spellings: Vec<_> = spellings
+            .map(|it| self.inspector.text_literal(it))
+            .collect();
+        if column.is_boolean() && self.inspector.has_booleans() {
             format!("{name} IS NOT TRUE")
         } else if (column.is_number() || column.is_boolean())
             && profile.texts().all(|it| it.parse::<f64>().is_ok())
         {
-            format!("coalesce({}, 0) = 0", self.survey.number(column))
+            format!("coalesce({}, 0) = 0", self.inspector.number(column))
         } else if spellings.is_empty() {
             format!("{name} IS NULL")
         } else {
-            let text = self.survey.table.dialect.text(&name);
+            let text = self.inspector.table.dialect.text(&name);
             format!("{name} IS NULL OR {text} IN ({})", spellings.join(", "))
         }
     }
 
     /// SQL: the time in the column is not in the future.
-    pub fn has_come(&self, column: &Column, profile: &Profile) -> String {
-        let (name, dialect) = (self.survey.name(&column.name), self.survey.table.dialect);
+    pub fn is_not_in_future(&self, column: &Column, profile: &ColumnProfile) -> String {
+        let (name, dialect) = (
+            self.inspector.name(&column.name),
+            self.inspector.table.dialect,
+        );
         let time = match profile.largest {
             1e12.. => dialect.time(&format!("{name} / 1000")),
             1.0.. => dialect.time(&name),
@@ -285,7 +297,7 @@ impl Evidence<'_, '_> {
     }
 }
 
-fn listed(values: &[(&Option<String>, &Group)]) -> String {
+fn listed(values: &[(&Option<String>, &InvoiceGroup)]) -> String {
     let shown = values
         .iter()
         .take(SHOWN_VALUES_MAX)

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::profile::{Amounts, CODE_MAX, Group, Invoice, Profile, Standing, number};
+use super::inspector::{ROWS_MAX, TableInspector, position};
+use super::profile::{
+    AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, SampledInvoice,
+    number,
+};
 use super::references::Reference;
-use super::survey::{ROWS_MAX, Survey, position};
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
 use crate::signs::is_key;
@@ -13,70 +16,70 @@ use crate::signs::is_key;
 pub const PAID_ROWS_MAX: usize = 10_000;
 
 /// How a file reads the invoice table.
-pub struct Reading<'a> {
+pub struct TableReading<'a> {
     pub id: &'a Column,
     /// The amount before payments.
     pub total: Option<&'a Column>,
     /// By id.
-    pub invoices: BTreeMap<String, Invoice>,
+    pub invoices: BTreeMap<String, SampledInvoice>,
     /// The standing of every other row.
-    pub others: Standing,
+    pub others: InvoiceCategory,
 }
 
 pub struct Evidence<'s, 'a> {
-    pub survey: &'s Survey<'a>,
+    pub inspector: &'s TableInspector<'a>,
     pub references: &'s [Reference<'a>],
-    pub columns: Vec<(&'a Column, Profile)>,
+    pub columns: Vec<(&'a Column, ColumnProfile)>,
     /// "paid", or "closed" if the file does not tell paid rows from void ones.
     pub paid_word: &'static str,
     /// The open invoices and the newest paid ones.
-    invoices: Vec<Invoice>,
+    invoices: Vec<SampledInvoice>,
     /// Their positions, by the position of a key column and its value.
     positions: BTreeMap<usize, BTreeMap<String, usize>>,
     today: String,
 }
 
 /// The rows of a table that refer to invoices.
-pub struct Referring<'a> {
+pub struct ReferringRows<'a> {
     /// The invoices that have such a row, and those that have none.
-    pub with: Group,
-    pub without: Group,
+    pub with: InvoiceGroup,
+    pub without: InvoiceGroup,
     /// The sum per invoice of each column that may be an amount, the likeliest first.
-    pub sums: Vec<(&'a Column, Amounts)>,
-    pub columns: Vec<(&'a Column, Profile)>,
+    pub sums: Vec<(&'a Column, AmountComparison)>,
+    pub columns: Vec<(&'a Column, ColumnProfile)>,
 }
 
 impl<'s, 'a> Evidence<'s, 'a> {
     pub async fn read(
-        survey: &'s Survey<'a>,
+        inspector: &'s TableInspector<'a>,
         references: &'s [Reference<'a>],
-        reading: Reading<'a>,
+        reading: TableReading<'a>,
     ) -> Result<Self, Error> {
-        let table = survey.table;
+        let table = inspector.table;
         let today = format!("SELECT {}", table.dialect.text("current_date"));
         let keys = references
             .iter()
             .map(|it| (position(table, it.key), BTreeMap::new()));
         let mut evidence = Evidence {
-            survey,
+            inspector,
             references,
             columns: profiles(table),
-            paid_word: if reading.others == Standing::Paid {
+            paid_word: if reading.others == InvoiceCategory::Paid {
                 "closed"
             } else {
                 "paid"
             },
             invoices: Vec::new(),
             positions: keys.collect(),
-            today: survey.database.values(&today, &[]).await?.concat(),
+            today: inspector.database.values(&today, &[]).await?.concat(),
         };
         let (id, total) = (
             position(table, reading.id),
             reading.total.map(|it| position(table, it)),
         );
-        let other = Invoice::new(reading.others, 0.0, None);
+        let other = SampledInvoice::new(reading.others, 0.0, None);
         let mut paid_rows = 0;
-        let scan = survey.scan(table, "1 = 1", ROWS_MAX, |cells| {
+        let scan = inspector.scan(table, "1 = 1", ROWS_MAX, |cells| {
             let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
             let mut invoice = *known.unwrap_or(&other);
             invoice.total = total
@@ -85,7 +88,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
             for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
                 profile.add(&invoice, cell, &evidence.today);
             }
-            let is_paid = invoice.standing == Standing::Paid;
+            let is_paid = invoice.category == InvoiceCategory::Paid;
             paid_rows += usize::from(is_paid);
             if invoice.is_open() || is_paid && paid_rows <= PAID_ROWS_MAX {
                 for (key, positions) in &mut evidence.positions {
@@ -103,17 +106,17 @@ impl<'s, 'a> Evidence<'s, 'a> {
         &self,
         reference: Reference<'a>,
         condition: &str,
-    ) -> Result<Referring<'a>, Error> {
+    ) -> Result<ReferringRows<'a>, Error> {
         let Reference {
             table, column, key, ..
         } = reference;
-        let amounts = self.survey.amount_columns(table);
+        let amounts = self.inspector.amount_columns(table);
         let amounts = amounts.filter(|it| it.name != column.name);
         let amounts: Vec<_> = amounts.map(|it| position(table, it)).collect();
-        let positions = self.positions.get(&position(self.survey.table, key));
+        let positions = self.positions.get(&position(self.inspector.table, key));
         let (own, mut columns) = (position(table, column), profiles(table));
         let mut sums = vec![None; self.invoices.len()];
-        let scan = self.survey.scan(table, condition, ROWS_MAX, |cells| {
+        let scan = self.inspector.scan(table, condition, ROWS_MAX, |cells| {
             let Some(&found) = cells[own].as_ref().and_then(|key| positions?.get(key)) else {
                 return;
             };
@@ -126,12 +129,12 @@ impl<'s, 'a> Evidence<'s, 'a> {
             }
         });
         scan.await?;
-        let mut rows = Referring {
-            with: Group::default(),
-            without: Group::default(),
+        let mut rows = ReferringRows {
+            with: InvoiceGroup::default(),
+            without: InvoiceGroup::default(),
             sums: amounts
                 .iter()
-                .map(|at| (&table.columns[*at], Amounts::default()))
+                .map(|at| (&table.columns[*at], AmountComparison::default()))
                 .collect(),
             columns,
         };
@@ -160,7 +163,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
     }
 }
 
-impl Survey<'_> {
+impl TableInspector<'_> {
     pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
         column.is_number() && !self.is_key(table, column)
     }
@@ -175,10 +178,10 @@ impl Survey<'_> {
     }
 }
 
-fn profiles(table: &TableSchema) -> Vec<(&Column, Profile)> {
+fn profiles(table: &TableSchema) -> Vec<(&Column, ColumnProfile)> {
     table
         .columns
         .iter()
-        .map(|it| (it, Profile::default()))
+        .map(|it| (it, ColumnProfile::default()))
         .collect()
 }

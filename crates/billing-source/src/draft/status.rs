@@ -1,11 +1,11 @@
 //! Finds the column that says whether a row is paid, and what its values mean.
 
+use super::inspector::{DistinctValues, names_a_time};
 use super::question::guess;
-use super::survey::{Values, names_a_time};
-use super::{FileVersion, Proposer};
+use super::{Drafter, FileVersion};
 use crate::error::Error;
 use crate::schema::Column;
-use crate::signs::{Sign, is_among};
+use crate::signs::{ColumnSign, is_among};
 
 pub const UNPAID: &str = "open unpaid not_paid outstanding";
 /// Beside one of `UNPAID`, these may be a step before or after it.
@@ -19,10 +19,10 @@ const FAILED: &str = "failed payment_failed";
 pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
     return credited uncollectible written_off disputed processing in_payment";
 
-pub struct Status<'a> {
+pub struct StatusColumn<'a> {
     pub column: &'a Column,
     /// The rows' values, and each value that the column's type or a CHECK allows.
-    values: Values,
+    values: DistinctValues,
     /// The type or a CHECK allows no others.
     is_closed_list: bool,
     /// The first one reopens a row.
@@ -33,15 +33,15 @@ pub struct Status<'a> {
     pub is_open: Option<String>,
 }
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn find_status(&mut self) -> Result<(), Error> {
         let Some(column) = self.status_column().await? else {
             return Ok(());
         };
-        let (mut values, is_closed_list) = self.survey.possible_values(column).await?;
+        let (mut values, is_closed_list) = self.inspector.possible_values(column).await?;
         let (mut open, mut paid) = (open_values(&values), values.among(PAID).into_iter().next());
         let mut is_open = None;
-        if Sign::of(column) == Some(Sign::Settled)
+        if ColumnSign::of(column) == Some(ColumnSign::Settled)
             && !column.is_text()
             && values
                 .texts()
@@ -50,7 +50,7 @@ impl<'a> Proposer<'a> {
             let has_words = !values.among("false true").is_empty()
                 || (column.is_boolean()
                     && values.texts().next().is_none()
-                    && self.survey.has_booleans());
+                    && self.inspector.has_booleans());
             let [no, yes] = if has_words {
                 ["false", "true"]
             } else {
@@ -58,7 +58,7 @@ impl<'a> Proposer<'a> {
             };
             (open, paid) = (vec![no.to_owned()], Some(yes.to_owned()));
             if self.version == FileVersion::Queries {
-                is_open = self.survey.is_unset(column, &values);
+                is_open = self.inspector.is_unset(column, &values);
                 values.0.retain(Option::is_some);
             }
         }
@@ -70,10 +70,11 @@ impl<'a> Proposer<'a> {
             open.retain(|value| Some(value) != paid.as_ref());
         }
         let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
-        self.plan.status = Some(Status {
+        self.findings.status = Some(StatusColumn {
             column,
             failed: values.among(FAILED).into_iter().find(is_free),
-            is_open: is_open.or((!open.is_empty()).then(|| self.survey.is_one_of(column, &open))),
+            is_open: is_open
+                .or((!open.is_empty()).then(|| self.inspector.is_one_of(column, &open))),
             values,
             is_closed_list,
             open,
@@ -86,13 +87,20 @@ impl<'a> Proposer<'a> {
     async fn status_column(&mut self) -> Result<Option<&'a Column>, Error> {
         let mut found = self.candidates("status")?;
         if !self.is_chosen("status") {
-            found.retain(|column| Sign::of(column) != Some(Sign::PaidAmount) && !column.is_time());
+            found.retain(|column| {
+                ColumnSign::of(column) != Some(ColumnSign::PaidAmount) && !column.is_time()
+            });
             let mut with_paid = Vec::new();
             for column in self.unexamined() {
-                if Sign::of(column) == Some(Sign::Status)
+                if ColumnSign::of(column) == Some(ColumnSign::Status)
                     && column.readable
                     && is_main_status(column)
-                    && !self.survey.values(column).await?.among("paid").is_empty()
+                    && !self
+                        .inspector
+                        .values(column)
+                        .await?
+                        .among("paid")
+                        .is_empty()
                 {
                     with_paid.push(column);
                 }
@@ -105,15 +113,15 @@ impl<'a> Proposer<'a> {
     }
 
     /// Completes the values once the amount is known, and asks about the rest.
-    pub(super) fn settle_status(&mut self) {
-        let Some(mut status) = self.plan.status.take() else {
+    pub(super) fn finish_status(&mut self) {
+        let Some(mut status) = self.findings.status.take() else {
             return;
         };
         let (column, name) = (status.column, &status.column.name);
         let mut partly_paid = status.values.among(PARTLY_PAID);
-        if self.choices.open.is_empty() && self.plan.amount_is_open && !partly_paid.is_empty() {
+        if self.choices.open.is_empty() && self.findings.amount_is_open && !partly_paid.is_empty() {
             status.open.extend(partly_paid.iter().cloned());
-            status.is_open = Some(self.survey.is_one_of(column, &status.open));
+            status.is_open = Some(self.inspector.is_one_of(column, &status.open));
         }
         partly_paid.retain(|value| status.open.contains(value));
         let is_other = |value: &&Option<String>| {
@@ -122,12 +130,12 @@ impl<'a> Proposer<'a> {
                 .is_some_and(|text| status.open.contains(text))
                 && (value.is_none() || **value != status.paid)
         };
-        let others = Values(status.values.0.iter().filter(is_other).cloned().collect());
+        let others = DistinctValues(status.values.0.iter().filter(is_other).cloned().collect());
         let is_clear = |value: &Option<String>| {
             let lists = [NOT_OWED, PAID, FAILED];
             (value.as_ref()).is_some_and(|text| lists.iter().any(|list| is_among(text, list)))
         };
-        let unclear = Values(
+        let unclear = DistinctValues(
             others
                 .0
                 .iter()
@@ -172,41 +180,41 @@ impl<'a> Proposer<'a> {
         }
         if !others.0.is_empty() && !status.open.is_empty() {
             let note = format!("rows whose {name:?} is {others} are not charged");
-            self.plan.notes.push(note);
+            self.findings.notes.push(note);
         }
         let is_confirmed =
-            (self.plan.columns.get("amount")).is_some_and(|it| self.is_confirmed(&it.name));
-        if !partly_paid.is_empty() && !self.plan.amount_is_open && !is_confirmed {
+            (self.findings.columns.get("amount")).is_some_and(|it| self.is_confirmed(&it.name));
+        if !partly_paid.is_empty() && !self.findings.amount_is_open && !is_confirmed {
             self.ask(String::new(), format!(
                 "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --deduct, --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
             ));
         }
         if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {
-            let literal = |value| self.survey.literal(column, value);
-            let reopened = match (partly_paid.first(), &self.plan.stays_partly_paid) {
+            let literal = |value| self.inspector.literal(column, value);
+            let reopened = match (partly_paid.first(), &self.findings.stays_partly_paid) {
                 // The ELSE gives the CASE the column's type, which a PostgreSQL enum needs.
                 (Some(partly), Some(test)) => format!(
                     "CASE\n      WHEN {test} THEN {}\n      WHEN {sql_name} = {} THEN {}\n      ELSE {sql_name} END",
                     literal(partly),
                     literal(paid),
                     literal(open),
-                    sql_name = self.survey.name(name),
+                    sql_name = self.inspector.name(name),
                 ),
                 _ => literal(open),
             };
             self.change(column, &literal(paid), &reopened);
             // MySQL assigns from left to right, and the status depends on the old amounts.
-            self.plan.changes.rotate_right(1);
+            self.findings.changes.rotate_right(1);
         }
-        self.plan.status = Some(status);
+        self.findings.status = Some(status);
     }
 
     /// Scripts rely on version 1 taking "paid" for a table in which no row is paid yet. That holds
     /// only if nothing suggests that the application records payments in another way.
-    fn assumed_paid(&mut self, status: &Status<'_>) -> Option<String> {
-        let is_rival = |column: &&Column| match Sign::of(column) {
-            Some(Sign::Status) => is_main_status(column),
-            Some(Sign::Settled) => !names_a_time(column),
+    fn assumed_paid(&mut self, status: &StatusColumn<'_>) -> Option<String> {
+        let is_rival = |column: &&Column| match ColumnSign::of(column) {
+            Some(ColumnSign::Status) => is_main_status(column),
+            Some(ColumnSign::Settled) => !names_a_time(column),
             Some(_) | None => false,
         };
         if self.version == FileVersion::Queries
@@ -222,7 +230,7 @@ impl<'a> Proposer<'a> {
             .chars()
             .take_while(|c| c.is_uppercase());
         let paid = ["paid", "Paid", "PAID"][capitals.count().min(2)];
-        self.plan.notes.push(format!(
+        self.findings.notes.push(format!(
             "no row is paid yet, so the file assumes the status {paid:?}: pass --paid if the application uses another"
         ));
         Some(paid.to_owned())
@@ -236,7 +244,7 @@ pub fn is_main_status(column: &Column) -> bool {
     is_among(&column.name, names)
 }
 
-fn open_values(values: &Values) -> Vec<String> {
+fn open_values(values: &DistinctValues) -> Vec<String> {
     let mut open = values.among(UNPAID);
     if open.is_empty() {
         open = values.among(ISSUED);

@@ -1,22 +1,22 @@
 //! Drafts the statements for the application's table of payments. Invents no value: an INSERT that
 //! the existing rows do not complete stays a comment.
 
-use super::Proposer;
+use super::Drafter;
 use super::constraints::{has_triggers, sequences};
-use super::evidence::Referring;
+use super::evidence::ReferringRows;
 use super::fields::usual_columns;
-use super::profile::Profile;
+use super::inspector::and;
+use super::profile::ColumnProfile;
 use super::references::{Reference, TableSum, points_at};
-use super::survey::and;
 use crate::database::Dialect;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
-use crate::signs::{Sign, folded};
+use crate::signs::{ColumnSign, folded};
 
 /// The length of a PaymentIntent's id.
 const REFERENCE_CHARS: u32 = 27;
 
-pub struct Booking<'a> {
+pub struct PaymentStatements<'a> {
     pub table: &'a TableSchema,
     /// `None`: the table has no column for a reference.
     pub payments: Option<String>,
@@ -28,14 +28,14 @@ pub struct Booking<'a> {
     pub sequences: Vec<String>,
 }
 
-impl<'a> Proposer<'a> {
+impl<'a> Drafter<'a> {
     pub(super) async fn booking(
         &self,
         sum: &TableSum<'a>,
-        rows: &Referring<'a>,
+        rows: &ReferringRows<'a>,
         notes: &mut Vec<String>,
-    ) -> Result<Booking<'a>, Error> {
-        let survey = &self.survey;
+    ) -> Result<PaymentStatements<'a>, Error> {
+        let inspector = &self.inspector;
         let Reference {
             table, column, key, ..
         } = sum.reference;
@@ -47,7 +47,9 @@ impl<'a> Proposer<'a> {
             .filter(|(it, _)| it.name != sum.amount.name)
         {
             // Such as "Invoice" in `payable_type`.
-            let names_table = profile.texts().any(|it| points_at(it, &survey.table.name));
+            let names_table = profile
+                .texts()
+                .any(|it| points_at(it, &inspector.table.name));
             let is_serial = own.is_text()
                 && !profile.has_dates()
                 && profile
@@ -55,14 +57,14 @@ impl<'a> Proposer<'a> {
                     .all(|it| it.contains(char::is_numeric) && !it.contains(' '));
             let is_state = sum.selects_by(own)
                 || names_table && profile.values.len() == 1
-                || Sign::of(own) == Some(Sign::Status);
+                || ColumnSign::of(own) == Some(ColumnSign::Status);
             // The application may join by a key that every row has, and miss a row without it.
-            let is_link = !is_state && !own.unique && (is_serial || survey.is_key(table, own));
+            let is_link = !is_state && !own.unique && (is_serial || inspector.is_key(table, own));
             let is_needed = own.required
                 || is_state
                 || is_link && profile.set.rows > 0 && profile.unset.rows == 0;
             let value = if own.name == column.name {
-                Some(survey.name(&key.name))
+                Some(inspector.name(&key.name))
             } else if reference.is_some_and(|it| it.name == own.name) {
                 Some(":reference".to_owned())
             } else {
@@ -70,14 +72,17 @@ impl<'a> Proposer<'a> {
             };
             if value.is_some() || is_needed {
                 unknown.extend(value.is_none().then_some(&own.name));
-                names.push(survey.name(&own.name));
+                names.push(inspector.name(&own.name));
                 values.push(value.unwrap_or("...".to_owned()));
             }
         }
-        let (name, amount) = (survey.table_name(table), survey.name(&sum.amount.name));
+        let (name, amount) = (
+            inspector.table_name(table),
+            inspector.name(&sum.amount.name),
+        );
         let invoice = format!(
             "FROM {} WHERE {}",
-            survey.table_name(survey.table),
+            inspector.table_name(inspector.table),
             self.has_id().unwrap_or_default()
         );
         let insert = |is_negative| {
@@ -90,12 +95,12 @@ impl<'a> Proposer<'a> {
         };
         let own_rows = format!(
             "FROM {name}\nWHERE {} = (SELECT {} {invoice})",
-            survey.name(&column.name),
-            survey.name(&key.name)
+            inspector.name(&column.name),
+            inspector.name(&key.name)
         );
         let counted = and(sum.condition.as_deref());
-        let reference = reference.map(|it| survey.name(&it.name));
-        let obstacle = match has_triggers(survey.database, table).await? {
+        let reference = reference.map(|it| inspector.name(&it.name));
+        let obstacle = match has_triggers(inspector.database, table).await? {
             // With a trigger that raises the paid amount, on_paid would book 50 as 100.
             true => Some("a trigger on it may change the invoice, too".to_owned()),
             false => (!unknown.is_empty())
@@ -107,7 +112,7 @@ impl<'a> Proposer<'a> {
         if reference.is_none() {
             notes.push(format!("found no column of {:?} for a payment's id, so the file has no `payments`: name one with --columns payment_reference=NAME", table.name));
         }
-        Ok(Booking {
+        Ok(PaymentStatements {
             table,
             payments: reference.as_ref().map(|it| {
                 format!("SELECT coalesce({it}, 'unnamed') AS reference {own_rows}{counted}")
@@ -118,7 +123,7 @@ impl<'a> Proposer<'a> {
                 None => insert(!sum.is_negative).replace(", :paid_at", ", current_timestamp"),
             },
             is_complete: obstacle.is_none(),
-            sequences: sequences(survey.database, table).await?,
+            sequences: sequences(inspector.database, table).await?,
         })
     }
 
@@ -126,7 +131,7 @@ impl<'a> Proposer<'a> {
     fn reference_column(
         &self,
         sum: &TableSum<'a>,
-        rows: &Referring<'a>,
+        rows: &ReferringRows<'a>,
     ) -> Result<Option<&'a Column>, Error> {
         let table = sum.reference.table;
         if let Some(name) = self.choices.columns.get("payment_reference") {
@@ -135,8 +140,8 @@ impl<'a> Proposer<'a> {
         let mut texts: Vec<_> = rows.columns.iter().collect();
         texts.retain(|(it, _)| {
             let is_free = it.name != sum.reference.column.name
-                && self.survey.foreign_key(table, it).is_none();
-            it.is_text() && is_free && has_room(it, REFERENCE_CHARS)
+                && self.inspector.foreign_key(table, it).is_none();
+            it.is_text() && is_free && can_hold(it, REFERENCE_CHARS)
         });
         let usual = usual_columns(table, "payment_reference");
         let by_value = texts
@@ -149,14 +154,19 @@ impl<'a> Proposer<'a> {
     }
 
     /// The SQL for `column` in a new payment, as part of a SELECT from the invoice.
-    fn payment_value(&self, column: &Column, profile: &Profile, is_needed: bool) -> Option<String> {
-        let (survey, name) = (&self.survey, &column.name);
+    fn payment_value(
+        &self,
+        column: &Column,
+        profile: &ColumnProfile,
+        is_needed: bool,
+    ) -> Option<String> {
+        let (inspector, name) = (&self.inspector, &column.name);
         let is_currency = folded(name).contains("currency");
         let is_always_set = profile.unset.rows == 0 && (is_needed || profile.set.rows > 0);
         if column.unique {
-            let uuid = match survey.table.dialect {
+            let uuid = match inspector.table.dialect {
                 Dialect::MySql if column.is_binary() => "unhex(replace(uuid(), '-', ''))",
-                _ if !(column.sql_type == "uuid" || column.is_text() && has_room(column, 36)) => {
+                _ if !(column.sql_type == "uuid" || column.is_text() && can_hold(column, 36)) => {
                     return None;
                 }
                 Dialect::MySql => "uuid()",
@@ -165,14 +175,15 @@ impl<'a> Proposer<'a> {
             };
             return is_needed.then(|| uuid.to_owned());
         }
-        let shared = survey.table.columns.iter().find(|own| {
+        let shared = inspector.table.columns.iter().find(|own| {
             let is_used = |field| self.is_used_as(field, own);
-            let is_party =
-                is_used("customer") || is_used("currency") || Sign::of(own) == Some(Sign::Tenant);
+            let is_party = is_used("customer")
+                || is_used("currency")
+                || ColumnSign::of(own) == Some(ColumnSign::Tenant);
             is_party && (own.name == *name || folded(&own.name) == folded(name) + "id")
         });
         if let Some(own) = shared {
-            Some(survey.name(&own.name))
+            Some(inspector.name(&own.name))
         } else if is_currency && column.is_text() {
             Some(":currency".to_owned())
         } else if column.is_time() || profile.has_dates() {
@@ -181,11 +192,11 @@ impl<'a> Proposer<'a> {
             is_unset.then_some("NULL").or(time).map(str::to_owned)
         } else {
             // A fee of 3 in the only payment so far says nothing about the next payment.
-            let is_amount = survey.may_be_amount(survey.table, column)
+            let is_amount = inspector.may_be_amount(inspector.table, column)
                 && profile.largest > 1.0
                 && !column.is_integer();
             match Vec::from_iter(profile.values.keys())[..] {
-                [Some(value)] if is_needed && !is_amount => Some(survey.literal(column, value)),
+                [Some(value)] if is_needed && !is_amount => Some(inspector.literal(column, value)),
                 [None] if is_needed => Some("NULL".to_owned()),
                 _ => None,
             }
@@ -193,7 +204,7 @@ impl<'a> Proposer<'a> {
     }
 }
 
-fn has_room(column: &Column, chars: u32) -> bool {
+fn can_hold(column: &Column, chars: u32) -> bool {
     let length = column.sql_type.split(['(', ')']).nth(1);
     length
         .and_then(|it| it.parse().ok())

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::survey::and;
-use super::{Change, FileVersion, Proposal, Proposer};
+use super::inspector::and;
+use super::{ColumnChange, ConfigDraft, Drafter, FileVersion};
 use crate::config::{Config, Location, Unit};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
@@ -26,8 +26,8 @@ const ON_PAID: &str = "# Runs once for each payment, while the row still owes th
 const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
 const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
 
-impl<'a> Proposer<'a> {
-    pub(super) async fn draft(mut self, location: &Location) -> Result<Proposal, Error> {
+impl<'a> Drafter<'a> {
+    pub(super) async fn queries_file(mut self, location: &Location) -> Result<ConfigDraft, Error> {
         if let Some(reference) = self.find("reference")? {
             self.change(reference, ":reference", "NULL");
         }
@@ -39,7 +39,7 @@ impl<'a> Proposer<'a> {
         }
         self.find("reason")?;
         let mut parts = vec![HEADING.to_owned()];
-        if !self.plan.questions.is_empty() {
+        if !self.findings.questions.is_empty() {
             let questions = self.questions().into_iter();
             let lines: Vec<_> = questions
                 .map(|it| format!("  {},\n", string(&it)))
@@ -47,7 +47,7 @@ impl<'a> Proposer<'a> {
             parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
         }
         // If the operator deletes the question unanswered, "minor" charges the smaller amount.
-        let unit = match self.plan.unit {
+        let unit = match self.findings.unit {
             Some(Unit::Decimal) => "decimal",
             Some(Unit::Minor) | None => "minor",
         };
@@ -58,7 +58,7 @@ impl<'a> Proposer<'a> {
         let zone = self.choices.time_zone.as_ref();
         parts.extend(zone.map(|it| format!("time_zone = {}", string(it))));
         // The notes have escaped every name and value, so none can end its comment.
-        let notes: Vec<_> = (self.plan.notes.iter())
+        let notes: Vec<_> = (self.findings.notes.iter())
             .map(|it| format!("# Note: {it}.\n"))
             .collect();
         parts.push(format!(
@@ -70,27 +70,27 @@ impl<'a> Proposer<'a> {
             self.state()
                 .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
         );
-        let booking = self.plan.booking.as_ref();
+        let booking = self.findings.booking.as_ref();
         match booking.and_then(|it| it.payments.as_ref()) {
             Some(sql) => parts.push(format!("{PAYMENTS}\npayments = {}", string(sql))),
-            None if self.plan.amount_is_open => parts.push(format!(
+            None if self.findings.amount_is_open => parts.push(format!(
                 "{PAYMENTS}\n# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\""
             )),
             None => {}
         }
         if let Some(has_id) = self
             .has_id()
-            .filter(|_| self.plan.expressions.contains_key("id"))
+            .filter(|_| self.findings.expressions.contains_key("id"))
         {
-            let table = self.survey.table_name(self.survey.table);
+            let table = self.inspector.table_name(self.inspector.table);
             parts.push(format!(
                 "lock = {}",
                 string(&format!("SELECT 1 FROM {table} WHERE {has_id}"))
             ));
-            self.plan.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
+            self.findings.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
         }
-        let changes = |value: for<'c> fn(&'c Change<'a>) -> &'c String| -> Vec<_> {
-            let changes = self.plan.changes.iter();
+        let changes = |value: for<'c> fn(&'c ColumnChange<'a>) -> &'c String| -> Vec<_> {
+            let changes = self.findings.changes.iter();
             changes.map(|it| (it.column, value(it).clone())).collect()
         };
         for (comment, key, values, guard, payment) in [
@@ -129,7 +129,7 @@ impl<'a> Proposer<'a> {
             });
         }
         // The search path may differ between roles, and must not lead to a second pair of tables.
-        let (dialect, schema) = (self.survey.table.dialect, &self.survey.table.schema);
+        let (dialect, schema) = (self.inspector.table.dialect, &self.inspector.table.schema);
         let own_tables = match schema.as_deref().filter(|name| !name.contains('.')) {
             Some(schema) => {
                 let names = OwnTables::names_in(schema);
@@ -145,40 +145,40 @@ impl<'a> Proposer<'a> {
         parts.push(format!("[database]\n{location}"));
         let text = parts.join("\n\n");
         Config::parse(&text)?;
-        self.plan
+        self.findings
             .notes
-            .extend(own_tables.warnings(self.survey.database).await?);
-        Ok(Proposal {
+            .extend(own_tables.warnings(self.inspector.database).await?);
+        Ok(ConfigDraft {
             version: FileVersion::Queries,
-            table: self.survey.table.name.clone(),
+            table: self.inspector.table.name.clone(),
             text: Some(text),
             preparation: own_tables.create(),
             grants: self.grants(&own_tables),
             questions: self.questions(),
             answers: self.answers(),
-            notes: self.plan.notes,
+            notes: self.findings.notes,
         })
     }
 
     /// The SQL for a result column of `owed`.
     pub(super) fn expression(&self, field: &str) -> Option<String> {
-        let column = self.plan.columns.get(field);
-        let name = column.map(|column| self.survey.name(&column.name));
-        self.plan.expressions.get(field).cloned().or(name)
+        let column = self.findings.columns.get(field);
+        let name = column.map(|column| self.inspector.name(&column.name));
+        self.findings.expressions.get(field).cloned().or(name)
     }
 
     /// The conditions of `owed`. While no open status is known, no row satisfies them.
     fn safe_conditions(&self) -> Vec<String> {
         let mut conditions = self.conditions();
         let has_rivals = self.candidates("status").is_ok_and(|found| found.len() > 1);
-        match &self.plan.status {
+        match &self.findings.status {
             Some(status) if status.is_open.is_none() => {
                 conditions.insert(
                     0,
-                    format!("{} IN (NULL)", self.survey.name(&status.column.name)),
+                    format!("{} IN (NULL)", self.inspector.name(&status.column.name)),
                 );
             }
-            None if has_rivals || self.plan.lacks_status => {
+            None if has_rivals || self.findings.lacks_status => {
                 conditions.insert(0, "1 = 0".to_owned())
             }
             None if conditions.is_empty() => conditions.push("1 = 1".to_owned()),
@@ -200,7 +200,7 @@ impl<'a> Proposer<'a> {
         format!(
             "SELECT {}\nFROM {}\nWHERE {}",
             results.collect::<Vec<_>>().join(",\n       "),
-            self.survey.table_name(self.survey.table),
+            self.inspector.table_name(self.inspector.table),
             self.safe_conditions().join("\n  AND ")
         )
     }
@@ -211,9 +211,9 @@ impl<'a> Proposer<'a> {
     }
 
     pub(super) fn has_paid_status(&self) -> Option<String> {
-        let status = self.plan.status.as_ref()?;
+        let status = self.findings.status.as_ref()?;
         Some(
-            self.survey
+            self.inspector
                 .is_one_of(status.column, &[status.paid.clone()?]),
         )
     }
@@ -221,17 +221,17 @@ impl<'a> Proposer<'a> {
     fn state(&self) -> Option<String> {
         const AND: &str = "\n          AND ";
         let mut cases = Vec::new();
-        match &self.plan.status {
+        match &self.findings.status {
             Some(status) => {
                 cases.push((self.has_paid_status()?, "paid"));
                 let failed = status.failed.clone();
-                let failed = failed.map(|value| self.survey.is_one_of(status.column, &[value]));
+                let failed = failed.map(|value| self.inspector.is_one_of(status.column, &[value]));
                 cases.extend(failed.map(|sql| (sql, "failed")));
             }
             // A void invoice may have a balance of 0, too.
             None => {
-                let mut conditions = vec![self.plan.is_paid.clone()?];
-                conditions.extend_from_slice(&self.plan.is_invoice);
+                let mut conditions = vec![self.findings.is_paid.clone()?];
+                conditions.extend_from_slice(&self.findings.is_invoice);
                 cases.push((conditions.join(AND), "paid"));
             }
         }
@@ -246,17 +246,19 @@ impl<'a> Proposer<'a> {
         Some(format!(
             "SELECT CASE{}\n         ELSE 'other' END AS state{reference}\nFROM {}\nWHERE {} = :id",
             cases.collect::<String>(),
-            self.survey.table_name(self.survey.table),
+            self.inspector.table_name(self.inspector.table),
             self.expression("id")?
         ))
     }
 
     fn failure_values(&self) -> Vec<(&'a Column, String)> {
-        let failed = self.plan.status.as_ref().and_then(|status| {
-            let literal = self.survey.literal(status.column, status.failed.as_ref()?);
+        let failed = self.findings.status.as_ref().and_then(|status| {
+            let literal = self
+                .inspector
+                .literal(status.column, status.failed.as_ref()?);
             Some((status.column, literal))
         });
-        let reason = self.plan.columns.get("reason");
+        let reason = self.findings.columns.get("reason");
         let reason = reason.map(|column| (*column, ":reason".to_owned()));
         failed.into_iter().chain(reason).collect()
     }
@@ -264,26 +266,26 @@ impl<'a> Proposer<'a> {
     fn update(&self, values: &[(&Column, String)], guard: Option<String>) -> Option<String> {
         let assignments = values
             .iter()
-            .map(|(column, value)| format!("{} = {value}", self.survey.name(&column.name)));
+            .map(|(column, value)| format!("{} = {value}", self.inspector.name(&column.name)));
         let assignments: Vec<_> = assignments.collect();
         let id = self.expression("id").filter(|_| !values.is_empty())?;
         Some(format!(
             "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
-            self.survey.table_name(self.survey.table),
+            self.inspector.table_name(self.inspector.table),
             assignments.join(",\n    "),
             and(guard.as_deref())
         ))
     }
 
     fn grants(&self, own_tables: &OwnTables) -> Vec<String> {
-        let table = self.survey.table;
+        let table = self.inspector.table;
         let failure_values = self.failure_values();
-        let changed = self.plan.changes.iter().map(|change| change.column);
+        let changed = self.findings.changes.iter().map(|change| change.column);
         let written = changed.chain(failure_values.iter().map(|(column, _)| *column));
-        let mut written: BTreeSet<_> = written.map(|it| self.survey.name(&it.name)).collect();
+        let mut written: BTreeSet<_> = written.map(|it| self.inspector.name(&it.name)).collect();
         if written.is_empty() {
             // Locking a row takes the UPDATE privilege on some column.
-            written.insert(self.survey.name(&self.row_key().name));
+            written.insert(self.inspector.name(&self.row_key().name));
         }
         let update = match table.dialect {
             Dialect::Sqlite => return Vec::new(),
@@ -292,8 +294,10 @@ impl<'a> Proposer<'a> {
             }
             Dialect::MySql => "SELECT, UPDATE".to_owned(),
         };
-        let privileges = [(table, update)].into_iter().chain(self.plan.reads.clone());
-        let booking = self.plan.booking.as_ref().filter(|it| it.is_complete);
+        let privileges = [(table, update)]
+            .into_iter()
+            .chain(self.findings.reads.clone());
+        let booking = self.findings.booking.as_ref().filter(|it| it.is_complete);
         let booked = booking.map(|it| (it.table, "INSERT, DELETE".to_owned()));
         let privileges: Vec<_> = privileges.chain(booked).collect();
         let sequences = booking.iter().flat_map(|it| &it.sequences);
@@ -301,9 +305,9 @@ impl<'a> Proposer<'a> {
         let schemas: BTreeSet<_> = privileges.iter().flat_map(|(it, _)| &it.schema).collect();
         let schemas = schemas
             .iter()
-            .map(|it| format!("USAGE ON SCHEMA {}", self.survey.name(it)));
+            .map(|it| format!("USAGE ON SCHEMA {}", self.inspector.name(it)));
         let tables = (privileges.iter())
-            .map(|(table, what)| format!("{what} ON {}", self.survey.table_name(table)));
+            .map(|(table, what)| format!("{what} ON {}", self.inspector.table_name(table)));
         let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
         let role = table.dialect.quoted(&self.choices.role);
         let grants = schemas.chain(tables).chain(sequences).chain(own);
