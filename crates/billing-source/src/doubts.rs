@@ -20,7 +20,8 @@ pub struct DoubtColumns {
 }
 
 impl DoubtColumns {
-    /// `None`: the table has no such column that the role may read and the file ignores.
+    /// Finds the readable columns of `table` that may change what is owed, and for which
+    /// `is_ignored` says that the file does not use them. Returns `None` if there is none.
     pub fn new(
         table: &TableSchema,
         (id, id_type): (&str, IdType),
@@ -44,7 +45,8 @@ impl DoubtColumns {
         })
     }
 
-    /// Holds each row that a column shows as deleted or partly paid.
+    /// Sets [`Row::hold`] on each row that a column shows as deleted or partly paid, so that the
+    /// worker does not charge it.
     pub async fn hold(&self, database: &Database, rows: &mut [Row]) -> Result<(), Error> {
         if !self.columns.iter().any(|(_, sign)| is_about_debt(*sign)) {
             return Ok(());
@@ -125,7 +127,7 @@ fn is_set(value: &str) -> bool {
     !UNSET.contains(&&*value) && !value.starts_with("0000-00-00")
 }
 
-/// Finds the doubtful ones among the rows that would be charged.
+/// Finds the rows that would be charged although they may not be owed, for `source check`.
 pub struct DoubtFinder<'a> {
     columns: &'a DoubtColumns,
     database: &'a Database,
@@ -142,8 +144,8 @@ impl<'a> DoubtFinder<'a> {
         }
     }
 
-    /// The doubts by id. A row is also doubtful if its tenant, type or status is not that of the
-    /// first row.
+    /// Returns why rows may not be owed, by id: a column shows them as deleted or partly paid, or
+    /// their tenant, type or status is not that of the first row.
     pub async fn doubts(&mut self, rows: &[Row]) -> Result<BTreeMap<String, String>, Error> {
         let values = self.columns.read(self.database, rows).await?;
         let mut doubts = BTreeMap::new();

@@ -28,7 +28,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Names the statement that the database has refused.
+    /// Puts the statement's name `what` before the message, if the database has refused the
+    /// statement.
     pub(crate) fn of(self, what: &str) -> Error {
         match self {
             Error::Refused(why) => Error::Refused(format!("{what}: {why}")),

@@ -28,13 +28,16 @@ pub enum Written {
 pub(crate) const POLICIES_REFUSE: &str =
     "row-level security does not let the worker's role write its result";
 
-/// How invoices and results lie in a database. `Source` documents most methods.
+/// Reads invoices and writes results as one version of `billing.toml` describes. `Source` documents
+/// the methods that it has under the same name.
 #[async_trait]
 pub(crate) trait Layout: Send + Sync {
     fn database(&self) -> &Database;
 
+    /// Returns the SQL for each value of an invoice.
     fn invoice_columns(&self) -> &InvoiceColumns;
 
+    /// Returns the columns that the file does not use, and that may change what is owed.
     fn doubt_columns(&self) -> Option<&DoubtColumns>;
 
     /// The column that has the ids. `None`: the query computes them.
@@ -48,12 +51,13 @@ pub(crate) trait Layout: Send + Sync {
 
     fn marks_failures(&self) -> bool;
 
-    /// Returns the owed rows for `read_due`, in the order of their ids.
+    /// Returns the query for the owed rows, in the order of their ids. `read_due` reads its result.
     fn owed_query(&self, only_due: bool) -> Sql;
 
+    /// Turns a batch of the result of `owed_query` into rows.
     async fn read_due(&self, rows: Vec<Cells>) -> Result<Vec<Row>, Error>;
 
-    /// Returns the ids of the rows that a worker has marked as paid.
+    /// Returns the query for the ids of the rows that a worker has marked as paid.
     fn paid_query(&self) -> Sql;
 
     async fn rows(&self, ids: &[&str]) -> Result<Vec<Row>, Error>;
@@ -73,7 +77,8 @@ pub(crate) trait Layout: Send + Sync {
     /// Checks the statements that write, and the privileges for them.
     async fn check_statements(&self) -> Result<(), Error>;
 
-    /// Says why a result would miss this owed row, or hit others. `None`: it would not.
+    /// Returns why writing a result would miss this owed row or change other rows, or `None` if it
+    /// would not.
     async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error>;
 
     async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error>;
@@ -93,7 +98,8 @@ pub(crate) trait Layout: Send + Sync {
     ) -> Result<Vec<Written>, Error>;
 }
 
-/// `name` of the file, or else the table of the ids in the form that the ledger accepts.
+/// Returns the source's name: `name` of the file, or else the table of the ids in the form that the
+/// ledger accepts.
 pub(crate) fn source_name(name: Option<&str>, table: &str) -> String {
     let mut table = table
         .to_lowercase()

@@ -33,7 +33,7 @@ pub struct Payment {
     pub reference: String,
     /// Without an overpayment that was refunded, so it may be zero.
     pub amount: u64,
-    /// By the provider's or the bank's books. `None`: not known.
+    /// When it was paid, according to the provider or the bank. `None`: not known.
     pub paid_at_s: Option<i64>,
     pub made_by: MadeBy,
     /// The table has told the ledger that its amount counts this payment.
@@ -77,10 +77,12 @@ impl InvoiceResult {
         best.filter(|_| self.stage == Stage::Paid)
     }
 
+    /// Returns the references of the payments that stand.
     pub(crate) fn references(&self) -> Vec<String> {
         Vec::from_iter(self.payments.iter().map(|it| it.reference.clone()))
     }
 
+    /// Returns the disputes of the payment with this reference.
     pub(crate) fn disputes_of<'a>(&'a self, payment: &'a str) -> impl Iterator<Item = &'a Dispute> {
         self.disputes.iter().filter(move |it| it.payment == payment)
     }
@@ -105,7 +107,8 @@ impl InvoiceResult {
         })
     }
 
-    /// Says that the customer has paid something that the row does not ask for.
+    /// Returns the message that the customer has paid something which the row cannot take, and
+    /// `why`.
     pub(crate) fn unbooked(&self, payment: &Payment, why: &str) -> String {
         let money = Money::new(payment.amount, self.debt.currency);
         let (customer, reference) = (&self.debt.customer, &payment.reference);

@@ -133,12 +133,14 @@ impl InvoiceColumns {
         cells.join(", ")
     }
 
-    /// True also for a row with an unreadable date, so that it is reported.
+    /// Returns the SQL for whether a row is due. It is true also for a row with an unreadable date,
+    /// so that the row is reported.
     pub fn is_due(&self, dialect: Dialect) -> String {
         let is_due = |due: &str| format!("coalesce({}, true)", dialect.is_due(due));
         self.due.as_deref().map_or("true".to_owned(), is_due)
     }
 
+    /// Whether a column names the provider's customer or a payment method.
     pub fn has_payer(&self) -> bool {
         self.provider_customer.is_some() || self.payment_method.is_some()
     }
@@ -151,6 +153,7 @@ pub(crate) fn take<const N: usize>(
     std::array::from_fn(|_| cells.next().flatten().unwrap_or_default())
 }
 
+/// Returns the cell, or `None` if it is blank.
 pub(crate) fn filled(cell: String) -> Option<String> {
     (!cell.trim().is_empty()).then_some(cell)
 }
@@ -220,7 +223,8 @@ impl Row {
         }
     }
 
-    /// Stands for an id that `Source::rows` has left out.
+    /// Returns the row for an id that the database does not have, and that `Source::rows` has
+    /// therefore left out.
     pub fn missing(id: &str) -> Row {
         Row {
             state: RowState::Missing,
@@ -283,7 +287,8 @@ fn decimal_places(unit: Unit, currency: Currency) -> usize {
     }
 }
 
-/// Reads a number as a database prints it. The error is the rule that it breaks.
+/// Converts a number as a database prints it to minor units, without rounding. The error is the
+/// rule that the number breaks.
 pub(crate) fn exact_amount(
     text: &str,
     unit: Unit,
@@ -319,7 +324,7 @@ impl Debt {
         self.amount.get().cast_signed()
     }
 
-    /// Whether only the amounts may differ.
+    /// Whether both debts have the same customer and currency.
     pub fn is_like(&self, other: &Debt) -> bool {
         self.customer == other.customer && self.currency == other.currency
     }

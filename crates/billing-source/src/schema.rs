@@ -102,7 +102,8 @@ impl TableSchema {
         Ok(tables.collect())
     }
 
-    /// All tables. In SQLite, a text column that has only decimal numbers counts as a number.
+    /// Returns all tables. In SQLite it also reads the values: a text column that has only decimal
+    /// numbers counts as a number.
     pub async fn list_by_values(database: &Database) -> Result<Vec<TableSchema>, Error> {
         let mut tables = TableSchema::list(database, "").await?;
         for table in tables.iter_mut().filter(|it| it.dialect == Dialect::Sqlite) {
@@ -138,6 +139,7 @@ impl TableSchema {
         }
     }
 
+    /// Returns the column with this name. The error lists the table's columns.
     pub fn column(&self, name: &str) -> Result<&Column, Error> {
         let found = self.columns.iter().find(|column| column.name == name);
         found.ok_or_else(|| {
@@ -152,7 +154,7 @@ impl Column {
         self.type_has("int") && !self.type_has("interval point")
     }
 
-    /// True also for an SQLite column without a type.
+    /// Whether the column holds numbers. True also for an SQLite column without a type.
     pub fn is_number(&self) -> bool {
         let is_number = self.is_integer() || self.type_has("num dec real double float money");
         (is_number && !self.is_boolean()) || self.sql_type.is_empty()

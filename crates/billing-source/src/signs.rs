@@ -30,7 +30,7 @@ const DOCUMENT_FLAG: &str = "selfbilled return creditnote credit debitnote profo
 const TENANT: &str = "tenant company organization organisation org workspace team entity business \
     merchant store shop site seller tenantrecord billingentity";
 
-/// What a column says about the debt of its row.
+/// What a column's name and type suggest about the debt of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnSign {
     /// A time or flag: the row is deleted, voided or cancelled.
@@ -53,6 +53,7 @@ pub enum ColumnSign {
 }
 
 impl ColumnSign {
+    /// Returns the sign in words, for a question to the operator.
     pub fn meaning(self) -> &'static str {
         match self {
             ColumnSign::Removed => "the mark of a deleted or void row",
@@ -69,6 +70,7 @@ impl ColumnSign {
         }
     }
 
+    /// Returns what the column's name and type suggest, or `None` for an unknown name.
     pub fn of(column: &Column) -> Option<ColumnSign> {
         let name = folded(&column.name);
         let is_event = |stems| has_stem(&name, stems, EVENT_WORDS);
@@ -107,13 +109,15 @@ impl ColumnSign {
     }
 }
 
-/// `billing_state` and its like are parts of an address.
+/// Whether a folded name is that of a status. `billing_state` and its like are not: they are parts
+/// of an address.
 fn is_status(name: &str) -> bool {
     let name = name.strip_suffix("id").unwrap_or(name);
     name.ends_with("status") || has_stem(name, "state stage", "invoice payment paid workflow aasm")
 }
 
-/// Makes `DueDate`, `due date` and `due_date` equal.
+/// Returns the name in lower case and without separators, so that `DueDate`, `due date` and
+/// `due_date` are equal.
 pub fn folded(name: &str) -> String {
     name.to_lowercase().replace(['_', ' ', '-'], "")
 }
@@ -130,7 +134,7 @@ pub fn words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
-/// True for `orderId`, `id_order` and `fk_order`.
+/// Whether the name is that of a key, such as `orderId`, `id_order` and `fk_order`.
 pub fn is_key(name: &str) -> bool {
     words(name).iter().any(|word| is_among(word, "id fk uuid"))
 }

@@ -31,7 +31,8 @@ pub struct Batches<'a> {
 }
 
 impl Source {
-    /// Checks all that reads. Needs only read access.
+    /// Connects, and checks the configuration's tables, columns and queries. Needs only read
+    /// access.
     pub async fn open(config: Config) -> Result<Source, Error> {
         let layout: Box<dyn Layout> = match &config {
             Config::Columns(config) => Box::new(ResultColumns::open(config).await?),
@@ -74,7 +75,7 @@ impl Source {
         &self.source_name
     }
 
-    /// Where the database is.
+    /// Returns a text that identifies the database: its host, port and name, or its file.
     pub fn place(&self) -> String {
         match self.config.location() {
             // The folder differs between two runs of one seed.
@@ -83,7 +84,8 @@ impl Source {
         }
     }
 
-    /// A text that differs between two files which get other rows from one place.
+    /// Returns a text that differs between two files which get different rows from one
+    /// [`Source::place`].
     pub fn selection(&self) -> String {
         let asked = match &self.config {
             Config::Columns(it) => json(&(&it.schema, &it.table, &it.status.open)),
@@ -161,7 +163,8 @@ impl Source {
         self.layout.counted_payments(id).await
     }
 
-    /// Saves the next [`Source::add_counted`] of each of these rows a round trip.
+    /// Reads the payments of many rows at once, which saves the next [`Source::add_counted`] of
+    /// each row a round trip.
     pub async fn prefetch_payments(&self, mut rows: Vec<&mut Row>) -> Result<(), Error> {
         match rows.is_empty() {
             true => Ok(()),
@@ -174,8 +177,8 @@ impl Source {
         self.layout.add_counted(row).await
     }
 
-    /// Gives a row without a result the fence 0. That later proves that it is the row that was
-    /// charged.
+    /// Marks a row before its first charge, by giving it the fence 0 if it has no result. That
+    /// later proves that it is the row that was charged.
     pub async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
         self.layout.announce_charge(row).await
     }
@@ -185,7 +188,7 @@ impl Source {
         self.batches(&self.layout.owed_query(true), folder).await
     }
 
-    /// Also the rows that are due later.
+    /// Like [`Source::due_rows`], with the rows that are due later too.
     pub async fn owed_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
         self.batches(&self.layout.owed_query(false), folder).await
     }
@@ -223,6 +226,8 @@ impl Source {
         &*self.layout
     }
 
+    /// Returns the check for rows that may not be owed, or `None` if no unused column could show
+    /// that.
     pub(crate) fn doubt_finder(&self) -> Option<DoubtFinder<'_>> {
         let columns = self.layout.doubt_columns()?;
         Some(DoubtFinder::new(columns, self.layout.database()))
@@ -235,7 +240,7 @@ impl Source {
 }
 
 impl Batches<'_> {
-    /// `None` after the last batch.
+    /// Returns the next batch of rows, or `None` after the last one.
     pub async fn next(&mut self) -> Result<Option<Vec<Row>>, Error> {
         let cells = self.spool.next_batch()?;
         if cells.is_empty() {

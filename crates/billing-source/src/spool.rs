@@ -18,7 +18,8 @@ const IN_MEMORY_BYTES_MAX: usize = 1 << 20;
 pub struct Spool(Lines<BufReader<SpooledTempFile>>);
 
 impl Spool {
-    /// The file in `folder` has no name, and disappears with the process.
+    /// Runs the query, and keeps all its rows. The file in `folder` has no name, and disappears
+    /// with the process.
     pub async fn fill(database: &Database, sql: &Sql, folder: &Path) -> Result<Spool, Error> {
         let failed = |error: io::Error| {
             setup_error!(
@@ -38,7 +39,7 @@ impl Spool {
         Ok(Spool(BufReader::new(file).lines()))
     }
 
-    /// Empty after the last row.
+    /// Returns up to [`BATCH_ROWS`] further rows, and none after the last one.
     pub fn next_batch(&mut self) -> Result<Vec<Cells>, Error> {
         let lines = self.0.by_ref().take(BATCH_ROWS);
         let rows: io::Result<Vec<Cells>> = lines

@@ -26,7 +26,7 @@ pub struct Charge {
     pub doubt: Option<String>,
 }
 
-/// Rows of one kind.
+/// A number of rows of one kind, of which the first few are named.
 #[derive(Debug, Default)]
 pub struct Named {
     pub count: u64,
@@ -68,7 +68,7 @@ pub struct Survey<'a> {
 }
 
 impl<'a> Survey<'a> {
-    /// `folder` is for a temporary file.
+    /// Runs the query for the due rows. `folder` is for a temporary file.
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
             batches: source.due_rows(folder).await?,
@@ -77,7 +77,8 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// The next rows that a worker would charge. `None` after the last batch.
+    /// Adds the next batch to the summary, and returns its rows that a worker would charge. Returns
+    /// `None` after the last batch. `can_pay` says whether the customer has a payment method.
     pub async fn next(
         &mut self,
         can_pay: impl Fn(&Row, &Debt) -> bool,

@@ -50,7 +50,7 @@ const PART_HEAD_BYTES: usize = ENVELOPE_BYTES + 8 + 4 + 4 + 4 + 4 + 8;
 const PART_BYTES: usize = PACK_BYTES_MAX - PART_HEAD_BYTES;
 const _: () = assert!(PACK_BYTES_MAX < 64 * 1024);
 
-/// Starts every checksum in a folder; from `identity::seed`.
+/// The initial value of every checksum in a node's folder. `identity::seed` computes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FolderSeed(pub u32);
 
@@ -59,12 +59,12 @@ pub(crate) struct FolderSeed(pub u32);
 pub(crate) struct ChainCrc(pub u32);
 
 impl FolderSeed {
-    /// The chain's start in a new log.
+    /// Returns the chain checksum before the first entry of a new log.
     pub(crate) fn origin(self) -> ChainCrc {
         ChainCrc(crc32c::crc32c_append(self.0, b"origin"))
     }
 
-    /// The chain's start after an installed snapshot, whose entries this log never had.
+    /// Returns the chain checksum after an installed snapshot, whose entries this log never had.
     pub(crate) fn restart(self, index: u64, marker: &[u8]) -> ChainCrc {
         let crc = crc32c::crc32c_append(self.0, b"restart");
         ChainCrc(crc32c::crc32c_append(
@@ -75,6 +75,7 @@ impl FolderSeed {
 }
 
 impl ChainCrc {
+    /// Returns the chain checksum after one more entry.
     pub(crate) fn then(self, index: u64, bytes: &[u8]) -> ChainCrc {
         let crc = crc32c::crc32c_append(self.0, &index.to_le_bytes());
         let crc = crc32c::crc32c_append(crc, &(bytes.len() as u64).to_le_bytes());
@@ -91,12 +92,14 @@ pub(crate) fn begin(kind: u8) -> Vec<u8> {
     vec![0, 0, 0, 0, RECORD_VERSION, kind]
 }
 
+/// Completes a record from [`begin`] by writing its checksum.
 pub(crate) fn seal(seed: FolderSeed, key: &[u8], mut record: Vec<u8>) -> Vec<u8> {
     let crc = checksum(seed, key, &record[4..]);
     record[..4].copy_from_slice(&crc.to_le_bytes());
     record
 }
 
+/// Returns a complete record with this body, to be stored under `key`.
 pub(crate) fn seal_body(seed: FolderSeed, key: &[u8], kind: u8, body: &[u8]) -> Vec<u8> {
     let mut record = begin(kind);
     record.extend_from_slice(body);
@@ -111,6 +114,7 @@ pub(crate) enum CheckedRecord<'a> {
     Newer(u32),
 }
 
+/// Verifies a record's checksum, version and kind, and returns its body or what is wrong with it.
 pub(crate) fn unseal<'a>(
     seed: FolderSeed,
     key: &[u8],
@@ -136,6 +140,7 @@ pub(crate) fn unseal<'a>(
     CheckedRecord::Body(&covered[2..])
 }
 
+/// Verifies a record like [`unseal`], and returns its body. An error names `location`.
 pub(crate) fn open_record<'a>(
     seed: FolderSeed,
     key: &[u8],
@@ -172,12 +177,12 @@ impl<'a> FieldReader<'a> {
     pub(crate) fn u64(&mut self) -> Option<u64> {
         self.bytes(8)?.try_into().ok().map(u64::from_le_bytes)
     }
-    /// A number that the writer increases later. The largest `u64` was therefore never written, and
-    /// is refused.
+    /// Reads a number that the writer increases later. The largest `u64` was therefore never
+    /// written, and is refused.
     pub(crate) fn u64_below_max(&mut self) -> Option<u64> {
         self.u64().filter(|number| *number < u64::MAX)
     }
-    /// A length and that many bytes, which must be the last ones.
+    /// Reads a length and that many bytes, which must be the last ones.
     pub(crate) fn sized_rest(&mut self) -> Option<&'a [u8]> {
         let count = self.u32()? as usize;
         (self.0.len() == count).then(|| std::mem::take(&mut self.0))
@@ -216,13 +221,14 @@ type Record = (Vec<u8>, Vec<u8>);
 
 type Get<'a> = &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, StoreError>;
 
-/// A pack: the entries `first..=last` under one key, or one large entry under several.
+/// Describes a pack: the entries `first..=last` under one key, or one large entry under several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PackRef {
     pub first: u64,
     pub last: u64,
     /// The number of keys. More than one only for a large entry.
     pub parts: u32,
+    /// The chain checksum before the pack's first entry.
     pub before: ChainCrc,
 }
 
@@ -252,6 +258,7 @@ impl PackBuilder {
         }
     }
 
+    /// Whether the pack has space for one more entry of `bytes`.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
         self.record.len() + ENTRY_HEAD_BYTES + bytes <= PACK_BYTES_MAX
     }
@@ -265,6 +272,7 @@ impl PackBuilder {
         self.count += 1;
     }
 
+    /// Returns the index of the pack's first entry.
     pub(crate) fn first(&self) -> u64 {
         self.pack.first
     }
@@ -286,6 +294,7 @@ impl PackBuilder {
         self.count += count;
     }
 
+    /// Returns the pack's description and its complete record.
     pub(crate) fn finish(mut self, seed: FolderSeed) -> (PackRef, Vec<u8>) {
         let head = &mut self.record[ENVELOPE_BYTES..PACK_HEAD_BYTES];
         head[..8].copy_from_slice(&self.pack.first.to_le_bytes());

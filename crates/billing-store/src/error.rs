@@ -159,11 +159,13 @@ impl StoreError {
         }
     }
 
+    /// Returns the error for a call that breaks the store's contract.
     pub(crate) fn misuse(why: impl Into<String>) -> Self {
         Self::Misuse { why: why.into() }
     }
 
-    /// The answer to calls after the first failure. Wraps that failure once.
+    /// Returns the error for a call after the store's `first` failure. Wraps that failure only
+    /// once.
     pub(crate) fn failed(first: &Self) -> Self {
         match first {
             Self::Failed { .. } | Self::Closed => first.clone(),
@@ -212,7 +214,7 @@ pub(crate) fn io<'a>(
     move |error| StoreError::io(doing, path, error)
 }
 
-/// For `map_err`, after opening a file that the node cannot do without.
+/// For `map_err`, after opening a file that the node needs: reports a missing file as damage.
 pub(crate) fn missing_is_damage(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {
     move |error| match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {

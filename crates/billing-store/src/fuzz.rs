@@ -80,7 +80,8 @@ pub struct Log {
     pub committed: Option<Bytes>,
 }
 
-/// A log is read completely and without a gap, or refused. `bytes` as in [`log_from`].
+/// Loads a log, and asserts that it is either refused or read completely and without a gap. `bytes`
+/// as in [`log_from`].
 pub fn log(bytes: &[u8], sealed: Checksums) -> Option<Log> {
     let (records, high) = log_from(bytes, sealed);
     let records = LogRecords {
@@ -145,7 +146,7 @@ fn sections_in_file(bytes: &[u8], file_bytes: usize) -> (Vec<u8>, Vec<usize>) {
 
 const JOURNAL_BYTES: usize = 16 * 1024;
 
-/// The journal's epoch and its batches. `bytes` as in [`sections_in_file`].
+/// Reads a journal, and returns its epoch and its batches. `bytes` as in [`sections_in_file`].
 pub(crate) fn journal(bytes: &[u8], sealed: Checksums) -> Option<(u64, Vec<RecordBatch>)> {
     let (mut file, places) = sections_in_file(bytes, JOURNAL_BYTES);
     if sealed == Checksums::Corrected {
@@ -156,7 +157,7 @@ pub(crate) fn journal(bytes: &[u8], sealed: Checksums) -> Option<(u64, Vec<Recor
     journal::read(SEED, &file, PLACE).ok()
 }
 
-/// A journal record that can be read is written back the same.
+/// Asserts that a batch which can be decoded survives another round trip.
 pub fn journal_batch(bytes: &[u8]) {
     let Some(batch) = journal::decode_batch(bytes) else {
         return;
@@ -166,7 +167,8 @@ pub fn journal_batch(bytes: &[u8]) {
     assert_eq!(again, Some(batch));
 }
 
-/// The newer slot of the `high` file. `bytes` are both slots, one after the other.
+/// Reads the newer slot of the `high` file, and asserts that it survives a round trip. `bytes` are
+/// both slots, one after the other.
 pub(crate) fn high(
     bytes: &[u8],
     sealed: Checksums,
@@ -186,7 +188,7 @@ pub(crate) fn high(
     Some((found, slot))
 }
 
-/// The identity file.
+/// Reads an identity file, and asserts that it survives a round trip.
 pub fn identity(bytes: &[u8], sealed: Checksums) -> Option<(Identity, u32)> {
     let mut file = bytes.to_vec();
     if sealed == Checksums::Corrected && file.len() > identity::PREFIX_BYTES {
@@ -289,7 +291,7 @@ const SNAPSHOT: SnapshotId = SnapshotId {
     serial: 2,
 };
 
-/// A snapshot file: meta and contents, if all of it is valid.
+/// Reads a snapshot file, and returns its meta and contents if all of it is valid.
 pub fn snapshot(bytes: &[u8], sealed: Checksums) -> Option<(Bytes, Vec<u8>)> {
     let mut bytes = bytes.to_vec();
     if sealed == Checksums::Corrected {
@@ -303,7 +305,7 @@ pub fn snapshot(bytes: &[u8], sealed: Checksums) -> Option<(Bytes, Vec<u8>)> {
     store::read_whole(&store, SNAPSHOT).ok()
 }
 
-/// Only the exact spelling that the store writes is a snapshot's name.
+/// Asserts that only the exact spelling which the store writes is parsed as a snapshot's name.
 pub fn snapshot_name(bytes: &[u8]) {
     if let Ok(name) = std::str::from_utf8(bytes)
         && let Some(id) = store::parse_name(name)
@@ -322,7 +324,7 @@ fn record(key: &[u8], value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A record is refused, or gives exactly its body.
+/// Opens one record, and asserts that it is either refused or gives exactly its body.
 pub fn envelope(bytes: &[u8], sealed: Checksums) -> Option<Vec<u8>> {
     let record = sealed.on(KEY_VOTE, bytes);
     let body = codec::open_record(SEED, KEY_VOTE, codec::KIND_VOTE, &record, PLACE).ok()?;

@@ -44,14 +44,15 @@ thread_local! {
     static RECOVERS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// For a panic hook, on the panicking thread: whether the panic will be caught and begin a repair,
-/// so that the hook must return. True once per call of redb: a panic during unwinding would abort.
+/// Returns whether the store will catch the current panic and begin a repair, so that the panic
+/// hook must return. Call it from the hook, on the panicking thread. It is true only once per call
+/// of redb, because a second panic during unwinding would abort.
 pub fn take_recovery() -> bool {
     RECOVERS.replace(false)
 }
 
-/// For a panic hook, on the panicking thread: the disk error behind the panic, if it came from
-/// sled.
+/// Returns the disk error behind the current panic, if the panic came from a call of sled or redb.
+/// Call it from the panic hook, on the panicking thread, with the panic's message.
 pub fn store_error(message: &str) -> Option<StoreError> {
     let call = CALL.try_with(|call| call.try_borrow().ok()?.clone());
     Some(call.ok()??.failed(message))

@@ -30,7 +30,7 @@ use crate::snapshot::files::SnapshotFiles;
 use crate::snapshot::store::FileSnapshotStore;
 use crate::{Archive, Disk, DiskSpace, Identity, StoreError};
 
-/// What goes wrong from now on.
+/// The error that a simulated disk gives its callers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fault {
     #[default]
@@ -333,11 +333,12 @@ impl SimDisk {
         *self.device.sync_takes.lock() = sync_takes;
     }
 
+    /// Makes later calls fail as `fault` says, until another fault is set.
     pub fn set_fault(&self, fault: Fault) {
         self.device.contents.lock().fault = fault;
     }
 
-    /// Flips one bit of durable data. Returns false if there is no data at `place`.
+    /// Flips one bit of durable data. Returns false if there is no data at `target`.
     pub fn flip(&self, target: FlipTarget, bit: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let flip = |bytes: &mut Vec<u8>| {
@@ -383,14 +384,14 @@ impl SimDisk {
         self.device.contents.lock().log_keys().len()
     }
 
-    /// Removes the n-th record of the log.
+    /// Removes the n-th record of the log. Returns false if there is none.
     pub fn lose_record(&self, n: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let key = contents.log_keys().get(n).cloned();
         key.is_some_and(|key| contents.records_durable.remove(&key).is_some())
     }
 
-    /// Exchanges the contents of two records of the log.
+    /// Exchanges the contents of two records of the log. Returns false if one does not exist.
     pub fn exchange_records(&self, one: usize, other: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let keys = contents.log_keys();
@@ -404,6 +405,7 @@ impl SimDisk {
         true
     }
 
+    /// Returns a copy of everything durable, for [`SimDisk::put_back`].
     pub fn image(&self) -> Image {
         let contents = self.device.contents.lock();
         let files = contents.files_durable.iter();

@@ -8,14 +8,15 @@ use crate::layout::Written;
 use crate::result::{InvoiceResult, MAY_BE_DEPOSIT, MadeBy, Stage};
 use crate::row::{Row, RowState};
 
-/// The values for the UPDATE of one row. Times are unix seconds.
+/// The values for the UPDATE of one row. The statement gets them as JSON. Times are unix seconds.
 #[derive(Debug, Serialize)]
 pub struct RowChange<'a> {
     pub id: &'a str,
+    /// The worker's fencing token. The UPDATE misses a row that has this token or a higher one.
     token: u64,
-    /// The cells that must not have changed since the row was read.
+    /// The row's cells as they were read. The UPDATE misses the row if one has changed since.
     version: &'a str,
-    /// `None` keeps the status.
+    /// The new status. `None` keeps the old one.
     state: Option<RowState>,
     /// This and `paid_at_s` are written only if the row becomes paid, or stops being paid.
     reference: Option<&'a str>,
@@ -24,7 +25,17 @@ pub struct RowChange<'a> {
     next_attempt_s: Option<u64>,
 }
 
-/// The change, and what to answer once it is written. `None`: the row stays as it is.
+/// Decides what to write into a row for the ledger's `result`. Returns the change, and the answer
+/// for the caller once it is written. Returns `None` if the row must stay as it is.
+///
+/// There are three cases:
+///
+/// 1. The row cannot take the ledger's payment. Only the reason is written, and the answer is
+///    [`Written::Mismatch`]. For example, billingd charged 80, and the row now asks for 100.
+/// 2. The status is the worker's to change, so the row takes the ledger's status and payment.
+/// 3. The application has set the status itself, and the row stays as it is.
+///
+/// `amount_is_open` says that the amount column holds what remains after payments.
 pub fn decide<'a>(
     row: &'a Row,
     result: &'a InvoiceResult,
@@ -43,23 +54,31 @@ pub fn decide<'a>(
     };
     let references = result.references();
     let shows_payment = row.names_any(&references);
+    // The worker may change the status unless the application has set it: by reopening the row
+    // after our payment, by marking it paid with another payment, or by a status of its own.
     let follows_ledger = match row.state {
         RowState::Open | RowState::Failed => !row.is_reopened_after(&references),
         RowState::Paid => shows_payment || row.names_any(&result.struck),
         RowState::Other | RowState::Missing => false,
     };
     let new_payment = result.payment().filter(|_| !shows_payment);
-    let unbooked = result.payments.iter().filter(|it| !it.is_counted);
-    let unbooked: Vec<_> = unbooked.filter(|it| it.amount > 0).collect();
+    // The payments that the row's amount does not take into account yet.
+    let unbooked: Vec<_> = result
+        .payments
+        .iter()
+        .filter(|payment| !payment.is_counted && payment.amount > 0)
+        .collect();
     let is_made_by = |maker| unbooked.iter().any(|it| it.made_by == maker);
-    let mismatch = match follows_ledger {
-        true if !result.is_asked_by(row, &unbooked) => {
-            Some("the row has another amount or customer")
-        }
-        true if amount_is_open && is_made_by(MadeBy::OtherProgram) => Some(MAY_BE_DEPOSIT),
-        // The application knows the other payments by itself.
-        false if is_made_by(MadeBy::Billingd) => Some("the row was closed without this payment"),
-        true | false => None,
+    let mismatch = if !follows_ledger {
+        // Only a payment by billingd is reported, because the application learns of the other
+        // payments without billingd.
+        is_made_by(MadeBy::Billingd).then_some("the row was closed without this payment")
+    } else if !result.is_asked_by(row, &unbooked) {
+        Some("the row has another amount or customer")
+    } else if amount_is_open && is_made_by(MadeBy::OtherProgram) {
+        Some(MAY_BE_DEPOSIT)
+    } else {
+        None
     };
     if let Some((payment, why)) = new_payment.zip(mismatch) {
         let reason = result.unbooked(payment, why);

@@ -32,7 +32,7 @@ const POLICIES: &str = "
             AND CASE role WHEN 0 THEN true ELSE pg_has_role(role, 'USAGE') END), '')
     WHERE row_security_active($1::text)";
 
-/// A table that fits its configuration.
+/// A source of version 1: a table whose columns were checked against the configuration.
 pub(crate) struct ResultColumns {
     config: ColumnConfig,
     database: Database,
@@ -45,6 +45,7 @@ pub(crate) struct ResultColumns {
 }
 
 impl ResultColumns {
+    /// Connects, and checks the table's columns and the role's right to read them.
     pub async fn open(config: &ColumnConfig) -> Result<ResultColumns, Error> {
         config.check()?;
         let database = Database::at(config.database.address()?, config.time_zone.as_deref())?;
@@ -84,7 +85,8 @@ impl ResultColumns {
         Ok(table)
     }
 
-    /// `None`: row-level security does not apply.
+    /// Returns the letters of the commands for which the role has a policy, or `None` if row-level
+    /// security does not apply.
     async fn policies(&self) -> Result<Option<String>, Error> {
         if self.database.dialect() != Dialect::Postgres {
             return Ok(None);
@@ -121,7 +123,8 @@ impl ResultColumns {
         row
     }
 
-    /// Returns what became of each change, by id. A row that breaks a constraint stops no other.
+    /// Runs the UPDATE, and returns what became of each change, by id. A refused batch is halved
+    /// until the refused row is alone, so a row that breaks a constraint stops no other.
     async fn apply(&self, changes: &[RowChange<'_>]) -> Result<BTreeMap<String, Written>, Error> {
         let (mut answers, mut parts) = (BTreeMap::new(), vec![changes]);
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
@@ -182,7 +185,8 @@ impl Layout for ResultColumns {
         })
     }
 
-    /// Released state files have this text. `ignore` is added only where a file has it.
+    /// Released state files store this text, so it must not change. `ignore` is added only where a
+    /// file has it.
     fn mapping(&self) -> String {
         let config = &self.config;
         let mapping = json(&(

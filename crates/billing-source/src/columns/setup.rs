@@ -4,7 +4,7 @@ use crate::config::ColumnConfig;
 use crate::database::Dialect;
 use crate::schema::TableSchema;
 
-/// One statement for each result column that the table lacks.
+/// Returns an ALTER TABLE for each result column that the table lacks.
 pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String> {
     let time = match table.dialect {
         Dialect::Postgres => "timestamptz",
@@ -30,7 +30,8 @@ pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String
     statements.collect()
 }
 
-/// Lets `role` read the table and update the results. Empty for SQLite, which has no roles.
+/// Returns the GRANTs that let `role` read the table and update the results. Empty for SQLite,
+/// which has no roles.
 pub fn grants(config: &ColumnConfig, table: &TableSchema, role: &str) -> Vec<String> {
     let Some(schema) = &table.schema else {
         return Vec::new();

@@ -27,7 +27,8 @@ pub struct Statements {
 }
 
 impl IdType {
-    /// Fails unless the column can identify a row.
+    /// Returns the type of the id column. Fails unless the column is unique and has a supported
+    /// type.
     pub fn of(table: &TableSchema, column: &str) -> Result<IdType, Error> {
         let id = table.column(column)?;
         if !id.unique {

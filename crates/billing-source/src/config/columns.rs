@@ -77,6 +77,8 @@ pub struct Results {
 }
 
 impl ColumnConfig {
+    /// Refuses a file that contradicts itself about the currency, the status values or the purpose
+    /// of a column. Needs no database.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match (&self.currency, &self.columns.currency) {
             (Some(code), None) => {
@@ -109,6 +111,7 @@ impl ColumnConfig {
         toml::to_string(self).map_err(|error| setup_error!("{error}"))
     }
 
+    /// Returns the names of the columns that the worker reads and never writes.
     pub(crate) fn read_columns(&self) -> impl Iterator<Item = &String> {
         let columns = &self.columns;
         let optional = [
@@ -121,6 +124,7 @@ impl ColumnConfig {
         required.into_iter().chain(optional.into_iter().flatten())
     }
 
+    /// Returns the names of the status column and of the result columns.
     pub(crate) fn written_columns(&self) -> impl Iterator<Item = &String> {
         let results = &self.results;
         [

@@ -23,8 +23,8 @@ pub enum Location {
 }
 
 impl Location {
-    /// How a file names the database at `url`: by `variable` if that has the URL, or if the URL has
-    /// a password. A relative path stays relative.
+    /// Chooses how a file names the database at `url`. It names a server by `variable` if that has
+    /// the URL, or if the URL has a password. A relative path stays relative.
     pub fn of(url: &str, variable: &str) -> Result<Location, Error> {
         check_variable(variable)?;
         let in_variable = std::env::var(variable).is_ok_and(|value| value == url);
@@ -35,7 +35,7 @@ impl Location {
         })
     }
 
-    /// The URL. It may contain a password.
+    /// Returns the database's URL, from the environment if necessary. It may contain a password.
     pub fn url(&self) -> Result<String, Error> {
         match self {
             Location::UrlEnv(variable) => {
@@ -57,6 +57,7 @@ impl Location {
         }
     }
 
+    /// Returns the parsed URL, with the simulated clock if there is one.
     pub(crate) fn address(&self) -> Result<Address, Error> {
         let mut address = Address::parse(&self.url()?)?;
         if let (Location::Simulated(_, env), Address::Sqlite(file)) = (self, &mut address) {

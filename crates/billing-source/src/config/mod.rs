@@ -44,7 +44,7 @@ impl Config {
         Ok(config)
     }
 
-    /// Checks all that needs no database.
+    /// Parses the text of a file, and checks all that needs no database.
     pub fn parse(text: &str) -> Result<Config, Error> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -65,6 +65,7 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the source's earlier name, whose invoices it adopts.
     pub fn former_name(&self) -> Option<&str> {
         match self {
             Config::Columns(config) => config.former_name.as_deref(),
@@ -72,6 +73,8 @@ impl Config {
         }
     }
 
+    /// Returns the fingerprints of the databases and queries with which the user has confirmed that
+    /// the source keeps its name.
     pub fn fingerprints(&self) -> &[String] {
         match self {
             Config::Columns(config) => &config.fingerprints,
@@ -79,7 +82,7 @@ impl Config {
         }
     }
 
-    /// `None`: the source has its default name.
+    /// Returns the source's name in the file, or `None` if it has its default name.
     pub fn name(&self) -> Option<&str> {
         match self {
             Config::Columns(config) => config.name.as_deref(),
@@ -117,7 +120,7 @@ impl Config {
         }
     }
 
-    /// A file, or the word `stripe`.
+    /// Returns where the customers' payment methods come from: a file, or the word `stripe`.
     pub fn payers(&self) -> Option<&Path> {
         match self {
             Config::Columns(config) => config.payers.as_deref(),

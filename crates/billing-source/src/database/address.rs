@@ -50,6 +50,7 @@ impl Address {
         }
     }
 
+    /// Returns the driver for this address. Does not connect yet.
     pub(super) fn driver(self) -> Result<Box<dyn Driver>, Error> {
         Ok(match self {
             Address::Postgres(server) => Box::new(postgres::Postgres::new(*server)?),
@@ -59,7 +60,8 @@ impl Address {
     }
 }
 
-/// The first reading of the URL under which a file exists.
+/// Returns the path in an SQLite URL. Frameworks write it in several ways, so the first
+/// interpretation under which a file exists wins.
 fn sqlite_path(scheme: &str, rest: &str, exists: impl Fn(&Path) -> bool) -> PathBuf {
     let whole = rest.strip_prefix("//").unwrap_or(rest);
     let path = whole.split('?').next().unwrap_or(whole);

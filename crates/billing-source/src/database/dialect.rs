@@ -57,7 +57,8 @@ impl Dialect {
         }
     }
 
-    /// Whether a due date has come. NULL if the date is unreadable.
+    /// Returns the SQL for whether the due date `due` has come. It is NULL if the date is
+    /// unreadable.
     pub fn is_due(self, due: &str) -> String {
         match self {
             Dialect::Postgres | Dialect::MySql => format!("({due} IS NULL OR {due} <= now())"),
@@ -104,8 +105,8 @@ impl Dialect {
         }
     }
 
-    /// Begins a transaction that waits only briefly for a lock. PostgreSQL looks for deadlocks
-    /// after a second, so this transaction gives way before the application's.
+    /// Returns the SQL that begins a transaction which waits only briefly for a lock. PostgreSQL
+    /// looks for deadlocks after a second, so this transaction gives way before the application's.
     pub fn begin(self) -> &'static str {
         match self {
             Dialect::Postgres => {
@@ -117,7 +118,8 @@ impl Dialect {
         }
     }
 
-    /// A server's session stays writable, because a pooler may hand it to the application next.
+    /// Returns the SQL that begins a read-only transaction. A server's session stays writable,
+    /// because a pooler may hand it to the application next.
     pub fn begin_read_only(self) -> &'static str {
         match self {
             Dialect::Postgres | Dialect::MySql => "START TRANSACTION READ ONLY",
@@ -126,7 +128,9 @@ impl Dialect {
     }
 }
 
-/// The ranges are unix seconds and milliseconds since 2001. 20261231 is in neither.
+/// Returns the SQL that converts a due date in SQLite to unix seconds. It accepts ISO 8601 text,
+/// and unix seconds or milliseconds since 2001. A number such as 20261231 is in neither range, and
+/// gives NULL.
 fn sqlite_seconds(due: &str) -> String {
     format!(
         "CASE WHEN {due} GLOB '????-??-??*[-+Zz]*' THEN unixepoch({due})
@@ -151,7 +155,7 @@ pub enum IdType {
 }
 
 impl IdType {
-    /// `None`: an id cannot have this type.
+    /// Returns the id type for a column of `sql_type`, or `None` if an id cannot have this type.
     pub fn named(dialect: Dialect, sql_type: &str) -> Option<IdType> {
         match (dialect, sql_type) {
             (Dialect::MySql, "binary(16)") => Some(IdType::Bytes),
@@ -170,7 +174,8 @@ impl IdType {
         }
     }
 
-    /// False if the conversion would fail. The ledger may have invoices from elsewhere.
+    /// Whether the database can convert `id` to this type. The ledger may have invoices from other
+    /// sources, whose ids would make a statement fail.
     pub fn accepts(self, id: &str) -> bool {
         match self {
             IdType::Integer { bits } => id
@@ -196,6 +201,7 @@ impl IdType {
         }
     }
 
+    /// Returns the SQL that converts the expression `text` to this type.
     pub fn convert(self, text: &str) -> String {
         match self {
             IdType::Integer { .. } => format!("({text})::bigint"),

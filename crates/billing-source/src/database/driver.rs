@@ -19,6 +19,7 @@ pub struct Sql {
 }
 
 impl Sql {
+    /// Returns a statement without parameters.
     pub fn plain(text: impl Into<String>) -> Sql {
         Sql {
             text: text.into(),
@@ -90,13 +91,15 @@ pub struct Origin {
 pub trait Driver: Send + Sync {
     fn dialect(&self) -> Dialect;
 
-    /// State files store this text, so it must not change between releases.
+    /// Returns a text that tells databases apart, without user and password. State files store it,
+    /// so it must not change between releases.
     fn identity(&self) -> String;
 
     async fn connect(&self) -> Result<Box<dyn Connection>, Error>;
 }
 
-/// `Session` documents these methods. Dropping a connection rolls its transaction back.
+/// One connection of a driver. `Session` documents these methods. Dropping a connection rolls its
+/// transaction back.
 #[async_trait]
 pub trait Connection: Send {
     /// False if the connection is known to be useless.

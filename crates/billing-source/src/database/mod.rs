@@ -48,16 +48,19 @@ pub struct Database {
 }
 
 impl Database {
-    /// Creates no database. Connects with the first statement.
+    /// Returns a handle for the database at `url`. It connects with the first statement, and never
+    /// creates a database.
     pub fn open(url: &str) -> Result<Database, Error> {
         Database::open_in(url, None)
     }
 
-    /// `time_zone`: the zone of the times that have none, such as `Europe/Berlin`.
+    /// Like [`Database::open`]. `time_zone` is the zone of the times that have none, such as
+    /// `Europe/Berlin`.
     pub fn open_in(url: &str, time_zone: Option<&str>) -> Result<Database, Error> {
         Database::at(Address::parse(url)?, time_zone)
     }
 
+    /// Like [`Database::open_in`], for a parsed URL.
     pub(crate) fn at(mut address: Address, time_zone: Option<&str>) -> Result<Database, Error> {
         if let Some(name) = time_zone {
             // This also refuses an offset: PostgreSQL would take +09:00 for west of Greenwich.
@@ -126,7 +129,7 @@ impl Database {
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
-    /// Waits for a connection.
+    /// Takes an idle connection or opens a new one. Waits while all connections are in use.
     pub(crate) async fn session(&self) -> Result<Session<'_>, Error> {
         let permit = self.permits.acquire().await;
         let permit = permit.map_err(|error| Error::Unavailable(error.to_string()))?;
@@ -147,14 +150,14 @@ impl Database {
         })
     }
 
-    /// Tells databases apart, without user and password.
+    /// Returns a text that tells databases apart, without user and password.
     pub(crate) fn identity(&self) -> String {
         self.driver.identity()
     }
 
-    /// Tells apart what one address can mean: `localhost` on two machines, or two roles that each
-    /// see their own tables or rows. A fail-over does not change it, except behind a local proxy
-    /// of MySQL.
+    /// Returns a text that tells apart what one address can mean: `localhost` on two machines, or
+    /// two roles that each see their own tables or rows. A fail-over does not change it, except
+    /// behind a local proxy of MySQL.
     pub(crate) async fn instance(&self) -> Result<String, Error> {
         let address = self.identity();
         let host = address.split(' ').next().unwrap_or_default();
@@ -197,6 +200,7 @@ impl Session<'_> {
         self.database.dialect()
     }
 
+    /// Runs a query, and returns all its rows.
     pub async fn rows(&mut self, sql: &Sql) -> Result<Vec<Cells>, Error> {
         let mut rows = Vec::new();
         let mut keep = |row| {
@@ -207,7 +211,7 @@ impl Session<'_> {
         Ok(rows)
     }
 
-    /// Passes on each row as it arrives.
+    /// Runs a long query, and passes each row to `sink` as it arrives.
     pub async fn scan(&mut self, sql: &Sql, sink: Sink<'_>) -> Result<(), Error> {
         self.query(sql, sink, SCAN_TIMEOUT).await
     }
@@ -234,7 +238,7 @@ impl Session<'_> {
         }
     }
 
-    /// Returns the number of rows that the statement has matched.
+    /// Runs a statement, and returns the number of rows that it has matched.
     pub async fn execute(&mut self, sql: &Sql) -> Result<u64, Error> {
         let mut connection = self.take()?;
         let answer = within(STATEMENT_TIMEOUT, connection.execute(sql)).await;
@@ -270,7 +274,7 @@ impl Session<'_> {
         self.put_back(connection, answer)
     }
 
-    /// Each later statement sees all that was committed before it.
+    /// Begins a transaction in which each statement sees all that was committed before it.
     pub async fn begin(&mut self) -> Result<(), Error> {
         self.begin_with(self.dialect().begin()).await
     }

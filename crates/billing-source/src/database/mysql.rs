@@ -24,6 +24,7 @@ const BINARY: u16 = 63;
 pub struct Server(Opts);
 
 impl Server {
+    /// Parses a URL without its scheme. Refuses an unknown option.
     pub fn parse(text: &str) -> Result<Server, Error> {
         let mut url = Url::split(text)?;
         url.take("connect_timeout");
@@ -63,7 +64,7 @@ impl Server {
         Ok(Server(options.into()))
     }
 
-    /// Each session gets this zone.
+    /// Makes each new session use this time zone.
     pub fn set_time_zone(&mut self, name: &str) {
         // A server without time zone tables knows only offsets.
         let zone = Dialect::MySql.literal(if name == "UTC" { "+00:00" } else { name });

@@ -40,8 +40,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Reads `sslmode` and `sslrootcert` itself: tokio-postgres knows neither `verify-full` nor
-    /// certificate files.
+    /// Parses a URL without its scheme. Reads `sslmode` and `sslrootcert` itself: tokio-postgres
+    /// knows neither `verify-full` nor certificate files.
     pub fn parse(text: &str) -> Result<Server, Error> {
         let mut url = Url::split(text)?;
         let variable = |name| std::env::var(name).ok();
@@ -117,6 +117,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
+    /// Prepares the driver, without connecting. Takes a missing password from `PGPASSWORD`.
     pub fn new(mut server: Server) -> Result<Postgres, Error> {
         if let (false, Ok(password)) = (server.has_password(), std::env::var("PGPASSWORD")) {
             server.config.password(password);
@@ -169,7 +170,8 @@ struct PostgresConnection {
 }
 
 impl Drop for PostgresConnection {
-    /// The task would wait for the answer to an abandoned statement, and so keep its locks.
+    /// Ends the connection's task, which would wait for the answer to an abandoned statement, and
+    /// so keep its locks.
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -26,10 +26,12 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Rows on their way from the other thread. With more, that thread waits.
 const ROWS_QUEUED_MAX: usize = 1_000;
 
+/// An SQLite file, and the settings for connections to it.
 #[derive(Clone)]
 pub struct File {
     pub path: PathBuf,
-    /// Without this, SQLite takes a misspelt or renamed `"column"` for a string, which counts as 0.
+    /// Double quotes always mean a name. Without this, SQLite takes a misspelt or renamed
+    /// `"column"` for a string, which counts as 0.
     pub quotes_are_names: bool,
     pub time_zone: TimeZone,
     pub simulated_clock: Option<Arc<dyn Clock>>,
@@ -45,6 +47,7 @@ impl File {
         }
     }
 
+    /// Makes the path canonical. Fails if the file does not exist.
     pub fn resolve(self) -> Result<File, Error> {
         let path = self.path.canonicalize().map_err(|error| {
             setup_error!(

@@ -21,6 +21,7 @@ pub struct Url<'a> {
 }
 
 impl<'a> Url<'a> {
+    /// Splits a URL without its scheme into address and options. Drops the [`IGNORED_OPTIONS`].
     pub fn split(text: &'a str) -> Result<Url<'a>, Error> {
         // A password may contain a question mark.
         let (user, rest) = text.split_at(text.find('@').map_or(0, |at| at + 1));
@@ -87,7 +88,8 @@ pub fn needs_tls(mode: Option<&str>, has_authority: bool, is_local: bool) -> Res
     }
 }
 
-/// Adds the way out to an error of TLS. The drivers pass rustls's error on only as text.
+/// Adds advice for the operator to an error of TLS. The drivers pass rustls's error on only as
+/// text.
 pub fn with_tls_advice(why: &str) -> String {
     let remedy = match why.contains("not valid for name") {
         true => {

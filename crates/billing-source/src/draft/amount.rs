@@ -18,6 +18,8 @@ use crate::signs::{ColumnSign, folded};
 const ROUNDED_PLACES: u32 = 4;
 
 impl<'a> Drafter<'a> {
+    /// Finds the SQL for what a row still owes, the amount's unit, and how a payment changes the
+    /// row's amounts. Asks where the data leaves a doubt.
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let signed = |sign| -> Vec<_> {
             let columns = self.unexamined().into_iter();
@@ -91,6 +93,8 @@ impl<'a> Drafter<'a> {
         self.deduct_from(amount, rest).await
     }
 
+    /// Subtracts the terms of `--deduct` from the SQL `rest`, and makes the result the amount of
+    /// `owed`.
     async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
         let terms = self.deductions().await?;
         if terms.is_empty() && !self.findings.amount_is_open {
@@ -112,7 +116,8 @@ impl<'a> Drafter<'a> {
         let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
         let owed = self.rounded(amount, &owed);
         self.check_deductions(amount, &rest, &owed, &terms).await?;
-        // Deducting a discount of 10 does not make 90 the rest of a partly paid row of 100.
+        // The amount counts as the rest after payments only if it is 0 in most paid rows, or if the
+        // deducted sums may be payments. A discount of 10 does not make a row of 100 partly paid.
         let paid = self.inspector.count(&self.is_paid()).await?;
         let cleared = self
             .inspector
@@ -127,7 +132,8 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// A float of 32 bits stores 131,072.01 as 131,072.02, and the draft reads two decimal places.
+    /// Asks if the amount is a float of 32 bits that gives no exact hundredths in some open row.
+    /// Such a float stores 131,072.01 as 131,072.02, and the draft reads two decimal places.
     async fn check_precision(&mut self, amount: &Column) -> Result<(), Error> {
         if !self.inspector.is_short_float(amount) || self.is_confirmed(&amount.name) {
             return Ok(());
@@ -219,7 +225,8 @@ impl<'a> Drafter<'a> {
             is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
                 && self.count_owed(&format!("{total} > 0")).await? > 0
                 && (self.findings.status.as_ref()).is_some_and(|it| it.is_open.is_some());
-            // A partly paid row shows it, too: 50 beside a total of 200 and a paid amount of 150.
+            // A partly paid row also shows that payments reduce the column: 50 beside a total of
+            // 200 and a paid amount of 150.
             let is_lower = format!("({fits}) AND {number} < {total}");
             has_fallen |= paid.is_some() && self.inspector.count(&is_lower).await? > 0;
         }
@@ -260,7 +267,7 @@ impl<'a> Drafter<'a> {
         }
     }
 
-    /// For a table without an amount: proposes the sum of the invoice's items.
+    /// Drafts the amount as the sum of the invoice's items, for a table without an amount column.
     async fn sum_items(&mut self) -> Result<(), Error> {
         let mut references = self.findings.references.iter().filter(|it| !it.is_weak);
         let items = references.find_map(|it| Some((*it, item_amount(it.table)?)));
@@ -327,8 +334,9 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// Some applications store hundredths of every currency. Read as minor units, that would charge
-    /// yen a hundred times.
+    /// Asks about the unit if some rows have a currency that does not have two decimal places. Some
+    /// applications store hundredths of every currency. Read as minor units, that would charge yen
+    /// a hundred times.
     pub(super) async fn compare_decimals(&mut self) -> Result<(), Error> {
         let (Some(amount), Some(currency)) = (
             self.findings.columns.get("amount"),

@@ -9,6 +9,7 @@ const HEADING: &str =
     "# Tells billing-worker where the invoices are. Test it with `billingctl source check`.";
 
 impl Drafter<'_> {
+    /// Writes the findings as a version 1 file. The draft has no text while a question is left.
     pub(super) fn columns_file(mut self, location: Location) -> Result<ConfigDraft, Error> {
         let table = self.inspector.table;
         let results = Results {
@@ -39,7 +40,7 @@ impl Drafter<'_> {
         Ok(draft)
     }
 
-    /// `None` if a question has left a gap.
+    /// Returns the contents of the file, or `None` if a required part is still unknown.
     fn column_config(&self, location: Location, results: Results) -> Option<ColumnConfig> {
         let (table, status) = (self.inspector.table, self.findings.status.as_ref()?);
         let column = |field| self.findings.columns.get(field).map(|it| it.name.clone());

@@ -45,6 +45,7 @@ pub struct ForeignKey {
 }
 
 impl ForeignKey {
+    /// Reads all foreign keys of one column from the catalogue.
     pub async fn list(database: &Database) -> Result<Vec<ForeignKey>, Error> {
         let sql = match database.dialect() {
             Dialect::Postgres => POSTGRES_KEYS,
@@ -65,10 +66,12 @@ impl ForeignKey {
         Ok(keys.collect())
     }
 
+    /// Whether this is the foreign key of `column` in `table`.
     pub fn starts_at(&self, table: &TableSchema, column: &Column) -> bool {
         self.table.0 == table.schema && self.table.1 == table.name && self.column == column.name
     }
 
+    /// Whether the key refers to `table`.
     pub fn ends_at(&self, table: &TableSchema) -> bool {
         self.target.0 == table.schema && self.target.1 == table.name
     }
@@ -148,7 +151,8 @@ pub async fn sequences(database: &Database, table: &TableSchema) -> Result<Vec<S
     }
 }
 
-/// `sql` without its string literals: the part outside its subqueries, and the part inside.
+/// Splits `sql` into the text outside its subqueries and the text inside them. Both are in lower
+/// case, and without string literals.
 pub fn split_subqueries(sql: &str) -> [String; 2] {
     let code = Vec::from_iter(sql.split('\'').step_by(2))
         .join(" ")

@@ -1,4 +1,5 @@
-//! Holds the draft against the data, and asks about each column and table that it leaves unread.
+//! The last step of a draft: reads the data, and asks about each column and table that the draft
+//! does not use but that may change what is owed.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,8 @@ use crate::schema::Column;
 use crate::signs::ColumnSign;
 
 impl<'a> Drafter<'a> {
+    /// Compares open and paid invoices, and adds a question for each unused column or table that
+    /// may change what is owed. Also drafts the statements for the application's table of payments.
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
         let reading = self.reading().await?;
         let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;
@@ -54,7 +57,9 @@ impl<'a> Drafter<'a> {
         }
         notes.extend(self.untouched_columns_warning(&evidence));
         notes.extend(self.inspector.skipped());
-        // A column and a table may hold the same 150 of 200. Deducting both would charge nothing.
+        // Suggest at most one `--deduct` as a sure answer, and none if the amount is already the
+        // rest after payments. A column and a table may both hold the 150 that were paid of 200,
+        // and deducting both would charge nothing.
         let mut may_deduct = !self.findings.amount_is_open;
         for question in questions
             .iter_mut()
@@ -77,6 +82,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
+    /// Whether the operator has dealt with the referring table, by `--ignore` or in a `--where`.
     pub(super) fn is_answered(&self, reference: &Reference<'a>) -> bool {
         let mut conditions = self.choices.conditions.iter();
         self.is_ignored(&reference.table.name)
@@ -86,7 +92,8 @@ impl<'a> Drafter<'a> {
             })
     }
 
-    /// The column that tells the rows apart, even while the question about the id is open.
+    /// Returns the column that tells the rows apart: the id, or while the question about the id is
+    /// open, a unique column or the first one.
     pub(super) fn row_key(&self) -> &'a Column {
         let columns = &self.inspector.table.columns;
         let id = self.findings.columns.get("id").copied();
@@ -94,6 +101,8 @@ impl<'a> Drafter<'a> {
             .unwrap_or(&columns[0])
     }
 
+    /// Runs the draft's conditions, and returns the newest open and paid invoices with their
+    /// amounts.
     async fn reading(&self) -> Result<TableReading<'a>, Error> {
         let (table, dialect, id) = (
             self.inspector.table,
@@ -147,7 +156,8 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// The questions, and the columns that the data has dismissed.
+    /// Returns the questions about the unused columns, and the names of those unused columns whose
+    /// values give no reason to ask.
     fn column_questions(&self, evidence: &Evidence<'_, 'a>) -> (Vec<Question>, Vec<String>) {
         let mut unexamined = self.unexamined();
         if self.version == FileVersion::Columns {
@@ -158,17 +168,21 @@ impl<'a> Drafter<'a> {
         }
         let mut unread: Vec<_> = evidence.columns.iter().collect();
         unread.retain(|(column, _)| unexamined.iter().any(|it| it.name == column.name));
+        // Ask for a due date only if no column has a usual name and the operator has named none.
         let lacks_due =
             !self.is_chosen("due") && self.candidates("due").is_ok_and(|it| it.is_empty());
         let mut questions = Vec::from_iter(evidence.due_question(&unread).filter(|_| lacks_due));
         let asks_due = !questions.is_empty();
         let mut dismissed = Vec::new();
+        // A column in a `--where` counts as answered, unless it shows that the draft overcharges.
         for (column, profile) in unread.into_iter().filter(|(it, profile)| {
             !self.is_in_condition(&it.name) || profile.amounts.shows_overcharge()
         }) {
             let sign = self.findings.signs.get(&*column.name).copied();
             let is_due_date = asks_due && profile.future.open > 0 && profile.unset.open == 0;
             match evidence.column_question(column, profile, sign) {
+                // A known name or paid money is always worth a question. Any other column waits
+                // until the open rows are known, and the question about the due date covers dates.
                 Some(question)
                     if sign.is_some()
                         || question.rank == QuestionRank::Payments
@@ -183,14 +197,16 @@ impl<'a> Drafter<'a> {
         (questions, dismissed)
     }
 
-    /// Until then, every paid row counts as open, and nearly every column would be a question.
+    /// Whether the draft has an amount and can tell open rows from paid ones. Until it can, every
+    /// paid row counts as open, and nearly every column would be a question.
     fn knows_open_rows(&self) -> bool {
         self.expression("amount").is_some()
             && (self.findings.status.as_ref())
                 .map_or(!self.findings.lacks_status, |it| it.is_open.is_some())
     }
 
-    /// Warns of the columns that the application changes with a payment, and `on_paid` does not.
+    /// Returns a warning about the columns that the application seems to change with a payment, and
+    /// that `on_paid` does not change.
     fn untouched_columns_warning(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
         let columns = evidence.columns.iter().filter(|(column, profile)| {
             let is_named = matches!(
@@ -209,6 +225,8 @@ impl<'a> Drafter<'a> {
     }
 }
 
+/// Returns the question for a table without a known status. It shows the values of each column that
+/// could tell paid rows from unpaid ones.
 fn status_question(evidence: &Evidence<'_, '_>) -> Question {
     let lists = evidence.columns.iter().filter(|(column, it)| {
         let may_tell = it.is_list() || it.has_dates() && it.unset.rows > 0;

@@ -10,7 +10,8 @@ use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 
 impl<'a> Drafter<'a> {
-    /// The deducted column that equals `total` in most paid rows, so a payment must raise it.
+    /// Returns the column of `--deduct` that equals `total` in most paid rows. That is the paid
+    /// amount, so a payment must raise it.
     pub(super) async fn deducted_paid_amount(
         &self,
         total: &Column,
@@ -34,7 +35,8 @@ impl<'a> Drafter<'a> {
         Ok(None)
     }
 
-    /// The SQL that follows the amount, such as ` - coalesce(credit, 0)`, with each term's column.
+    /// Applies `--deduct` and `--payments`. Returns the SQL terms that follow the amount, such as
+    /// ` - coalesce(credit, 0)`, each with its column.
     pub(super) async fn deductions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
         let (choices, table, mut terms) = (self.choices, self.inspector.table, Vec::new());
         if let Some(text) = &choices.payments {
@@ -122,7 +124,8 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// Some applications store a credit of 30 as -30. Subtracting that from 100 would charge 130.
+    /// Whether the column has negative numbers and no positive one, so that it must be added. Some
+    /// applications store a credit of 30 as -30, and subtracting that from 100 would charge 130.
     async fn is_negative(
         &self,
         table: &TableSchema,
@@ -145,8 +148,9 @@ impl<'a> Drafter<'a> {
         Ok(!self.inspector.database.values(&sql, &[]).await?.is_empty())
     }
 
-    /// Asks if `owed`, which is `rest` with `terms`, seems to have a wrong sign or unit, or to take
-    /// the same money off twice. A paid row of 300 would then owe -300.
+    /// Asks if a deduction seems to have a wrong sign or unit, or to take the same money off twice.
+    /// A paid row of 300 would then owe -300. `rest` is the SQL of the amount before the `terms`,
+    /// and `owed` the SQL after them.
     pub(super) async fn check_deductions(
         &mut self,
         amount: &Column,
@@ -267,7 +271,8 @@ impl<'a> Drafter<'a> {
                 guess("ignore", table),
             );
         }
-        // An open row of 900 may have a payment of 900 that is authorised and not yet captured.
+        // Ask about the rows that the sum's condition leaves out. An open row of 900 may have a
+        // payment of 900 that is authorised and not yet captured.
         if let Some(condition) = sum
             .condition
             .as_ref()

@@ -1,4 +1,5 @@
-//! Reads the invoice table once, and each table that refers to it, into profiles.
+//! Collects statistics about the columns of the invoice table, and of each table that refers to it.
+//! The questions about unused columns and tables are based on these.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +23,11 @@ pub struct TableReading<'a> {
     pub total: Option<&'a Column>,
     /// By id.
     pub invoices: BTreeMap<String, SampledInvoice>,
-    /// The standing of every other row.
+    /// The category of every row that is not in `invoices`.
     pub others: InvoiceCategory,
 }
 
+/// The statistics of the invoice table, with the invoices to which other tables are compared.
 pub struct Evidence<'s, 'a> {
     pub inspector: &'s TableInspector<'a>,
     pub references: &'s [Reference<'a>],
@@ -50,6 +52,7 @@ pub struct ReferringRows<'a> {
 }
 
 impl<'s, 'a> Evidence<'s, 'a> {
+    /// Scans the invoice table once, and builds the profile of each column.
     pub async fn read(
         inspector: &'s TableInspector<'a>,
         references: &'s [Reference<'a>],
@@ -101,7 +104,8 @@ impl<'s, 'a> Evidence<'s, 'a> {
         Ok(evidence)
     }
 
-    /// Reads the rows behind one of `self.references` that satisfy `condition`.
+    /// Scans the rows that refer to invoices by `reference` and satisfy `condition`, and returns
+    /// their statistics. `reference` is one of `self.references`.
     pub async fn follow(
         &self,
         reference: Reference<'a>,
@@ -164,15 +168,18 @@ impl<'s, 'a> Evidence<'s, 'a> {
 }
 
 impl TableInspector<'_> {
+    /// Whether the column is a number and no key.
     pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
         column.is_number() && !self.is_key(table, column)
     }
 
+    /// Returns the columns of `table` that may be amounts.
     pub fn amount_columns<'t>(&self, table: &'t TableSchema) -> impl Iterator<Item = &'t Column> {
         let columns = table.columns.iter();
         columns.filter(move |it| self.may_be_amount(table, it))
     }
 
+    /// Whether the column is unique, is a foreign key, or has the name of a key.
     pub fn is_key(&self, table: &TableSchema, column: &Column) -> bool {
         column.unique || is_key(&column.name) || self.foreign_key(table, column).is_some()
     }

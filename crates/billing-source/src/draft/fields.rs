@@ -63,6 +63,7 @@ const COLUMN_NAMES: [(&str, &str); 16] = [
 ];
 const TABLE_NAMES: &str = "invoice invoices | bill bills receivables account_move";
 
+/// Fails if `--columns` names a field that does not exist.
 pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(), Error> {
     let fields = COLUMN_NAMES.map(|(field, _)| field);
     match chosen.find(|field| !fields.contains(&field.as_str())) {
@@ -74,7 +75,8 @@ pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(
     }
 }
 
-/// The only question that cannot wait for the others, because they all depend on the table.
+/// Returns the table of invoices: the `chosen` one, the only one, or the one with a usual name.
+/// Otherwise it fails at once with its question, because all other questions depend on the table.
 pub fn find_table<'a>(
     tables: &'a [TableSchema],
     chosen: Option<&str>,
@@ -124,7 +126,8 @@ pub fn usual_columns<'a>(table: &'a TableSchema, field: &str) -> Vec<&'a Column>
 }
 
 impl<'a> Drafter<'a> {
-    /// The column that the operator has chosen, or else those with a usual name.
+    /// Returns the columns that may hold `field`: the one that the operator has chosen, or else
+    /// those with a usual name.
     pub(super) fn candidates(&self, field: &str) -> Result<Vec<&'a Column>, Error> {
         let table = self.inspector.table;
         match self.choices.columns.get(field).map(String::as_str) {
@@ -138,6 +141,7 @@ impl<'a> Drafter<'a> {
         }
     }
 
+    /// Whether the operator has named `field` in `--columns`.
     pub(super) fn is_chosen(&self, field: &str) -> bool {
         self.choices.columns.contains_key(field)
     }
@@ -160,11 +164,13 @@ impl<'a> Drafter<'a> {
         }
     }
 
+    /// Uses the only candidate for `field`, and returns it. Asks if there are several.
     pub(super) fn find(&mut self, field: &'static str) -> Result<Option<&'a Column>, Error> {
         let found = self.candidates(field)?;
         Ok(self.take(field, &found))
     }
 
+    /// Asks which of `columns` holds `field`.
     pub(super) fn ask_for_column(&mut self, field: &str, columns: &[&Column]) {
         let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
         self.ask(
@@ -175,6 +181,7 @@ impl<'a> Drafter<'a> {
         );
     }
 
+    /// Finds the columns for the id, the customer and the due date.
     pub(super) async fn find_fields(&mut self) -> Result<(), Error> {
         self.find_id()?;
         if self.candidates("customer")?.is_empty() {

@@ -21,6 +21,7 @@ pub const CELL_CHARS_MAX: usize = 128;
 const SHOWN_VALUES_MAX: usize = 12;
 const SHOWN_CHARS_MAX: usize = 40;
 
+/// Queries the invoice table and the tables around it for a draft.
 pub struct TableInspector<'a> {
     pub database: &'a Database,
     pub tables: &'a [TableSchema],
@@ -47,10 +48,12 @@ pub struct Link<'a> {
 pub struct DistinctValues(pub Vec<Option<String>>);
 
 impl DistinctValues {
+    /// Returns the values without NULL.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         self.0.iter().flatten()
     }
 
+    /// Returns the values that are one of the space-separated `words`, in any spelling.
     pub fn among(&self, words: &str) -> Vec<String> {
         // In the order of `words`, so that the draft does not depend on the number of rows.
         let matches = |word| self.texts().filter(move |value| is_among(value, word));
@@ -84,6 +87,7 @@ impl std::fmt::Display for DistinctValues {
 }
 
 impl<'a> TableInspector<'a> {
+    /// Reads the foreign keys, and which names of the invoice table need quotes.
     pub async fn new(
         database: &'a Database,
         tables: &'a [TableSchema],
@@ -206,6 +210,7 @@ impl<'a> TableInspector<'a> {
         }
     }
 
+    /// Counts the invoices that satisfy the SQL `condition`.
     pub async fn count(&self, condition: &str) -> Result<u64, Error> {
         let count = self.table.dialect.text("count(*)");
         let sql = format!(
@@ -216,6 +221,7 @@ impl<'a> TableInspector<'a> {
         Ok(values.first().and_then(|it| it.parse().ok()).unwrap_or(0))
     }
 
+    /// Returns the most frequent values of a column of the invoice table.
     pub async fn values(&self, column: &Column) -> Result<DistinctValues, Error> {
         self.values_where(self.table, column, "1 = 1").await
     }
@@ -233,6 +239,8 @@ impl<'a> TableInspector<'a> {
         Ok((values, is_closed_list))
     }
 
+    /// Returns the most frequent values of a column of any table, in the rows that satisfy
+    /// `condition`.
     pub async fn values_where(
         &self,
         table: &TableSchema,
@@ -283,10 +291,12 @@ impl<'a> TableInspector<'a> {
         }
     }
 
+    /// Records that `table` was not examined in full.
     pub fn note_skipped(&self, table: &TableSchema) {
         self.skipped.lock().insert(table.name.clone());
     }
 
+    /// Returns a warning that names the tables which were not examined in full, if there are any.
     pub fn skipped(&self) -> Option<String> {
         let tables = DistinctValues(self.skipped.lock().iter().cloned().map(Some).collect());
         let rows = grouped(ROWS_MAX as u64);
@@ -307,6 +317,7 @@ impl<'a> TableInspector<'a> {
             && (table.name != self.table.name || mentions(&split_subqueries(sql)[1], &column.name))
     }
 
+    /// Whether the database has a boolean type of its own.
     pub fn has_booleans(&self) -> bool {
         self.table.dialect == Dialect::Postgres
     }
@@ -333,10 +344,12 @@ impl<'a> TableInspector<'a> {
             && (column.sql_type == "real" || column.sql_type.starts_with("float"))
     }
 
+    /// Returns the foreign key that `column` of `table` declares.
     pub fn foreign_key(&self, table: &TableSchema, column: &Column) -> Option<&ForeignKey> {
         self.keys.iter().find(|key| key.starts_at(table, column))
     }
 
+    /// Returns the application's tables, without the table of invoices.
     pub fn other_tables(&self) -> Vec<&'a TableSchema> {
         let is_other = |table: &&TableSchema| {
             table.name != self.table.name
@@ -346,7 +359,8 @@ impl<'a> TableInspector<'a> {
         self.tables.iter().filter(is_other).collect()
     }
 
-    /// Follows a foreign key, or else a name such as `currency_id` to `currencies.id`.
+    /// Returns the row of another table to which the invoice's column `from` refers. Follows a
+    /// foreign key, or else a name such as `currency_id` to `currencies.id`.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
         let declared = self.foreign_key(self.table, from);
         let stem = folded(&from.name);
@@ -427,7 +441,8 @@ pub fn and(condition: Option<&str>) -> String {
     condition.map_or_else(String::new, |sql| format!(" AND {sql}"))
 }
 
-/// True for `deleted_at`, `paidOn` and `date_paid`, of any type.
+/// Whether the column's name suggests a time, whatever its type: `deleted_at`, `paidOn`,
+/// `date_paid`.
 pub fn names_a_time(column: &Column) -> bool {
     let name = folded(&column.name);
     name.starts_with("date")
@@ -444,6 +459,7 @@ fn singular(name: &str) -> String {
     }
 }
 
+/// Returns the index of `column` among the columns of `table`.
 pub fn position(table: &TableSchema, column: &Column) -> usize {
     table
         .columns

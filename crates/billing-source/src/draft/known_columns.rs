@@ -22,6 +22,8 @@ const SURCHARGES: &str = "tax taxes tax_amount tax_cents tax_amount_cents tax_to
     vat_amount vat_cents vat_rate discount discount_amount discount_cents shipping late_fee";
 
 impl<'a> Drafter<'a> {
+    /// Turns each remaining column with a known name, such as `deleted_at`, into a condition of
+    /// `owed` or into a question.
     pub(super) async fn examine_columns(&mut self) -> Result<(), Error> {
         for column in self.unexamined() {
             let Some(sign) = self.sign(column) else {
@@ -156,7 +158,9 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// A time of payment in an open row may be that of a part, or a date that is only planned.
+    /// Leaves the rows out of `owed` whose paid flag or time is set, and asks if some of them are
+    /// open. A time of payment in an open row may be that of a part, or a date that is only
+    /// planned.
     async fn exclude_settled(&mut self, column: &Column, condition: String) -> Result<(), Error> {
         let is_known_open = match &self.findings.status {
             Some(status) => status.is_open.is_some(),
@@ -175,6 +179,8 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
+    /// Makes `on_paid` set the paid flag or time in `column`, and `on_returned` clear it. Asks if
+    /// the values follow no known convention.
     fn mark_settled(&mut self, column: &'a Column, values: &DistinctValues) {
         let is_known = self.inspector.is_unset(column, values).is_some();
         let is_time = column.is_time() || names_a_time(column);
@@ -193,7 +199,8 @@ impl<'a> Drafter<'a> {
         }
     }
 
-    /// Moves a second status, too, if all paid rows share a value that means "done".
+    /// Makes a payment change a second status column too, if all paid rows share a value in it that
+    /// means paid or completed.
     async fn follow_status(
         &mut self,
         column: &'a Column,
@@ -226,7 +233,8 @@ impl<'a> Drafter<'a> {
         self.findings.signs.insert(&column.name, sign);
     }
 
-    /// Version 1 has no conditions. Asks if the rows show that it would need one.
+    /// Asks if the rows show that a version 1 file would need a condition on this column. That
+    /// version has no conditions.
     async fn examine_unmapped(&mut self, column: &Column, sign: ColumnSign) -> Result<(), Error> {
         let values = &self.inspector.values(column).await?;
         let number = self.inspector.number(column);
@@ -244,7 +252,8 @@ impl<'a> Drafter<'a> {
             }
             _ => self.condition(column, sign, values),
         };
-        // The worker holds a row on these three. A payment sets the fourth.
+        // The worker itself holds back a deleted or partly paid row. A payment sets the paid flag
+        // or time.
         let is_watched = matches!(
             ColumnSign::of(column),
             Some(
@@ -275,8 +284,9 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// An instalment of 60 is not owed while its invoice of 60 is a draft, and that stands in the
-    /// row to which the instalment refers.
+    /// Asks about each table in which open rows have a parent row with the same amount. The parent
+    /// may decide whether they are owed: an instalment of 60 is not owed while its invoice of 60 is
+    /// a draft.
     pub(super) async fn examine_parents(&mut self) -> Result<(), Error> {
         let Some(total) = self.findings.total.filter(|it| it.is_number()) else {
             return Ok(());
@@ -327,6 +337,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
+    /// Asks if the table of customers has a balance, which a payment may have to change.
     pub(super) fn examine_customers(&mut self) {
         let edit = match self.version {
             FileVersion::Columns => "Pass --file-version 2 and edit the draft",

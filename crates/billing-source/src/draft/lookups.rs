@@ -13,6 +13,7 @@ use crate::signs::{folded, is_among};
 const CURRENCY_CODE_NAMES: &str = "code iso_code currency_code iso currency name";
 
 impl<'a> Drafter<'a> {
+    /// Finds the currency in the options, in a column or in a linked row, and asks if that fails.
     pub(super) async fn find_currency(&mut self) -> Result<(), Error> {
         if self.take_chosen_lookup("currency").await? {
             return Ok(());
@@ -177,6 +178,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
+    /// Whether the column is empty or holds the provider's ids, which begin with one of `prefixes`.
     /// False for a column with kinds of payment, such as `card` and `bank_transfer`.
     async fn has_ids(
         &self,
@@ -191,6 +193,7 @@ impl<'a> Drafter<'a> {
         Ok(values.texts().all(String::is_empty) || values.texts().any(is_id))
     }
 
+    /// Returns the link from an invoice to its customer's row, if there is one.
     pub(super) fn customer_link(&self) -> Option<Link<'a>> {
         self.inspector.link(self.findings.columns.get("customer")?)
     }

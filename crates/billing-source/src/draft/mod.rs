@@ -1,5 +1,11 @@
-//! Proposes `billing.toml` from the names, types and values of a table. Where two readings would
-//! charge different money, it asks, and names the option that decides. Only reads the database.
+//! Drafts `billing.toml` for `billingctl source init`, from the names, types and values of a table.
+//! Where two interpretations would charge different money, it asks the operator, and names the
+//! option that decides. Only reads the database.
+//!
+//! [`ConfigDraft::new`] lists the steps. The first ones recognize columns by their names. The last
+//! one, in `data_questions.rs`, judges all other columns and tables by their data. A column or
+//! table is *unread* if the file's statements do not use it. `columns_file.rs` and
+//! `queries_file.rs` write the text of version 1 and 2.
 
 mod amount;
 mod columns_file;
@@ -51,7 +57,7 @@ pub enum FileVersion {
     Queries,
 }
 
-/// What the operator has decided. The proposal fills in the rest.
+/// What the operator has decided with options of `source init`. The draft fills in the rest.
 #[derive(Debug, Default)]
 pub struct Choices {
     /// `None`: version 2, unless result columns exist, are named or are to be added.
@@ -88,7 +94,7 @@ pub struct ConfigDraft {
     pub table: String,
     /// `None` if there are questions and the version cannot hold them.
     pub text: Option<String>,
-    /// The weightiest is first.
+    /// What the operator must answer, the most important first.
     pub questions: Vec<String>,
     /// Options for a shell that answer them. See [`GUESS_MARK`].
     pub answers: Vec<String>,
@@ -100,7 +106,8 @@ pub struct ConfigDraft {
 }
 
 impl ConfigDraft {
-    /// A relative path in `location` is relative to the folder of the file.
+    /// Examines the database, and drafts a file with the questions that remain. A relative path in
+    /// `location` is relative to the folder of the file.
     pub async fn new(
         database: &Database,
         location: Location,
@@ -160,7 +167,7 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
     }
 }
 
-/// Each file of this module adds one step of [`ConfigDraft::new`].
+/// The state of one run of [`ConfigDraft::new`]. The other files of this folder add its steps.
 struct Drafter<'a> {
     inspector: TableInspector<'a>,
     choices: &'a Choices,
@@ -206,7 +213,7 @@ struct Findings<'a> {
     notes: Vec<String>,
 }
 
-/// The new values of a column, in SQL.
+/// The values, in SQL, that a column gets when an invoice is paid and when its payment is returned.
 struct ColumnChange<'a> {
     column: &'a Column,
     on_paid: String,
@@ -214,7 +221,7 @@ struct ColumnChange<'a> {
 }
 
 impl<'a> Drafter<'a> {
-    /// Asks about a gap in the draft.
+    /// Adds a question about a part that the draft lacks. `answer` is the option that answers it.
     fn ask(&mut self, answer: String, advice: String) {
         self.findings
             .questions
@@ -353,7 +360,7 @@ fn parenthesized(sql: &str) -> String {
     }
 }
 
-/// `currency`, with the minor units in an amount of 1.
+/// Returns `currency` with the number of minor units in a stored amount of 1: 100 for decimal EUR.
 fn scale(currency: Currency, unit: Unit) -> (Currency, u32) {
     match unit {
         Unit::Minor => (currency, 1),

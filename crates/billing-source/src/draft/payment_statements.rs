@@ -16,6 +16,7 @@ use crate::signs::{ColumnSign, folded};
 /// The length of a PaymentIntent's id.
 const REFERENCE_CHARS: u32 = 27;
 
+/// The statements that list, add and remove rows in the application's table of payments.
 pub struct PaymentStatements<'a> {
     pub table: &'a TableSchema,
     /// `None`: the table has no column for a reference.
@@ -29,6 +30,8 @@ pub struct PaymentStatements<'a> {
 }
 
 impl<'a> Drafter<'a> {
+    /// Drafts the statements that record a payment in the table of `sum`, by the example of its
+    /// existing `rows`. Adds to `notes` what it cannot complete.
     pub(super) async fn booking(
         &self,
         sum: &TableSum<'a>,
@@ -127,7 +130,8 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// The column that has the provider's ids, or a usual name.
+    /// Returns the column for a payment's reference: the one that the operator has chosen, one that
+    /// holds PaymentIntent ids, or one with a usual name.
     fn reference_column(
         &self,
         sum: &TableSum<'a>,
@@ -204,6 +208,7 @@ impl<'a> Drafter<'a> {
     }
 }
 
+/// Whether the column's type allows a text of `chars` characters.
 fn can_hold(column: &Column, chars: u32) -> bool {
     let length = column.sql_type.split(['(', ')']).nth(1);
     length

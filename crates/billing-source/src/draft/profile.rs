@@ -11,6 +11,7 @@ const LIST_VALUES_MAX: usize = 30;
 /// A whole number up to this is a code or a count, such as a dunning level.
 pub const CODE_MAX: f64 = 12.0;
 
+/// Whether the file takes a row for open, paid or neither.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum InvoiceCategory {
     Due,
@@ -30,7 +31,7 @@ pub struct SampledInvoice {
 }
 
 impl SampledInvoice {
-    /// Its total is `owed`, until a column shows another one.
+    /// Returns an invoice whose total is `owed`, until a column shows another total.
     pub fn new(
         category: InvoiceCategory,
         owed: f64,
@@ -52,7 +53,8 @@ impl SampledInvoice {
     }
 }
 
-/// Some invoices. Prints the open ones, as `3 due rows, 412.50 EUR`.
+/// Counts some invoices, and sums an amount over the open ones. Prints the open ones, as
+/// `3 due rows, 412.50 EUR`.
 #[derive(Clone, Default)]
 pub struct InvoiceGroup {
     pub rows: u64,
@@ -63,6 +65,7 @@ pub struct InvoiceGroup {
 }
 
 impl InvoiceGroup {
+    /// Counts the invoice, and adds `amount` to the sum of its currency if it is open.
     pub fn add(&mut self, invoice: &SampledInvoice, amount: f64) {
         self.rows += 1;
         self.paid += u64::from(invoice.category == InvoiceCategory::Paid);
@@ -73,11 +76,13 @@ impl InvoiceGroup {
         }
     }
 
+    /// Returns the size of all sums together, regardless of currency. It only orders questions.
     pub fn weight(&self) -> f64 {
         self.sums.values().map(|sum| sum.abs()).sum()
     }
 
-    /// Whether its share of all paid rows is below a quarter of its share of all open rows.
+    /// Whether the group is typical of open invoices: its fraction of all paid rows is below a
+    /// quarter of its fraction of all open rows.
     pub fn is_rarely_paid(&self, all: &InvoiceGroup) -> bool {
         4 * self.paid * all.open < self.open * all.paid
     }
@@ -120,6 +125,7 @@ pub struct AmountComparison {
 }
 
 impl AmountComparison {
+    /// Adds the invoice to each group that describes its `number`.
     pub fn add(&mut self, invoice: &SampledInvoice, number: f64) {
         const NOISE: f64 = 0.0005;
         let (size, total) = (number.abs(), invoice.total.abs());
@@ -150,13 +156,16 @@ impl AmountComparison {
         }
     }
 
-    /// Such as 300 in a paid row of 300, and 150 in an open row of 200.
+    /// Whether the number behaves like the paid amount: it equals the total in at least half of the
+    /// paid rows, and not in all open rows. For example, 300 in a paid row of 300, and 150 in an
+    /// open row of 200.
     pub fn looks_paid(&self) -> bool {
         let (all, equal) = (&self.all, &self.equals_total);
         equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
     }
 
-    /// No row contradicts [`AmountComparison::looks_paid`], and an open row has 0, as no net amount would.
+    /// Whether the number is the paid amount beyond doubt: no row contradicts
+    /// [`AmountComparison::looks_paid`], and some open row has 0, which a net amount would not.
     pub fn is_surely_paid(&self) -> bool {
         self.looks_paid()
             && self.equals_total.paid == self.all.paid
@@ -164,19 +173,21 @@ impl AmountComparison {
             && self.nonzero.open < self.all.open
     }
 
-    /// The condition `paid < total` reads the column, and still charges 200 where 150 is paid.
+    /// Whether the number shows that the file charges more than remains, even if the file uses the
+    /// column. For example, the condition `paid < total` still charges 200 where 150 is paid.
     pub fn shows_overcharge(&self) -> bool {
         self.looks_paid() && self.uncounted.open > 0
             || self.looks_open() && self.equals_total.open > 0 && self.below_owed.open > 0
     }
 
-    /// Such as 0 in a paid row of 300, and 50 in an open row of 200.
+    /// Whether the number behaves like the unpaid rest: most open rows have one, and paid rows
+    /// rarely do. For example, 0 in a paid row of 300, and 50 in an open row of 200.
     pub fn looks_open(&self) -> bool {
         self.nonzero.is_rarely_paid(&self.all) && 2 * self.nonzero.open > self.all.open
     }
 }
 
-/// The values of one column.
+/// Statistics about the values of one column. Each group counts the invoices with such a value.
 #[derive(Clone, Default)]
 pub struct ColumnProfile {
     pub all: InvoiceGroup,
@@ -193,7 +204,7 @@ pub struct ColumnProfile {
 }
 
 impl ColumnProfile {
-    /// `today` is a day such as 2026-12-31.
+    /// Counts the column's `cell` for one invoice. `today` is a day such as 2026-12-31.
     pub fn add(&mut self, invoice: &SampledInvoice, cell: &Option<String>, today: &str) {
         let text = cell.as_deref().filter(|text| is_set(text));
         let (number, day) = (text.and_then(number), text.and_then(day));
@@ -202,8 +213,8 @@ impl ColumnProfile {
         self.largest = self.largest.max(number.unwrap_or(0.0).abs());
         self.amounts.add(invoice, number.unwrap_or(0.0));
         // A condition needs each spelling of "not set", even in a column with many values.
-        let room = LIST_VALUES_MAX * if text.is_some() { 1 } else { 2 };
-        if self.values.len() <= room {
+        let values_max = LIST_VALUES_MAX * if text.is_some() { 1 } else { 2 };
+        if self.values.len() <= values_max {
             self.values.entry(cell.clone()).or_default();
         }
         let groups = [
@@ -219,19 +230,24 @@ impl ColumnProfile {
         }
     }
 
+    /// Returns the first distinct values, without NULL.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         self.values.keys().flatten()
     }
 
+    /// Whether some value is set, and every set value is a date.
     pub fn has_dates(&self) -> bool {
         self.dates > 0 && self.dates == self.set.rows
     }
 
+    /// Whether every set value is a number.
     pub fn has_numbers(&self) -> bool {
         self.numbers == self.set.rows
     }
 
-    /// An invoice of 100 USD with a rate of 0.9 may show an open amount of 90, which is in EUR.
+    /// Whether the column behaves like an exchange rate: it converts the total into the amount that
+    /// the file charges, or it differs from 1 only for some currencies. For example, an invoice of
+    /// 100 USD with a rate of 0.9 may show an open amount of 90, which is in EUR.
     pub fn looks_like_rate(&self) -> bool {
         let AmountComparison {
             converts, not_one, ..
@@ -240,12 +256,14 @@ impl ColumnProfile {
         converts.open > 0 || is_often_one && not_one.sums.len() < self.all.sums.len()
     }
 
+    /// Whether every value means yes or no.
     pub fn is_flag(&self) -> bool {
         self.texts()
             .all(|text| !is_set(text) || ["1", "t", "true"].contains(&&**text))
     }
 
-    /// False also for serial numbers of which two sellers share a few.
+    /// Whether the set values repeat as codes do. False for serial numbers, even if two sellers
+    /// share a few.
     pub fn has_repeats(&self) -> bool {
         let set = self
             .values
@@ -257,14 +275,16 @@ impl ColumnProfile {
         rows > values && (values <= 6 || 2 * rows >= 3 * values)
     }
 
-    /// Whether open invoices have a value that paid ones rarely have, or no paid one tells.
+    /// Whether open invoices have a value that paid ones rarely have. Also true if there is no paid
+    /// invoice to compare with.
     pub fn is_unusual(&self) -> bool {
         let values = self.values.values().filter(|_| self.is_list());
         let mut groups = values.chain([&self.set, &self.unset, &self.future]);
         self.all.paid == 0 || groups.any(|it| it.is_rarely_paid(&self.all))
     }
 
-    /// True for kinds and codes. False for serial numbers, addresses and prose, even in few rows.
+    /// Whether the values are a short list, such as kinds or codes. False for serial numbers,
+    /// addresses and prose, even in few rows.
     pub fn is_list(&self) -> bool {
         let is_word = |text: &String| !text.contains(|c: char| c.is_numeric() || c == ' ');
         let is_code = |text: &String| text.len() <= 3 || number(text).is_none();
@@ -296,13 +316,15 @@ impl ColumnProfile {
     }
 }
 
-/// False for zero, for "no", and for the dates that applications write in place of NULL.
+/// Whether a cell holds a real value. False for empty text, zero, `false`, and the dates that
+/// applications write in place of NULL.
 pub fn is_set(text: &str) -> bool {
     !["", "f", "false"].contains(&text.trim())
         && number(text) != Some(0.0)
         && day(text).is_none_or(|day| ("1970-01-02".."9999").contains(&&*day))
 }
 
+/// Parses a finite number.
 pub fn number(text: &str) -> Option<f64> {
     text.trim().parse().ok().filter(|it: &f64| it.is_finite())
 }

@@ -27,6 +27,8 @@ const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
 const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
 
 impl<'a> Drafter<'a> {
+    /// Writes the findings as a version 2 file, with the statements that prepare the database for
+    /// it.
     pub(super) async fn queries_file(mut self, location: &Location) -> Result<ConfigDraft, Error> {
         if let Some(reference) = self.find("reference")? {
             self.change(reference, ":reference", "NULL");
@@ -210,6 +212,7 @@ impl<'a> Drafter<'a> {
         Some(format!("{} = :id", self.expression("id")?))
     }
 
+    /// SQL: the row's status is the paid one. `None` if the draft knows no such status.
     pub(super) fn has_paid_status(&self) -> Option<String> {
         let status = self.findings.status.as_ref()?;
         Some(

@@ -15,7 +15,7 @@ pub enum QuestionRank {
     Unusual,
     /// Some open rows have a further amount.
     Amount,
-    /// A flag, date or list tells the open rows apart, and the paid rows alike.
+    /// A flag, date or list varies among the open rows, as it does among the paid rows.
     Differs,
     /// The same for a key, a free text, or a table that does not look like payments.
     Minor,
@@ -23,18 +23,21 @@ pub enum QuestionRank {
     NoEffectToday,
 }
 
+/// A question for the operator, with the option that answers it.
 pub struct Question {
     pub rank: QuestionRank,
     /// The money at stake, which orders the questions of one rank.
     pub weight: f64,
     /// What the data shows. `source check` prints only this.
     pub finding: String,
+    /// What the operator can do about it.
     pub advice: String,
     /// Words of a shell command. Empty if the answer is an edit.
     pub answer: String,
 }
 
 impl Question {
+    /// Returns a question about a part that the draft lacks.
     pub fn missing_part(answer: String, advice: String) -> Question {
         Question {
             rank: QuestionRank::MissingPart,
@@ -45,6 +48,7 @@ impl Question {
         }
     }
 
+    /// Returns the question as the operator reads it: the finding, then the advice.
     pub fn text(&self) -> String {
         match self.finding.is_empty() {
             true => self.advice.clone(),
@@ -53,11 +57,12 @@ impl Question {
     }
 }
 
+/// Sorts questions by rank, and within a rank by the money at stake, the most first.
 pub fn sort(questions: &mut [Question]) {
     questions.sort_by(|a, b| a.rank.cmp(&b.rank).then(b.weight.total_cmp(&a.weight)));
 }
 
-/// An option and its value as words of a shell command.
+/// Formats `--name value` for a shell, with the quotes that the value needs.
 pub fn option(name: &str, value: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_.,=-/".contains(c);
     let space = if value.starts_with('-') { '=' } else { ' ' };
@@ -70,11 +75,13 @@ pub fn option(name: &str, value: &str) -> String {
     }
 }
 
-/// An option that the operator must accept or complete.
+/// Formats an option whose value has the [`GUESS_MARK`], so the operator must accept or complete
+/// it.
 pub fn guess(name: &str, value: &str) -> String {
     option(name, &format!("{GUESS_MARK}{value}"))
 }
 
+/// Like [`guess`], for `--columns FIELD=NAME`.
 pub fn guess_column(field: &str, name: &str) -> String {
     option("columns", &format!("{field}={GUESS_MARK}{name}"))
 }

@@ -23,7 +23,8 @@ pub struct Reference<'a> {
     pub table: &'a TableSchema,
     pub column: &'a Column,
     pub key: &'a Column,
-    /// Only small numbers match, as a quantity would. The table's amounts must bear it out.
+    /// The only evidence is that small numbers match ids, as a quantity would by chance. The
+    /// table's amounts must confirm the reference.
     pub is_weak: bool,
 }
 
@@ -57,6 +58,7 @@ impl TableSum<'_> {
         condition.is_some_and(|sql| mentions(sql, &column.name))
     }
 
+    /// Whether the sum already covers the rows behind the reference `other`.
     pub fn follows(&self, other: &Reference<'_>) -> bool {
         self.reference.table.name == other.table.name
             && (other.is_weak || self.reference.column.name == other.column.name)
@@ -64,7 +66,8 @@ impl TableSum<'_> {
 }
 
 impl<'a> TableInspector<'a> {
-    /// The weak references come last.
+    /// Finds the columns of all tables that refer to invoices, whose id column is `id`. The weak
+    /// references come last.
     pub async fn references(&self, id: &'a Column) -> Result<Vec<Reference<'a>>, Error> {
         let invoices = self.newest(self.table).await?;
         let mut keys = Vec::new();
@@ -82,7 +85,8 @@ impl<'a> TableInspector<'a> {
         }
         keys.sort_by_key(|(key, _)| (key.name != id.name, !key.unique));
         keys.truncate(KEYS_MAX);
-        // The only credit note may belong to the oldest invoice.
+        // Compare with the keys of all invoices, not only the newest: the only credit note may
+        // belong to the oldest invoice.
         for (key, values) in &mut keys {
             let (dialect, table) = (self.table.dialect, self.table.quoted());
             let (value, id) = (cell(dialect, key), dialect.quoted(&id.name));
@@ -123,6 +127,7 @@ impl<'a> TableInspector<'a> {
         Ok(references)
     }
 
+    /// Decides whether `column`, with these sample `values`, refers to one of the invoice's `keys`.
     fn reference(
         &self,
         table: &'a TableSchema,
@@ -172,6 +177,9 @@ impl<'a> TableInspector<'a> {
             .iter()
             .find(|it| it.unique)
             .is_some_and(|it| it.name == column.name);
+        // Only small numbers match. That is a weak reference if at least a quarter of the values
+        // are keys of invoices, unless the column is the table's own id or a code: on average, each
+        // of its values occurs more than 20 times.
         let is_code = 20 * BTreeSet::from_iter(values).len() < values.len();
         (!is_primary && !is_code && 4 * found >= values.len()).then(|| to(key, true))
     }
@@ -189,8 +197,9 @@ fn set_values(rows: &[Cells], at: usize) -> impl Iterator<Item = &str> {
         .filter_map(move |row| row[at].as_deref().filter(|it| is_set(it)))
 }
 
-/// True for `order_id` and `spree_orders`, `fk_facture` and `llx_facture`, `id_fattura` and
-/// `fatture`: the last words differ only in their endings.
+/// Whether the column's name suggests that it refers to `table`: their last words differ only in
+/// their endings. True for `order_id` and `spree_orders`, `fk_facture` and `llx_facture`,
+/// `id_fattura` and `fatture`.
 pub fn points_at(column: &str, table: &str) -> bool {
     let mut own = words(column);
     own.retain(|word| !["id", "fk", "uuid", "no", "nr", "number"].contains(&&**word));

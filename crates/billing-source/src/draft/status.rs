@@ -19,6 +19,7 @@ const FAILED: &str = "failed payment_failed";
 pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
     return credited uncollectible written_off disputed processing in_payment";
 
+/// The column that says whether a row is paid, and the meaning of its values.
 pub struct StatusColumn<'a> {
     pub column: &'a Column,
     /// The rows' values, and each value that the column's type or a CHECK allows.
@@ -34,6 +35,7 @@ pub struct StatusColumn<'a> {
 }
 
 impl<'a> Drafter<'a> {
+    /// Finds the status column, and its values for open, paid and failed.
     pub(super) async fn find_status(&mut self) -> Result<(), Error> {
         let Some(column) = self.status_column().await? else {
             return Ok(());
@@ -112,7 +114,8 @@ impl<'a> Drafter<'a> {
         Ok(self.take("status", &found))
     }
 
-    /// Completes the values once the amount is known, and asks about the rest.
+    /// Completes the status values once the amount is known, asks about the unclear ones, and makes
+    /// `on_paid` and `on_returned` set the status.
     pub(super) fn finish_status(&mut self) {
         let Some(mut status) = self.findings.status.take() else {
             return;
@@ -209,8 +212,9 @@ impl<'a> Drafter<'a> {
         self.findings.status = Some(status);
     }
 
-    /// Scripts rely on version 1 taking "paid" for a table in which no row is paid yet. That holds
-    /// only if nothing suggests that the application records payments in another way.
+    /// Returns "paid", in the case of the open value, for a version 1 file whose table has no paid
+    /// row yet. Scripts rely on that. Returns `None` if anything suggests that the application
+    /// records payments in another way.
     fn assumed_paid(&mut self, status: &StatusColumn<'_>) -> Option<String> {
         let is_rival = |column: &&Column| match ColumnSign::of(column) {
             Some(ColumnSign::Status) => is_main_status(column),
@@ -237,7 +241,8 @@ impl<'a> Drafter<'a> {
     }
 }
 
-/// False for the status of something else, such as `email_status`.
+/// Whether the column's name says that it is the invoice's own status. False for the status of
+/// something else, such as `email_status`.
 pub fn is_main_status(column: &Column) -> bool {
     let names = "status state invoice_status invoice_state payment_status payment_state paid_status \
         aasm_state workflow_state";

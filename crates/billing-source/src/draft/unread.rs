@@ -18,21 +18,23 @@ use crate::schema::{Column, TableSchema};
 use crate::signs::ColumnSign;
 use crate::source::Source;
 
-/// What may explain a difference between the due rows and the user's books.
+/// What may explain a difference between the due rows and the user's own accounts.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Unread {
     /// The rows that are due now or later.
     pub open: Totals,
     pub due_later: Totals,
-    /// Columns and tables that may change what is owed, with their sums. The weightiest is first.
+    /// Columns and tables that may change what is owed, with their sums. The most important is
+    /// first.
     pub candidates: Vec<String>,
     /// What the search has left out.
     pub notes: Vec<String>,
 }
 
 impl Unread {
-    /// `folder` is for a temporary file.
+    /// Adds up the open rows, and searches for columns and tables that the file does not use and
+    /// that may change what is owed. `folder` is for a temporary file.
     pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
         let (unit, sql, lock) = match source.config() {
             Config::Queries(it) => (it.amounts, it.owed.clone(), it.lock.as_deref()),

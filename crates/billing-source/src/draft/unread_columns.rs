@@ -10,7 +10,8 @@ use crate::signs::{ColumnSign, folded, words};
 const SHOWN_VALUES_MAX: usize = 6;
 
 impl Evidence<'_, '_> {
-    /// `None`: the data dismisses the column. It never dismisses one whose name is a `sign`.
+    /// Returns the question about an unused column, or `None` if its values give no reason to ask.
+    /// A column whose name has a `sign` always gets a question.
     pub fn column_question(
         &self,
         column: &Column,
@@ -52,6 +53,9 @@ impl Evidence<'_, '_> {
         Some(question)
     }
 
+    /// Returns the question about a column of numbers that may be an exchange rate, a paid or open
+    /// amount, or a further amount. Returns `None` if it looks like a tax or a subtotal, or is set
+    /// in no open row.
     fn amount_question(
         &self,
         column: &Column,
@@ -117,6 +121,8 @@ impl Evidence<'_, '_> {
         Some(question)
     }
 
+    /// Returns the clause of a finding that says in how many paid rows the number equals the total.
+    /// Empty if it does in none.
     pub fn equals_total(&self, amounts: &AmountComparison) -> String {
         match (amounts.equals_total.paid, amounts.all.paid) {
             (0, _) => String::new(),
@@ -127,6 +133,8 @@ impl Evidence<'_, '_> {
         }
     }
 
+    /// Returns the question about a column whose values split the open rows, so that it may select
+    /// the rows to charge.
     fn selection_question(
         &self,
         column: &Column,
@@ -221,7 +229,8 @@ impl Evidence<'_, '_> {
         })
     }
 
-    /// For a file without a due date. `None`: no column in `unread` could give one.
+    /// Returns the question about which column is the due date, for a file that has none. Returns
+    /// `None` if no column in `unread` could be one.
     pub fn due_question(&self, unread: &[&(&Column, ColumnProfile)]) -> Option<Question> {
         let is_date = |(column, it): &&&(&Column, ColumnProfile)| {
             let is_named = column.is_time() && folded(&column.name).contains("due");

@@ -9,11 +9,16 @@ use crate::error::Error;
 use crate::schema::Column;
 use crate::signs::{ColumnSign, folded};
 
-/// Each costs one query. A note names the tables behind further references.
+/// The references that are examined, at the cost of one query each. A note names the tables behind
+/// further references.
 const REFERENCES_MAX: usize = 100;
 
 impl<'a> Evidence<'_, 'a> {
-    /// `is_open`: the file's amount is what remains after payments.
+    /// Returns a question for each table that refers to the invoices and may change what is owed.
+    ///
+    /// `is_unread` selects the references to examine. `is_in_condition` says that the operator has
+    /// already dealt with one in a condition. `is_open` says that the file's amount is what remains
+    /// after payments.
     pub async fn table_questions(
         &self,
         is_unread: impl Fn(&Reference<'a>) -> bool,
@@ -31,7 +36,9 @@ impl<'a> Evidence<'_, 'a> {
         let mut questions = Vec::new();
         for reference in unread.by_ref().take(REFERENCES_MAX) {
             let rows = self.follow(*reference, "1 = 1").await?;
-            // Skipping a row with a pending payment does not deduct 150 that another has paid.
+            // A condition on the table is no answer while the table has money that the amount does
+            // not count. Skipping the invoices with a pending payment does not deduct the 150 that
+            // were paid for another invoice.
             let is_uncounted = rows
                 .sums
                 .first()
@@ -52,7 +59,9 @@ impl<'a> Evidence<'_, 'a> {
         Ok(questions)
     }
 
-    /// An invoice of 484 with two rows of 242, of which one is due in February, owes 242 today.
+    /// Returns a question if the referring rows look like instalments: they add up to an open
+    /// invoice's total, and some have a date in the future. For example, an invoice of 484 with two
+    /// rows of 242, of which one is due in February, owes only 242 today.
     pub fn instalment_question(
         &self,
         reference: Reference<'a>,
@@ -81,9 +90,13 @@ impl<'a> Evidence<'_, 'a> {
         })
     }
 
+    /// Whether the data shows that the referring table does not change what is owed, so that it
+    /// needs no question.
     fn is_dismissed(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> bool {
         let is_own = reference.table.name == self.inspector.table.name;
         let is_uniform = self.is_uniform(reference, rows);
+        // A table without amounts matters only if it surely refers to some open invoices, and
+        // tells them from other invoices.
         let Some((_, sums)) = rows.sums.first() else {
             return reference.is_weak || rows.with.open == 0 || is_uniform;
         };
@@ -93,17 +106,26 @@ impl<'a> Evidence<'_, 'a> {
             && sums.equals_total.rows == sums.all.rows
             && !is_payments_table(reference)
             && is_uniform;
-        let mut tables = self.inspector.tables.iter();
-        let is_other_key = tables.any(|it| points_at(&reference.column.name, &it.name));
+        // A weak reference rests only on small numbers that match ids, so its amounts must confirm
+        // it in one of two ways. First, they fit: some open invoice has an amount, fewer than half
+        // of the amounts are negative or above the total, and the column is named after no table.
+        let is_other_key = self
+            .inspector
+            .tables
+            .iter()
+            .any(|table| points_at(&reference.column.name, &table.name));
         let fits =
             sums.nonzero.open > 0 && 2 * sums.misfits.rows < sums.nonzero.rows && !is_other_key;
-        let is_coincidence =
-            reference.is_weak && !fits && 4 * sums.equals_total.rows < rows.with.rows.max(1);
+        // Second, they add up to the total for at least a quarter of the invoices that have such
+        // rows, and for at least one. That hardly happens by chance.
+        let often_equals_total = 4 * sums.equals_total.rows >= rows.with.rows.max(1);
+        let is_coincidence = reference.is_weak && !fits && !often_equals_total;
         are_items || is_coincidence || is_own && rows.with.open == 0
     }
 
-    /// Whether every invoice has rows, and those of open and paid invoices look alike. Two
-    /// instalments of 50 add up to 100 as items do, but one of them may be paid or due next month.
+    /// Whether every invoice has referring rows, and those of open and paid invoices look alike.
+    /// That tells items from instalments: two instalments of 50 also add up to 100, but one of them
+    /// may be paid or due next month.
     fn is_uniform(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> bool {
         rows.without.rows == 0
             && !self
@@ -112,6 +134,8 @@ impl<'a> Evidence<'_, 'a> {
                 .any(|(_, it)| it.is_unusual())
     }
 
+    /// Returns the question about one referring table. It offers to leave out the invoices that
+    /// have such rows, and to deduct the table's likeliest amount if it has one.
     fn table_question(
         &self,
         reference: Reference<'a>,
@@ -205,7 +229,8 @@ impl<'a> Evidence<'_, 'a> {
         question
     }
 
-    /// The flags, dates and lists that may say which of the rows count, such as a payment's state.
+    /// Returns the flags, dates and lists that may say which of the referring rows count, such as a
+    /// payment's state.
     pub fn state_columns<'r>(
         &self,
         reference: Reference<'a>,
@@ -238,13 +263,14 @@ impl<'a> Evidence<'_, 'a> {
     }
 }
 
+/// Whether the name of the referring table ends with `payment` or `payments`.
 pub fn is_payments_table(reference: Reference<'_>) -> bool {
     folded(&reference.table.name)
         .trim_end_matches('s')
         .ends_with("payment")
 }
 
-/// A further sentence for each column, with its values.
+/// Returns a sentence for each column that lists its values, to be appended to a question.
 pub fn describe_values(state_columns: &[&(&Column, ColumnProfile)]) -> String {
     let state_columns = state_columns.iter().map(|(column, it)| {
         format!(

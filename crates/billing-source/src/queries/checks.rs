@@ -29,6 +29,7 @@ const DEFINITIONS: &str = "
 /// Statements with their names for messages.
 pub type NamedStatements = Vec<(String, Sql)>;
 
+/// Returns the user's queries that only read.
 pub fn reads(statements: &Statements) -> NamedStatements {
     let mut named = vec![("owed".to_owned(), statements.all_owed(true))];
     for (name, query) in [
@@ -60,7 +61,7 @@ pub fn writes(statements: &Statements, unit: Unit) -> NamedStatements {
     named
 }
 
-/// All that the worker does in its own tables.
+/// Returns one of each statement that the worker runs on billingd's own tables.
 pub fn own_writes(tables: &OwnTables) -> NamedStatements {
     let result = StoredResult {
         fence: FencingToken(0),
@@ -94,8 +95,9 @@ fn any_event() -> Event {
     }
 }
 
-/// Checks names, types and privileges. Unless the user has `accepted_row_security`, refuses a
-/// statement to which a policy applies: a hidden payment would be charged again.
+/// Checks the names, types and privileges of the statements. Unless the user has
+/// `accepted_row_security`, refuses a statement to which a policy applies: a hidden payment would
+/// be charged again.
 pub async fn validate(
     database: &Database,
     statements: &NamedStatements,

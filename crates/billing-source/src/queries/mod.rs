@@ -29,7 +29,7 @@ use crate::row::{InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
 use crate::signs::ColumnSign;
 
-/// A database that has accepted the user's queries.
+/// A source of version 2: a database that has accepted the user's queries.
 pub(crate) struct Queries {
     config: QueryConfig,
     database: Database,
@@ -41,6 +41,7 @@ pub(crate) struct Queries {
 }
 
 impl Queries {
+    /// Connects, and has the database check the queries that read. Runs none of them.
     pub async fn open(config: &QueryConfig) -> Result<Queries, Error> {
         let mut address = config.database.address()?;
         if let Address::Sqlite(file) = &mut address {
@@ -86,7 +87,8 @@ impl Queries {
         Ok(found)
     }
 
-    /// The worker also runs without the column, because its role may not own the table.
+    /// Tries to add `billingd_source` to a table of results that lacks it. The worker also runs
+    /// without the column, because its role may not own the table.
     async fn add_source_column(&self) -> Result<(), Error> {
         if let Some(alter) = self.tables.add_source_column() {
             let mut session = self.database.session().await?;
@@ -296,7 +298,8 @@ impl Layout for Queries {
         })
     }
 
-    /// Until they exist, reads fail: without them, a paid row could look unpaid.
+    /// Creates the tables if they are missing. Until they exist, reads fail: without them, a paid
+    /// row could look unpaid.
     async fn replace_lost_tables(&self) -> Result<(), Error> {
         if !self.can_read_tables().await? {
             for statement in self.tables.create() {

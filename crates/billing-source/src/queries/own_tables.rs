@@ -58,7 +58,8 @@ pub struct OwnTables {
 }
 
 impl OwnTables {
-    /// A name is `NAME` or `SCHEMA.NAME`.
+    /// Takes the tables' names, each as `NAME` or `SCHEMA.NAME`. `None` stands for the default
+    /// name.
     pub fn new(dialect: Dialect, results: Option<&str>, events: Option<&str>) -> OwnTables {
         let quoted = |name: &str| match name.split_once('.') {
             Some((schema, name)) => dialect.table(Some(schema), name),
@@ -77,6 +78,7 @@ impl OwnTables {
         [RESULTS_DEFAULT, EVENTS_DEFAULT].map(|name| format!("{schema}.{name}"))
     }
 
+    /// Returns the quoted names of the table of results and of the table of events.
     pub fn quoted(&self) -> [&str; 2] {
         [&self.results, &self.events]
     }
@@ -116,8 +118,9 @@ impl OwnTables {
         ]
     }
 
-    /// One statement, so that a new table is never open. An existing table keeps its privileges,
-    /// because the application may depend on them.
+    /// Extends a CREATE TABLE of PostgreSQL so that it revokes the privileges of PUBLIC and
+    /// [`API_ROLES`]. It is one statement, so that they can never use the new table. An existing
+    /// table keeps its privileges, because the application may depend on them.
     fn with_revoke(&self, table: &str, create: String) -> String {
         if self.dialect != Dialect::Postgres {
             return create;
@@ -160,7 +163,8 @@ impl OwnTables {
         Ok(warnings)
     }
 
-    /// From now on each result names this source, if the table has the column for it.
+    /// Checks whether the table of results has the column `billingd_source`. If so, each later
+    /// result stores `name` in it.
     pub async fn find_source_column(
         &self,
         session: &mut Session<'_>,
@@ -175,7 +179,7 @@ impl OwnTables {
         Ok(())
     }
 
-    /// `None`: the table has that column.
+    /// Returns the statement that adds the column `billingd_source`, or `None` if the table has it.
     pub fn add_source_column(&self) -> Option<String> {
         let alter = format!(
             "ALTER TABLE {} ADD COLUMN billingd_source text",
@@ -227,6 +231,7 @@ impl OwnTables {
         Ok(rows.collect())
     }
 
+    /// Reads the events that workers have handled for one invoice.
     pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
         let rows = session.rows(&self.select_events(id)).await?;
         let events = rows.into_iter().filter_map(|cells| {
@@ -244,6 +249,7 @@ impl OwnTables {
         Ok(events.collect())
     }
 
+    /// Returns the query for the events of one invoice.
     pub fn select_events(&self, id: &str) -> Sql {
         let (applied, events) = (self.dialect.text("applied"), &self.events);
         let text = format!(
@@ -253,7 +259,8 @@ impl OwnTables {
         self.bind(&text, &[("id", Value::Text(Some(id)))])
     }
 
-    /// Includes the invoices whose returned payment may still stand in the application.
+    /// Returns the query for the ids of the paid invoices. It includes the invoices whose returned
+    /// payment may still stand in the application.
     pub fn paid_ids(&self) -> Sql {
         let [results, events] = self.quoted();
         Sql::plain(format!(
@@ -293,7 +300,8 @@ impl OwnTables {
         .map(|text| self.bind(&text, &values))
     }
 
-    /// The times are unix seconds. A booked payment keeps its date if `paid_at_s` is `None`.
+    /// Returns the UPDATE that stores an invoice's result. The times are unix seconds. A booked
+    /// payment keeps its date if `paid_at_s` is `None`.
     pub fn store(
         &self,
         id: &str,
@@ -326,7 +334,8 @@ impl OwnTables {
         self.bind(&text, &values)
     }
 
-    /// Breaks the primary key if the event was handled before.
+    /// Returns the INSERT that records an event. It violates the primary key if the event was
+    /// handled before.
     pub fn insert_event(&self, id: &str, event: &Event) -> Sql {
         let (kind, applied) = (event.kind.name(), u8::from(event.applied));
         let text = format!(

@@ -111,7 +111,8 @@ impl Reader<'_> {
         Ok(row)
     }
 
-    /// Asks the application about the row. For a row that is not owed, that decides its state.
+    /// Asks the application for the row's status and reference. For a row that is not owed, the
+    /// answer also decides its state: paid, missing or other.
     pub async fn add_status(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
         let Statements {
             state,
@@ -153,7 +154,8 @@ pub fn is_closed(row: &Row) -> bool {
     !row.owed || row.status.as_deref() == Some("failed")
 }
 
-/// Lets the row show billingd's result.
+/// Merges billingd's stored result into the row: its fence, its payment, and whether it is paid,
+/// failed or reopened.
 pub fn add_result(row: &mut Row, stored: StoredResult) {
     let is_unbooked = stored.state == RowState::Paid && !stored.booked;
     row.fence = Some(stored.fence);

@@ -65,6 +65,8 @@ pub struct Statements {
 }
 
 impl Statements {
+    /// Parses the file's statements, and asks the database for the columns of its queries. Refuses
+    /// a statement that would change every row.
     pub async fn new(config: &QueryConfig, session: &mut Session<'_>) -> Result<Statements, Error> {
         let dialect = session.dialect();
         let owed = parse("owed", &config.owed, dialect, QUERY_VERBS, &[])?;
@@ -148,8 +150,8 @@ impl Statements {
         origin.any(|origin| statement.targets.contains(&origin.table.to_lowercase()))
     }
 
-    /// Finds the rows that the statements may change by this id. `None`: they change none in the
-    /// table from which `owed` takes its ids.
+    /// Returns the query for the rows that the statements may change by this id. `None`: they
+    /// change none in the table from which `owed` takes its ids.
     pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
         let mut statements = self.on_event.iter().flatten();
         let is_changed = statements.any(|statement| self.changes_origin(statement));
@@ -161,28 +163,32 @@ impl Statements {
         )
     }
 
+    /// Whether the file has any statement in `on_paid`, `on_failed` or `on_returned`.
     pub fn has_statements(&self) -> bool {
         self.on_event.iter().any(|list| !list.is_empty())
     }
 
+    /// Returns the user's statements for one kind of event.
     pub fn on(&self, kind: EventKind) -> &[Template] {
         &self.on_event[kind as usize]
     }
 
-    /// A transaction of SQLite locks the whole file.
+    /// Whether the invoice's row must be locked before the statements run. A transaction of SQLite
+    /// locks the whole file already.
     fn needs_lock(&self) -> bool {
         self.dialect != Dialect::Sqlite && self.has_statements()
     }
 
-    /// Locks the invoice's row with `clause`. `None`: no statement needs a lock.
+    /// Returns the query that locks the invoice's row with `clause`, or `None` if no statement
+    /// needs a lock.
     pub fn lock(&self, id: Option<&str>, clause: &str) -> Option<Sql> {
         let mut sql = self.find_row.as_ref()?.bind_id(id);
         sql.text = format!("{} {clause}", sql.text);
         self.needs_lock().then_some(sql)
     }
 
-    /// With `only_due`, a row that is due later stays in the database. It still counts as a copy of
-    /// a due row with its id.
+    /// Returns the query for all owed rows, in the order of their ids. With `only_due`, it leaves
+    /// out a row that is due later, unless another row has the same id.
     pub fn all_owed(&self, only_due: bool) -> Sql {
         let (select, id) = (self.select("true"), &self.invoice.id);
         let is_due = self.invoice.is_due(self.dialect);
@@ -192,7 +198,8 @@ impl Statements {
         })
     }
 
-    /// `None`: no row can have one of these ids.
+    /// Returns the query for the owed rows with these ids, or `None` if no row can have one of
+    /// them.
     pub fn owed_by_ids(&self, ids: &[&str]) -> Option<Sql> {
         let mut sql = Sql::default();
         let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
@@ -250,7 +257,8 @@ fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
     Ok(query)
 }
 
-/// Refuses other columns: a query that returns `due_date` for `due` would charge too early.
+/// Returns the query's result columns, and refuses those that are not `known`: a query that returns
+/// `due_date` for `due` would charge too early.
 async fn result_columns(
     name: &str,
     query: &Template,
@@ -340,7 +348,8 @@ async fn text_query(
     ))
 }
 
-/// `None`: the database has named a subquery, or a view whose rows it cannot lock.
+/// Returns the query that finds a row by its id in `origin`. `None`: the database has named a
+/// subquery, or a view whose rows it cannot lock.
 async fn find_in(origin: &Origin, session: &mut Session<'_>) -> Result<Option<Template>, Error> {
     let dialect = session.dialect();
     if dialect == Dialect::MySql {

@@ -33,7 +33,7 @@ pub struct Template {
 }
 
 impl Template {
-    /// The error says what is wrong with the statement.
+    /// Splits one statement at its parameters. The error says what is wrong with the statement.
     pub fn parse(text: &str, dialect: Dialect) -> Result<Template, String> {
         let mut template = Template {
             dialect,
@@ -83,7 +83,7 @@ impl Template {
         Ok(template)
     }
 
-    /// The statement as a part of a larger one.
+    /// Returns the statement with the SQL `before` and `after` around it.
     pub fn wrapped(mut self, before: &str, after: &str) -> Template {
         let first = self.pieces.first_mut().map(|(text, _)| text);
         first.unwrap_or(&mut self.tail).insert_str(0, before);
@@ -96,7 +96,8 @@ impl Template {
         self.pieces.iter().map(|(_, name)| name.as_str())
     }
 
-    /// A parameter that `values` lacks is NULL.
+    /// Returns the statement with placeholders, and `values` as their values. A parameter that
+    /// `values` lacks is NULL.
     pub fn bind(&self, values: &[(&str, Value<'_>)]) -> Sql {
         self.append_to(Sql::default(), values)
     }
@@ -121,7 +122,7 @@ impl Template {
         sql
     }
 
-    /// For a statement whose only parameter is `:id`.
+    /// Like [`Template::bind`], for a statement whose only parameter is `:id`.
     pub fn bind_id(&self, id: Option<&str>) -> Sql {
         self.bind(&[("id", Value::Text(id))])
     }

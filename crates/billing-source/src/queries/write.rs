@@ -19,7 +19,7 @@ use crate::layout::Written;
 use crate::result::InvoiceResult;
 use crate::row::{Row, RowState, Unit};
 
-/// Waiting for the application's lock could deadlock with it.
+/// Locks a row without waiting. Waiting for the application's lock could deadlock with it.
 pub const LOCK_CLAUSE: &str = "FOR UPDATE NOWAIT";
 /// A count of changed rows says nothing about a statement with one of these verbs.
 const VERBS_WITHOUT_COUNT: [&str; 3] = ["select", "with", "call"];
@@ -34,7 +34,9 @@ pub struct ResultTransaction<'a, 'b> {
 }
 
 impl ResultTransaction<'_, '_> {
-    /// The caller has begun the transaction, and commits it after a success.
+    /// Raises the fence to `token`, runs the user's statements for each new event, and stores the
+    /// result. Returns [`Written::Later`] if the fence is already that high. The caller has begun
+    /// the transaction, and commits it after a success.
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
         let (id, result) = (self.id, self.result);
         let [insert, raise] = self.tables.raise_fence(id, token);
@@ -83,7 +85,7 @@ impl ResultTransaction<'_, '_> {
         Ok(problem.map_or(Written::Done, Written::Mismatch))
     }
 
-    /// Returns whether the event counts as applied.
+    /// Runs the user's statements as `run` demands. Returns whether the event counts as applied.
     async fn apply(&mut self, event: &Event, run: StatementRule, row: &Row) -> Result<bool, Error> {
         match run {
             StatementRule::No => Ok(false),
@@ -108,7 +110,8 @@ impl ResultTransaction<'_, '_> {
         }
     }
 
-    /// Returns false if the statements are known to have missed the invoice.
+    /// Runs the user's statements for the event. Returns false if they are known to have missed the
+    /// invoice.
     async fn run_statements(&mut self, event: &Event, before: &Row) -> Result<bool, Error> {
         let statements = self.reader.statements.on(event.kind);
         let mut payments = self.result.payments.iter();
@@ -135,7 +138,7 @@ impl ResultTransaction<'_, '_> {
         Ok(changed)
     }
 
-    /// With the payments that the application lists.
+    /// Locks the invoice's row, and reads it with the payments that the application lists.
     async fn locked_row(&mut self) -> Result<Row, Error> {
         let statements = self.reader.statements;
         let lock = statements.lock(Some(self.id), LOCK_CLAUSE);

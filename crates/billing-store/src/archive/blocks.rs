@@ -20,7 +20,9 @@ const SUM_BYTES: usize = 4;
 /// What [`CheckedBlocks::compute_sums`] reads at a time.
 const SUMMED_BYTES: usize = 256 * BLOCK_BYTES;
 
-/// The file of checksums begins with those of the newest two headers, because redb overwrites its
+/// A storage backend for redb that keeps a checksum of each block in a second file.
+///
+/// That file begins with the checksums of the newest two headers, because redb overwrites its
 /// header. One checksum for each further block follows.
 #[derive(Debug, Clone)]
 pub(crate) struct CheckedBlocks(Arc<BlockFiles>);
@@ -88,8 +90,8 @@ impl CheckedBlocks {
         Ok(self.sum(&header))
     }
 
-    /// False if there are no checksums yet, an earlier release has written the archive since, or
-    /// its header is damaged.
+    /// Whether the checksums belong to the file as it is. False if there are no checksums yet, an
+    /// earlier release has written the archive since, or its header is damaged.
     pub fn has_sums(&self) -> io::Result<bool> {
         let header = self.header_sum()?;
         if self.0.sums.len()? < 2 * SUM_BYTES as u64 {
@@ -114,7 +116,8 @@ impl CheckedBlocks {
         Ok(())
     }
 
-    /// From now on [`CheckedBlocks::has_sums`] is true at each start.
+    /// Marks the checksums as those of an intact file. From now on [`CheckedBlocks::has_sums`] is
+    /// true at each start.
     pub fn trust(&self) -> io::Result<()> {
         self.0.is_trusted.store(true, Ordering::Relaxed);
         self.0.sums.write(0, &self.header_sum()?.repeat(2))

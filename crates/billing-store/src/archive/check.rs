@@ -21,7 +21,9 @@ pub struct CheckCursor {
 }
 
 impl Archive {
-    /// Call this before a check, unless the archive was just opened. An error ends the node.
+    /// Empties the caches, so that the next check reads from the disk. Does nothing while the disk
+    /// is nearly full. Call it before a check, unless the archive was just opened. The node must
+    /// exit after an error.
     pub fn forget_cached(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
         match self.has_space_to_index() {
@@ -30,7 +32,8 @@ impl Archive {
         }
     }
 
-    /// Reads the next entries, and begins a repair if any is damaged. `None`: the check is complete.
+    /// Reads the next entries, and begins a repair if any is damaged. Returns where to continue, or
+    /// `None` when the check is complete.
     pub fn check(&self, cursor: &CheckCursor) -> Result<Option<CheckCursor>, StoreError> {
         let CheckCursor { table, from } = cursor;
         self.read(ArchiveStage::Salvaging, |transaction| {
@@ -52,7 +55,7 @@ impl Archive {
         })
     }
 
-    /// Returns the next key, if the table has more than one step.
+    /// Verifies one step's rows, beginning at the key `from`. Returns the next key if rows remain.
     fn check_rows(
         &self,
         transaction: &ReadTransaction,

@@ -18,10 +18,11 @@ use crate::{StoreError, panics};
 /// Verifying a smaller archive takes less than a second.
 const ANNOUNCED_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
+/// The archive's redb database, and the state of its repair.
 pub(crate) struct ArchiveDatabase {
     pub files: Box<dyn ArchiveFiles>,
     pub location: Arc<str>,
-    /// `found` and `stage` go back only while no call has the database.
+    /// A repair begins, and so resets `stage`, only while no call uses the database.
     pub health: watch::Sender<ArchiveHealth>,
     /// Notified when a repair begins.
     pub damaged: Notify,
@@ -37,7 +38,8 @@ struct OpenDatabase {
 }
 
 impl ArchiveDatabase {
-    /// Creates the archive if the folder has none. Damage is no error: it begins a repair.
+    /// Opens the archive, and creates it if the folder has none. Damage is no error: it begins a
+    /// repair.
     pub fn open(
         files: Box<dyn ArchiveFiles>,
         location: Arc<str>,
@@ -69,8 +71,8 @@ impl ArchiveDatabase {
         Ok(archive)
     }
 
-    /// Creates the file under another name first: redb does not open one whose creation was
-    /// interrupted.
+    /// Creates an empty archive. Creates the file under another name first: redb does not open one
+    /// whose creation was interrupted.
     fn create(&self) -> Result<(), StoreError> {
         let create = || -> Result<(), redb::Error> {
             let [blocks, sums] =
@@ -124,7 +126,8 @@ impl ArchiveDatabase {
         }
     }
 
-    /// After one failed read, redb fails all calls with another error.
+    /// Returns the damage that a read of `blocks` has met, or else `outcome`. After one failed
+    /// read, redb fails all calls with another error, which would hide the damage.
     fn or_damage<T>(
         &self,
         blocks: &CheckedBlocks,
@@ -167,8 +170,8 @@ impl ArchiveDatabase {
         Err(StoreError::damaged(&*self.location, what))
     }
 
-    /// Begins a repair, unless one has begun since `found` was read. Returns the error for the call
-    /// that met the damage.
+    /// Replaces the damaged file by an empty one and begins a repair, unless one has begun since
+    /// the caller read `found` from the health. Returns the error for the call that met the damage.
     pub fn quarantine(&self, found: u64, what: &str) -> StoreError {
         let mut opened = self.opened.write();
         if opened.is_ok() && self.health.borrow().found == found {
@@ -191,7 +194,8 @@ impl ArchiveDatabase {
         }
     }
 
-    /// Runs `work` beside other calls. It must not call this again.
+    /// Runs `work` on the database, concurrently with other calls. Damage begins a repair. `work`
+    /// must not call this function again. `doing` names the operation in errors.
     pub fn shared<T>(
         &self,
         doing: &'static str,

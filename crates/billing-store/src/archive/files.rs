@@ -24,9 +24,10 @@ pub(crate) const ARCHIVES_DAMAGED: [&str; 4] = [
 /// With a number after it: a damaged archive that is left to the operator. It marks no repair.
 pub(crate) const ARCHIVE_KEPT: &str = "archive.kept";
 
-/// A renamed or removed name is durable when the call returns.
+/// The file operations that the archive needs. A renamed or removed name is durable when the call
+/// returns.
 pub(crate) trait ArchiveFiles: Send + Sync {
-    /// Creates the file if it is missing.
+    /// Opens a file for reading and writing, and creates it if it is missing.
     fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>>;
     fn exists(&self, name: &str) -> io::Result<bool>;
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;

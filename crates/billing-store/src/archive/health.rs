@@ -9,6 +9,7 @@ pub enum ArchiveStage {
     Fetching,
     /// The new file has all records, but not yet its index.
     Indexing,
+    /// The archive is intact: no repair is under way.
     #[default]
     Whole,
 }
@@ -39,11 +40,13 @@ pub struct ArchiveHealth {
 }
 
 impl ArchiveHealth {
+    /// Whether the archive is intact, so that no repair is under way.
     pub fn is_whole(&self) -> bool {
         self.stage == ArchiveStage::Whole
     }
 
-    /// What happens about the damage, or what the operator must do.
+    /// Returns a sentence for the operator: that the node repairs the damage, or what stops the
+    /// repair.
     pub fn outlook(&self) -> String {
         match &self.obstacle {
             Some(obstacle) => obstacle.to_string(),

@@ -41,14 +41,15 @@ pub use check::CheckCursor;
 
 /// Audit records that are kept, about 10 GB. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
-/// redb writes new pages for all that it changes.
+/// The free space that a write needs: redb writes new pages for all that it changes.
 const FREE_BYTES_MIN: u64 = 6 * 1024 * 1024;
-/// Each key may change another page of the index, so one write may need this much in addition.
+/// The most free space that indexing needs in addition. Each key may change another page of the
+/// index.
 const INDEX_FREE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Older rows of each table that one write adds to the index, beside its own.
 const INDEXED_PER_WRITE: [(ArchiveTable, usize); 2] =
     [(ArchiveTable::Invoices, 2_048), (ArchiveTable::Audit, 8)];
-/// More than one write usually adds.
+/// The most audit rows that one write removes. That is more than one write usually adds.
 const AUDIT_REMOVED_PER_WRITE: usize = 32;
 const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Rows that one call of [`Archive::search_back`] reads.
@@ -75,10 +76,12 @@ const POSITION: PositionTable = TableDefinition::new("position");
 /// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
 const INDEXED: PositionTable = TableDefinition::new("indexed");
 
+/// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ArchiveTable {
     Invoices,
     Audit,
+    /// For each audit row, a Bloom filter of the invoices that it names.
     AuditFilters,
 }
 
@@ -101,6 +104,7 @@ impl ArchiveTable {
     }
 }
 
+/// One stored record. Its table and its number identify it on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveRow {
     pub table: ArchiveTable,
@@ -113,6 +117,7 @@ pub struct ArchiveRow {
 }
 
 impl ArchiveRow {
+    /// Returns the size of the name and the value together.
     pub fn bytes(&self) -> usize {
         self.name.len() + self.value.len()
     }
@@ -134,12 +139,13 @@ impl ArchivePosition {
         }
     }
 
+    /// Whether both numbers are at least those of `other`.
     fn reaches(self, other: Self) -> bool {
         self.max(other) == self
     }
 }
 
-/// What the index has of one row.
+/// The fields that the index takes from one row.
 #[derive(Debug, Default)]
 pub struct Derived {
     /// As in [`ArchiveRow`].
@@ -159,10 +165,11 @@ impl Derived {
     }
 }
 
-/// Reads the value of a row. Must give the same result every time. `None`: it is unreadable.
+/// Computes the index fields from the value of a row, or returns `None` if the value is unreadable.
+/// Must give the same result every time.
 pub type Derive = fn(ArchiveTable, &[u8]) -> Option<Derived>;
 
-/// The amounts of one name in all indexed rows.
+/// The number and the total of the amounts with one name, over all indexed rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveSum {
     pub count: u64,
@@ -192,6 +199,7 @@ pub struct Archive {
 }
 
 impl Archive {
+    /// Opens the archive in a node's folder, and creates it if the folder has none.
     pub(crate) fn open_in(
         folder: &Path,
         seed: FolderSeed,
@@ -206,6 +214,7 @@ impl Archive {
         Ok(Self::new(database, seed))
     }
 
+    /// Opens the archive of a simulated disk, on which each write first waits for `delay`.
     #[cfg(feature = "sim")]
     pub(crate) fn open_simulated(
         files: Box<dyn files::ArchiveFiles>,
@@ -231,8 +240,8 @@ impl Archive {
         }
     }
 
-    /// Await this before [`Archive::append`]. Resolves when the disk has room for a megabyte of
-    /// records. A write that fails would end the node.
+    /// Waits until the disk has space for a megabyte of records. Await this before
+    /// [`Archive::append`], because the node exits after a failed write.
     pub async fn until_writable(&self) {
         let mut has_warned = false;
         while DiskSpace::of(Path::new(&*self.location))
@@ -250,8 +259,9 @@ impl Archive {
         }
     }
 
-    /// Stores the rows. They are durable when this returns. A row that exists already is replaced by
-    /// the same one: after a restart, a node archives again what its newest snapshot does not cover.
+    /// Stores the rows durably, and raises the archive's position to `position`. A row that exists
+    /// already is replaced by the same one: after a restart, a node archives again what its newest
+    /// snapshot does not cover.
     pub fn append(&self, rows: &[ArchiveRow], position: ArchivePosition) -> Result<(), StoreError> {
         self.append_after(ArchivePosition::default(), rows, position)
     }
@@ -275,10 +285,11 @@ impl Archive {
         })
     }
 
-    /// Like [`Archive::append`], and continues the index in the same transaction: by as many rows,
-    /// and some more if it lags. True: it still lags, so call this again, with or without rows.
+    /// Stores the rows like [`Archive::append`], and extends the index in the same transaction: by
+    /// as many rows, and by some more if it lags. Returns true if the index still lags; the caller
+    /// should then call again, with or without rows.
     ///
-    /// The index stays behind while the disk is nearly full, and before an unreadable row.
+    /// The index stays behind while the disk is nearly full, and stops before an unreadable row.
     pub fn append_and_index(
         &self,
         rows: &[ArchiveRow],
@@ -320,7 +331,7 @@ impl Archive {
         (self.database).shared("writing", |database| commit(database, change))
     }
 
-    /// Fails while a repair has not reached the stage `needed`.
+    /// Runs `read` in a read transaction. Fails while a repair has not reached the stage `needed`.
     fn read<T>(
         &self,
         needed: ArchiveStage,
@@ -334,7 +345,7 @@ impl Archive {
         })
     }
 
-    /// The value of a stored row.
+    /// Verifies the checksum of a stored row, and returns its value.
     fn unseal<'a>(
         &self,
         table: ArchiveTable,
@@ -459,7 +470,8 @@ impl Archive {
         read().ok_or_else(|| redb::Error::Corrupted("a sum is damaged".to_owned()))
     }
 
-    /// A write cannot change more pages than the file has.
+    /// Whether the disk has space for a write to the index. A write cannot change more pages than
+    /// the file has.
     fn has_space_to_index(&self) -> bool {
         let path = Path::new(&*self.location);
         DiskSpace::of(path).is_none_or(|space| {
@@ -484,18 +496,20 @@ impl Archive {
         })
     }
 
+    /// Returns the numbers up to which the archive has all rows. Also works during a repair.
     pub fn position(&self) -> Result<ArchivePosition, StoreError> {
         let read = |transaction: &ReadTransaction| position_in(transaction, POSITION);
         retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
-    /// The numbers up to which rows are found by their keys.
+    /// Returns the numbers up to which the index has all rows.
     pub fn indexed(&self) -> Result<ArchivePosition, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             position_in(transaction, INDEXED)
         })
     }
 
+    /// Returns the index's sum of amounts for each name.
     pub fn sums(&self) -> Result<ArchiveSums, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             let last = position_in(transaction, INDEXED)?.invoices;
@@ -511,13 +525,14 @@ impl Archive {
         })
     }
 
-    /// `None`: there is no such record.
+    /// Returns the value of one row, or `None` if there is no such row.
     pub fn get(&self, table: ArchiveTable, number: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let found = self.scan(table, number, number, 0)?;
         Ok(found.into_iter().next().map(|(_, value)| value))
     }
 
-    /// The records from `first` to `last`, up to the first one after which `bytes_max` are reached.
+    /// Returns the numbers and values of the rows `first..=last`. Stops after the row with which
+    /// they exceed `bytes_max`.
     pub fn scan(
         &self,
         table: ArchiveTable,
@@ -543,8 +558,9 @@ impl Archive {
         })
     }
 
-    /// The numbers of up to `max` rows in the range that `matches`, from the highest down. Also
-    /// returns the number below which to continue; `None`: there are no further rows.
+    /// Searches `range` from the highest number down, and returns the numbers of up to `max` rows
+    /// whose value `matches`. Also returns the number below which to continue, or `None` if there
+    /// are no further rows.
     pub fn search_back(
         &self,
         table: ArchiveTable,
@@ -657,11 +673,12 @@ impl Archive {
         })
     }
 
-    /// The error for a record that must exist.
+    /// Returns the error for a record that must exist and is missing.
     pub fn lacks(&self, number: u64) -> StoreError {
         self.damaged(&format!("record {number} is missing"))
     }
 
+    /// Returns a [`StoreError::Damaged`] that names this archive. Begins no repair.
     pub fn damaged(&self, what: &str) -> StoreError {
         StoreError::damaged(&*self.location, what.to_owned())
     }
@@ -670,6 +687,7 @@ impl Archive {
 /// A page of [`Archive::names`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ArchivedNames {
+    /// The name and the record number of each invoice.
     pub found: Vec<(Vec<u8>, u64)>,
     /// The next page begins after this name. `None`: there is none.
     pub read_to: Option<Vec<u8>>,
@@ -695,7 +713,7 @@ fn insert_names(
     Ok(())
 }
 
-/// `None`: nothing was written to this table yet.
+/// Opens a table for reading. Returns `None` if nothing was written to it yet.
 fn open<K: redb::Key, V: redb::Value>(
     transaction: &ReadTransaction,
     table: TableDefinition<'static, K, V>,
@@ -748,8 +766,8 @@ fn commit<T>(
     Ok(result)
 }
 
-/// Repeats a call that works on the new file too. It ends, because only a few damaged files are
-/// replaced.
+/// Repeats `call` if it meets damage, so that it runs on the new file. The loop ends, because only
+/// a few damaged files are replaced.
 fn retry_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
     loop {
         match call() {

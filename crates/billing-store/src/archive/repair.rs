@@ -19,6 +19,7 @@ use crate::{DiskSpace, StoreError};
 /// How much of a damaged file one step reads.
 const SALVAGED_BYTES: u64 = 4 * 1024 * 1024;
 
+/// How far the repair has come, and how far it must go.
 #[derive(Default)]
 pub(super) struct RepairProgress {
     /// The next damaged file and offset, in the repair with this [`ArchiveHealth::found`].
@@ -30,17 +31,19 @@ pub(super) struct RepairProgress {
 }
 
 impl RepairProgress {
+    /// Records that the ledger has archived rows up to `position` during the repair.
     pub(super) fn note_appended(&mut self, position: ArchivePosition) {
         self.appended = self.appended.max(position);
     }
 }
 
 impl Archive {
+    /// Subscribes to the archive's damage and to the stage of its repair.
     pub fn health(&self) -> watch::Receiver<ArchiveHealth> {
         self.database.health.subscribe()
     }
 
-    /// Resolves while the archive is not whole. For one task only.
+    /// Waits until a repair is under way. Only one task may call this.
     ///
     /// Waiting on [`Archive::health`] would draw one of tokio's random numbers, and so change every
     /// simulated run.
@@ -50,7 +53,7 @@ impl Archive {
         }
     }
 
-    /// Fails like a read of all rows would.
+    /// Fails with [`StoreError::ArchiveDamaged`] while a repair has not yet stored all rows.
     pub fn check_has_all_rows(&self) -> Result<(), StoreError> {
         match self.stage() < ArchiveStage::Indexing {
             true => Err(self.database.incomplete()),
@@ -58,7 +61,8 @@ impl Archive {
         }
     }
 
-    /// Returns whether that is news.
+    /// Records why the repair cannot proceed, or with `None` that it can. Returns whether that has
+    /// changed.
     pub fn set_obstacle(&self, obstacle: Option<RepairObstacle>) -> bool {
         self.database.health.send_if_modified(|health| {
             std::mem::replace(&mut health.obstacle, obstacle.clone()) != obstacle
@@ -93,7 +97,7 @@ impl Archive {
         }
     }
 
-    /// Whether the next step leaves enough of the disk to the log.
+    /// Whether the next step of a repair leaves enough free space for the log.
     pub fn has_room_to_repair(&self) -> bool {
         let space = DiskSpace::of(Path::new(&*self.location));
         self.has_space_to_index()
@@ -137,8 +141,8 @@ impl Archive {
         })
     }
 
-    /// Those of these rows that the archive has, also during a repair. Ends with the first one
-    /// after which `bytes_max` are reached.
+    /// Returns those of the rows `numbers` that the archive has, also during a repair. Stops after
+    /// the row with which they exceed `bytes_max`.
     pub fn get_each(
         &self,
         table: ArchiveTable,
@@ -163,7 +167,7 @@ impl Archive {
         retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
-    /// Those of these numbers that have no row.
+    /// Returns those of `numbers` for which the table has no row.
     pub fn absent(&self, table: ArchiveTable, numbers: &[u64]) -> Result<Vec<u64>, StoreError> {
         self.read(ArchiveStage::Salvaging, |transaction| {
             let Some(stored) = open(transaction, table.rows())? else {
@@ -189,11 +193,13 @@ impl Archive {
         self.write(|transaction| self.insert(transaction, &Vec::from_iter(rows)))
     }
 
-    /// Removes the damaged files. The caller has seen all rows up to `checked`, in the repair with
-    /// this [`ArchiveHealth::found`]. Does nothing if the archive has or needs newer rows than that,
-    /// which the ledger has not archived meanwhile: some before them may be missing.
+    /// Ends the stage [`ArchiveStage::Fetching`] and removes the damaged files. With
+    /// `keep_damaged`, each file gets the first free name `archive.kept.N` instead.
     ///
-    /// With `keep_damaged`, each file gets the first free name `archive.kept.N` instead.
+    /// The caller has verified that all rows up to `checked` exist, during the repair with the
+    /// number `found` ([`ArchiveHealth::found`]). The call does nothing if another repair has begun
+    /// since. It also does nothing if the archive has or needs rows after `checked` that the ledger
+    /// has not archived during the repair, because rows before those may be missing.
     pub fn finish_fetching(
         &self,
         found: u64,
@@ -255,7 +261,7 @@ impl Archive {
     }
 }
 
-/// `None`: the value is no invoice.
+/// Builds the row for a stored value. Returns `None` if an invoice's value is unreadable.
 fn row_of(table: ArchiveTable, number: u64, value: Vec<u8>, derive: Derive) -> Option<ArchiveRow> {
     let Derived { name, tag, .. } = match table {
         ArchiveTable::Invoices => derive(table, &value)?,

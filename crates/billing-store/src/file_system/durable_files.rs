@@ -16,11 +16,11 @@ pub(crate) const LOCK_FILE: &str = "lock";
 /// by page.
 pub(crate) const PAGE_BYTES: usize = 4 * 1024;
 
-/// Released when dropped, and when the process ends for any reason.
+/// An exclusive lock on a file. Released when dropped, and when the process ends for any reason.
 pub(crate) struct FileLock(File);
 
 impl FileLock {
-    /// Waits until no other open file has the lock.
+    /// Locks the file, and waits while another open file has the lock.
     pub fn wait_for(path: &Path) -> Result<FileLock, StoreError> {
         let file = File::open(path).map_err(io("opening", path))?;
         file.lock().map_err(io("locking", path))?;

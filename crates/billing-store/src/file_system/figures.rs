@@ -50,7 +50,7 @@ impl SyncTimes {
         }
     }
 
-    /// Only one thread may call this.
+    /// Records the duration of one sync. Only one thread may call this.
     pub(crate) fn record(&self, took: Duration) {
         self.seconds.observe(took.as_secs_f64());
         let nth = self.recorded.load(Ordering::Relaxed);
@@ -91,6 +91,8 @@ impl FolderSize {
         }
     }
 
+    /// Returns the bytes that the folder takes on the disk. Measures again if the last result is
+    /// too old.
     pub(crate) fn get(&self) -> u64 {
         let mut seen = self.seen.lock();
         match *seen {

@@ -23,7 +23,7 @@ pub struct DiskSpace {
     /// Bytes that this process may still write.
     pub free: u64,
     pub size: u64,
-    /// How much more space the log can take: the free space, and what sled's file has to spare.
+    /// How much more space the log can take: the free space, and the unused part of sled's file.
     pub for_log: u64,
 }
 
@@ -33,12 +33,12 @@ impl DiskSpace {
         LOG_RESERVE_MAX.min(self.size / LOG_RESERVE_PART)
     }
 
-    /// The space that the log needs for new work.
+    /// Returns the space that the log needs before the cluster accepts new work: twice its reserve.
     pub fn new_work_needs(&self) -> u64 {
         2 * self.log_reserve()
     }
 
-    /// `None` if the file system does not say.
+    /// Measures the file system that holds `path`. Returns `None` if it reports no size.
     pub(crate) fn of(path: &Path) -> Option<DiskSpace> {
         let found = rustix::fs::statvfs(path).ok()?;
         let free = found.f_bavail.saturating_mul(found.f_frsize);
@@ -50,8 +50,9 @@ impl DiskSpace {
     }
 }
 
-/// The space that sled 0.34.7 needs for `entry_bytes` of log entries, from above. It was measured:
-/// 40 MB of entries made a file of 84 MB. sled needs some segments more while it moves records.
+/// Returns an upper estimate of the space that sled 0.34.7 needs for `entry_bytes` of log entries.
+/// It was measured: 40 MB of entries made a file of 84 MB. sled needs some segments more while it
+/// moves records.
 fn sled_needs(entry_bytes: u64) -> u64 {
     const FOR_MOVES: u64 = 16 * 1024 * 1024;
     entry_bytes.saturating_mul(9) / 4 + FOR_MOVES
@@ -74,6 +75,7 @@ impl SpaceMeter {
         }
     }
 
+    /// Measures the free space now, and keeps it as a sample for [`SpaceMeter::full_in`].
     /// `entry_bytes` is the size of all entries in the log.
     pub(crate) fn space(&self, entry_bytes: u64) -> Option<DiskSpace> {
         let space = DiskSpace::of(&self.folder)?;

@@ -58,6 +58,7 @@ impl WatchedFile {
         })
     }
 
+    /// Returns the file's path, for messages.
     pub fn location(&self) -> String {
         self.path.display().to_string()
     }
@@ -95,8 +96,9 @@ impl WatchedFile {
         }
     }
 
-    /// Compares the disk with the contents in memory, and writes the pages that differ again. True:
-    /// the file was damaged, and is repaired. [`StoreError::Damaged`]: it cannot be repaired.
+    /// Compares the disk with the contents in memory, and writes the pages that differ again.
+    /// Returns true if the file was damaged and is now repaired. Fails with [`StoreError::Damaged`]
+    /// if it cannot be repaired.
     pub fn check_and_repair(&self) -> Result<bool, StoreError> {
         let file = File::open(&self.path).map_err(missing_is_damage(&self.path))?;
         self.check_same(file.metadata())?;

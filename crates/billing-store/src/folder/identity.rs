@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::StoreError;
 use crate::codec::{self, FORMAT, FORMAT_WITHOUT_JOURNAL, FieldReader, FolderSeed, KIND_IDENTITY};
 
-/// Written once, when the folder is created.
+/// The cluster and the node that a folder belongs to. Written once, when the folder is created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's name, 1 to [`CLUSTER_BYTES_MAX`] bytes.
@@ -36,8 +36,8 @@ fn encode_fields(identity: &Identity) -> Vec<u8> {
     fields
 }
 
-/// Starts the checksums of all other records in the folder, so that a record from the folder of
-/// another cluster, of another node or of an earlier creation fails its check.
+/// Returns the initial value for the checksums of all other records in the folder. So a record from
+/// the folder of another cluster, of another node or of an earlier creation fails its check.
 pub(crate) fn seed(identity: &Identity) -> FolderSeed {
     FolderSeed(crc32c::crc32c(&encode_fields(identity)))
 }

@@ -291,7 +291,7 @@ fn missing_identity(folder: &Path, node: u64) -> StoreError {
 fn open_locked(folder: &Path, identity: Identity, lock: Arc<FileLock>) -> Result<Disk, StoreError> {
     let seed = identity::seed(&identity);
     // Snapshots first: this removes unfinished ones, which may have filled the disk, and the log
-    // needs room to open.
+    // needs space to open.
     let files = SnapshotFolder::new(folder.join(SNAPSHOTS), Arc::clone(&lock));
     let snapshots = FileSnapshotStore::open(files, seed)?;
     let archive = Archive::open_in(folder, seed, Arc::clone(&lock))?;

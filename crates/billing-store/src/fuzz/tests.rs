@@ -15,7 +15,7 @@ use super::*;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Room for copies of the input and for error messages.
+/// Memory for copies of the input and for error messages.
 const MEMORY: Memory = Memory {
     fixed: 16 * 1024,
     per_byte: 64,

@@ -61,12 +61,14 @@ impl LogCheck {
         }
     }
 
+    /// Returns the damage that the checks have found since the log was opened.
     pub fn health(&self) -> LogHealth {
         self.health.lock().clone()
     }
 
-    /// Reads the next segment of sled's file from the disk, newest first. The first step also reads
-    /// all small files. `None`: the check is complete. Damage is no error: see [`Self::health`].
+    /// Verifies the next segment of sled's file on the disk, newest first. The first step also
+    /// verifies all small files. Returns where to continue, or `None` when the check is complete.
+    /// Damage is no error: see [`Self::health`].
     pub async fn step(self: Arc<Self>, cursor: LogCursor) -> Result<Option<LogCursor>, StoreError> {
         let running = Arc::clone(&self.running).lock_owned().await;
         let stepped = tokio::task::spawn_blocking(move || {
@@ -113,7 +115,7 @@ impl LogCheck {
         }
     }
 
-    /// Keeps the first such damage. Returns an error that is no damage.
+    /// Records the first damage that cannot be repaired. Passes on an error that is no damage.
     fn note_unrepaired(&self, error: StoreError) -> Result<(), StoreError> {
         let StoreError::Damaged { location, what } = error else {
             return Err(error);

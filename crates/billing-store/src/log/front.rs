@@ -38,8 +38,8 @@ pub(crate) struct LogFront {
     _keep: Box<dyn std::any::Any + Send + Sync>,
 }
 
-/// Hands a request to the writer, or gives it back if the writer is gone. There is always room: a
-/// request needs a permit of [`LogFront`]'s semaphore first.
+/// Hands a request to the writer, or gives it back if the writer is gone. The channel is never
+/// full: a request needs a permit of [`LogFront`]'s semaphore first.
 pub(crate) type SubmitRequest = Box<dyn Fn(WriteRequest) -> Result<(), WriteRequest> + Send + Sync>;
 
 /// The disk space that the node uses.

@@ -29,6 +29,7 @@ pub(crate) struct HighWaterMark {
     pub vote: Option<Bytes>,
 }
 
+/// Returns the key that the checksum of a slot covers, so that exchanged slots fail their check.
 pub(crate) fn key(slot: usize) -> [u8; 5] {
     [b'h', b'i', b'g', b'h', slot as u8]
 }
@@ -41,6 +42,7 @@ impl HighWaterMark {
         vote: None,
     };
 
+    /// Returns the record for `slot` of the `high` file.
     pub(crate) fn encode(&self, seed: FolderSeed, slot: usize) -> Vec<u8> {
         let mut record = codec::begin(KIND_HIGH);
         record.extend_from_slice(&self.sequence.to_le_bytes());

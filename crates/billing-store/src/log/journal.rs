@@ -23,7 +23,7 @@ use crate::file_system::watched_file::WatchedFile;
 use crate::log::high_water_mark::{SLOT_BYTES, SLOT_STRIDE, SLOTS};
 use crate::log::medium::RecordBatch;
 
-/// Room for 4,000 small appends between two checkpoints. A checkpoint takes one or two
+/// Fits 4,000 small appends between two checkpoints. A checkpoint takes one or two
 /// milliseconds, and a replay of a full journal a few.
 pub(crate) const JOURNAL_BYTES: u64 = 2 * 1024 * 1024;
 
@@ -46,6 +46,7 @@ fn slot_key(slot: usize) -> [u8; 12] {
     key
 }
 
+/// Returns the record for one of the two header slots. `bytes` is the length of the file.
 pub(crate) fn encode_slot(seed: FolderSeed, slot: usize, epoch: u64, bytes: u64) -> Vec<u8> {
     let mut record = codec::begin(KIND_JOURNAL_HEAD);
     record.extend_from_slice(&VERSION.to_le_bytes());
@@ -64,6 +65,7 @@ fn record_bytes(batch: &RecordBatch) -> usize {
     RECORD_HEAD_BYTES + 4 + changes.sum::<usize>()
 }
 
+/// Returns the journal record for one batch.
 pub(crate) fn encode_record(
     seed: FolderSeed,
     epoch: u64,
@@ -90,6 +92,7 @@ pub(crate) fn encode_record(
     codec::seal(seed, KEY_RECORD, record)
 }
 
+/// Reads the batch in a record's body. Returns `None` if the body is malformed.
 pub(crate) fn decode_batch(body: &[u8]) -> Option<RecordBatch> {
     let mut fields = FieldReader(body);
     let mut batch = RecordBatch::new();
@@ -306,8 +309,8 @@ pub(crate) fn create(path: &Path, seed: FolderSeed, bytes: u64) -> Result<(), St
     write_durably(path, &contents)
 }
 
-/// An open journal. It has no room until its first [`Journal::begin_epoch`], so that records are
-/// replayed before they are overwritten.
+/// An open journal. It has no free space until its first [`Journal::begin_epoch`], so that records
+/// are replayed before they are overwritten.
 pub(crate) struct Journal {
     pub file: Arc<WatchedFile>,
     seed: FolderSeed,
@@ -353,6 +356,7 @@ impl Journal {
         self.slot
     }
 
+    /// Whether the rest of the journal has space for the batch.
     pub(crate) fn fits(&self, batch: &RecordBatch) -> bool {
         self.has_space(record_bytes(batch))
     }
@@ -376,13 +380,14 @@ impl Journal {
         Ok(())
     }
 
-    /// Precedes every acknowledgement. Fails if the file or its folder was deleted.
+    /// Makes the written records durable, which must precede every acknowledgement. Fails if the
+    /// file or its folder was deleted.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
         self.file.sync()?;
         self.file.check_in_place()
     }
 
-    /// Drops all records. sled must have them durably.
+    /// Empties the journal by beginning a new epoch. sled must have all its records durably.
     pub(crate) fn begin_epoch(&mut self) -> Result<(), StoreError> {
         self.epoch += 1;
         self.slot = (self.slot + 1) % SLOTS;

@@ -17,6 +17,7 @@ const SCAN_RECORDS: usize = 64;
 /// Recent entries stay in memory, so that replication seldom reads the disk.
 pub(crate) const TAIL_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// What a start has read from a verified log.
 pub(crate) struct LoadedLog {
     pub purged: Option<(Purged, ChainCrc)>,
     pub packs: VecDeque<PackRef>,
@@ -32,6 +33,7 @@ pub(crate) struct LoadedLog {
     pub high_slot: usize,
 }
 
+/// Encodes the purge point as the body of its record.
 pub(crate) fn purged_body(purged: &Purged, chain: ChainCrc) -> Vec<u8> {
     let mut body = Vec::new();
     body.extend_from_slice(&purged.index.to_le_bytes());
@@ -41,6 +43,7 @@ pub(crate) fn purged_body(purged: &Purged, chain: ChainCrc) -> Vec<u8> {
     body
 }
 
+/// Encodes a vote and its sequence number as the body of its record.
 pub(crate) fn vote_body(sequence: u64, vote: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     body.extend_from_slice(&sequence.to_le_bytes());
@@ -76,7 +79,8 @@ fn read_vote(records: &LogRecords) -> Result<(u64, Option<Bytes>), StoreError> {
     parsed.ok_or_else(|| records.damaged("the vote has an invalid format"))
 }
 
-/// Reads and verifies everything. `high` are the slots of the `high` file.
+/// Reads and verifies the whole log, and compares it with the high-water mark. `high` are the slots
+/// of the `high` file.
 pub(crate) fn load(records: &LogRecords, high: &[Vec<u8>; SLOTS]) -> Result<LoadedLog, StoreError> {
     let high_name = format!("{}, high file", records.name);
     let (high, high_slot) = high_water_mark::newest_slot(records.seed, high, &high_name)?;
@@ -179,7 +183,8 @@ fn verify_entries(records: &LogRecords, loaded: &mut LoadedLog) -> Result<(), St
     check_durable_end(records, loaded, at_high)
 }
 
-/// `previous` is the last entry of the pack before `pack`, with the chain checksum there.
+/// Fails unless `pack` directly follows the pack before it, or the purge point. `previous` is the
+/// last entry of the pack before `pack`, with the chain checksum there.
 fn check_follows(
     records: &LogRecords,
     purge_point: Option<(u64, ChainCrc)>,

@@ -35,7 +35,7 @@ use tokio::sync::watch;
 
 use crate::{DiskFigures, DiskSpace, StoreError};
 
-/// Indexes are consecutive. A new log may begin at any index.
+/// One entry of the Raft log. Indexes are consecutive. A new log may begin at any index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub index: u64,
@@ -63,8 +63,8 @@ pub struct LogState {
 /// quick and must not block.
 pub type DurableCallback = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
-/// Changes take effect in the order in which they entered the queue. Dropping a future after that
-/// does not undo its change.
+/// The result of a call to the log or to the snapshots. Changes take effect in the order in which
+/// they entered the queue. Dropping a future after that does not undo its change.
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
 /// The log, the vote and the purge point of one node.
@@ -73,7 +73,7 @@ pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>>
 /// it, and every call returns [`StoreError::Failed`]. The process must then end;
 /// [`LogDisk::failure`] reports it.
 pub trait LogDisk: Send + Sync + 'static {
-    /// Does not read the disk.
+    /// Returns the purge point, the last index, the vote and the committed position, from memory.
     fn state(&self) -> Result<LogState, StoreError>;
 
     /// Appends entries after the last one; an empty log accepts any first index. The future
@@ -82,7 +82,7 @@ pub trait LogDisk: Send + Sync + 'static {
     /// `done` is never called.
     fn append(&self, entries: Vec<Entry>, done: DurableCallback) -> StoreFuture<'_, ()>;
 
-    /// Resolves when the vote is durable in the log and in the `high` file.
+    /// Saves Raft's vote. Resolves when it is durable in the log and in the `high` file.
     fn save_vote(&self, vote: Bytes) -> StoreFuture<'_, ()>;
 
     /// Saves the committed position as a hint, without a sync. After a crash the hint may be
@@ -106,7 +106,7 @@ pub trait LogDisk: Send + Sync + 'static {
     /// there is one.
     fn read_some(&self, range: Range<u64>, bytes_max: usize) -> StoreFuture<'_, Vec<Entry>>;
 
-    /// Figures for operators.
+    /// Returns the disk's sync times and its use of space, for operators.
     fn figures(&self) -> DiskFigures;
 
     /// The durations of all syncs since the log was opened.
@@ -123,7 +123,7 @@ pub trait LogDisk: Send + Sync + 'static {
     /// less.
     fn index_before_newest(&self, bytes: u64) -> Option<u64>;
 
-    /// Becomes `Some` at the first failure. The process must end then.
+    /// Subscribes to the log's first failure. The process must exit when the value becomes `Some`.
     fn failure(&self) -> watch::Receiver<Option<StoreError>>;
 
     /// Makes everything durable and stops the log. Later calls return [`StoreError::Closed`].

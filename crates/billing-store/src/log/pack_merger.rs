@@ -20,7 +20,8 @@ impl PackMerger {
         }
     }
 
-    /// Adds the next pack. Returns the merged pack before it if this one did not fit.
+    /// Adds the next pack to the open merged pack. If it does not fit, finishes that one first and
+    /// returns it.
     pub(crate) fn add(&mut self, pack: &PackRef, record: &[u8]) -> Option<PackRef> {
         let is_full = |open: &PackBuilder| !open.fits_pack(record);
         let finished = match &self.open {
@@ -33,6 +34,7 @@ impl PackMerger {
         finished
     }
 
+    /// Finishes the merged pack that is being filled, if there is one, and returns its description.
     pub(crate) fn finish_open_pack(&mut self) -> Option<PackRef> {
         let (pack, record) = self.open.take()?.finish(self.seed);
         self.finished
@@ -40,6 +42,7 @@ impl PackMerger {
         Some(pack)
     }
 
+    /// Removes and returns the records of the finished merged packs.
     pub(crate) fn take_finished(&mut self) -> RecordBatch {
         std::mem::take(&mut self.finished)
     }

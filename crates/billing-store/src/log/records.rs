@@ -69,6 +69,7 @@ pub(crate) struct LogRecords {
 }
 
 impl LogRecords {
+    /// Returns a [`StoreError::Damaged`] that names this log.
     pub(crate) fn damaged(&self, what: impl Into<String>) -> StoreError {
         StoreError::damaged(&*self.name, what)
     }

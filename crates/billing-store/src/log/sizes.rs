@@ -17,7 +17,8 @@ pub(crate) struct LogSizes {
 }
 
 impl LogSizes {
-    /// Call this for each entry, or with the last of several entries and their size.
+    /// Counts appended bytes. Call it for each entry, or with the last of several entries and their
+    /// total size.
     pub(crate) fn append(&mut self, index: u64, bytes: usize) {
         self.appended += bytes as u64;
         let before = self.steps.back().map_or(self.purged, |&(_, upto)| upto);
@@ -34,11 +35,13 @@ impl LogSizes {
         }
     }
 
+    /// Stops counting the entries after `last_kept`, or all entries if it is `None`.
     pub(crate) fn truncate_after(&mut self, last_kept: Option<u64>) {
         self.appended = last_kept.map_or(self.purged, |last| self.upto(last));
         self.steps.retain(|&(index, _)| Some(index) <= last_kept);
     }
 
+    /// Stops counting the entries up to `index`. `is_empty` says that no entry is left.
     pub(crate) fn purge_through(&mut self, index: u64, is_empty: bool) {
         self.purged = if is_empty {
             self.appended

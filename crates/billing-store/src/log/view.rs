@@ -41,6 +41,7 @@ pub(crate) struct LogView {
 }
 
 impl SharedLog {
+    /// Builds the view of a loaded log. Takes the newest entries and the sizes out of `loaded`.
     pub(crate) fn new(loaded: &mut LoadedLog) -> Self {
         let tail = std::mem::take(&mut loaded.tail);
         let last = loaded.end.map(|(index, _)| index);
@@ -85,7 +86,8 @@ impl SharedLog {
         Ok(view)
     }
 
-    /// Keeps the first failure. It tells the process to end, and every later call returns it.
+    /// Marks the log as failed. Only the first failure is kept: it tells the process to exit, and
+    /// every later call returns it.
     pub(crate) fn fail(&self, error: &StoreError) {
         let is_first = self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
@@ -99,15 +101,18 @@ impl SharedLog {
         }
     }
 
+    /// Returns the log's first failure, if it has failed.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.failure.borrow().clone()
     }
 
+    /// Removes and returns the committed position that the writer has yet to store.
     pub(crate) fn take_committed_hint(&self) -> Option<Bytes> {
         self.view_unchecked().committed_hint.take()
     }
 
-    /// After `truncations` truncations, readers find the entries up to `last` on the medium.
+    /// Records that readers find the entries up to `last` on the medium, so that these may leave
+    /// the memory. `truncations` is the number of truncations that the writer has executed.
     pub(crate) fn mark_readable(&self, last: Option<u64>, truncations: u64) {
         let mut view = self.view_unchecked();
         // While another truncation is queued, `last` may name an entry that was appended after it
@@ -136,6 +141,8 @@ impl LogView {
         self.state.purged.as_ref().map(|purged| purged.index)
     }
 
+    /// Adds entries to the view. Refuses all of them if one is too large or does not follow the
+    /// last.
     pub(crate) fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         let mut next = self.state.last.map(|last| last.wrapping_add(1));
         for entry in entries {
@@ -170,6 +177,7 @@ impl LogView {
         Ok(())
     }
 
+    /// Removes the entries after `last_kept` from the view. Refuses an index below the purge point.
     pub(crate) fn truncate_after(&mut self, last_kept: Option<u64>) -> Result<(), StoreError> {
         if last_kept < self.purged() {
             return Err(StoreError::misuse(format!(
@@ -196,6 +204,7 @@ impl LogView {
         Ok(())
     }
 
+    /// Moves the view's purge point forward, and removes the entries up to it.
     pub(crate) fn purge_through(&mut self, purged: &Purged) -> Result<(), StoreError> {
         if Some(purged.index) <= self.purged() {
             return Ok(());

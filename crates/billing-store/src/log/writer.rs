@@ -158,11 +158,12 @@ impl<M: LogMedium> LogWriter<M> {
         }
     }
 
+    /// Returns the log's name, for messages.
     pub(crate) fn name(&self) -> &str {
         &self.records.name
     }
 
-    /// How long until [`LogWriter::update_high`] must run. `None` while the `high` file is up to date.
+    /// How long until [`LogWriter::update_high`] must run. `None` if the `high` file is current.
     pub(crate) fn high_due_in(&self) -> Option<Duration> {
         let write = self.high.needs_write.then(|| self.high.write_due_at());
         let sync = self.high.needs_sync.then(|| self.high.sync_due_at());
@@ -288,7 +289,7 @@ impl<M: LogMedium> LogWriter<M> {
     /// Writes the next commit to the medium, unsynced.
     ///
     /// Small packs go into the journal as they are, and the merger collects them for sled. That
-    /// needs room in the journal, and works only for commits without large entries. All other
+    /// needs space in the journal, and works only for commits without large entries. All other
     /// commits go to journal and sled in the same form.
     fn write(&mut self) -> Result<(), StoreError> {
         if self.batch.is_empty() && self.full_packs.is_empty() {

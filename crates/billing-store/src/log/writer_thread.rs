@@ -25,7 +25,8 @@ impl Drop for WriterThread {
     }
 }
 
-/// Starts the thread. After a failure it leaks `leaked_on_failure` instead of dropping it.
+/// Starts the writer's thread, and returns the function that submits requests to it. After a
+/// failure the thread leaks `leaked_on_failure` instead of dropping it.
 pub(crate) fn start<M: LogMedium>(
     writer: LogWriter<M>,
     leaked_on_failure: impl Send + 'static,

@@ -15,7 +15,7 @@ use crate::{DiskSpace, StoreError};
 pub(crate) trait SnapshotFiles: Send + Sync + 'static {
     type Handle: Send + 'static;
 
-    /// Sorted.
+    /// Returns the names of all files, sorted.
     fn names(&self) -> Result<Vec<String>, StoreError>;
     /// Creates a file, or empties an existing one.
     fn create(&self, name: &str) -> Result<Self::Handle, StoreError>;
@@ -25,19 +25,19 @@ pub(crate) trait SnapshotFiles: Send + Sync + 'static {
     fn append(&self, handle: &mut Self::Handle, bytes: &[u8]) -> Result<(), StoreError>;
     fn sync(&self, handle: &Self::Handle) -> Result<(), StoreError>;
     fn length(&self, handle: &Self::Handle) -> Result<u64, StoreError>;
-    /// `None` if the file ends earlier.
+    /// Reads `length` bytes at `offset`. Returns `None` if the file ends earlier.
     fn read_at(
         &self,
         handle: &Self::Handle,
         offset: u64,
         length: usize,
     ) -> Result<Option<Vec<u8>>, StoreError>;
-    /// Replaces an existing file `to`.
+    /// Renames a file, and replaces an existing file `to`.
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError>;
     fn remove(&self, name: &str) -> Result<(), StoreError>;
     /// Makes created, renamed and removed names durable.
     fn sync_folder(&self) -> Result<(), StoreError>;
-    /// `None` if it is not known.
+    /// Returns the disk's free space, or `None` if it is not known.
     fn space(&self) -> Option<DiskSpace>;
     /// The file's path, for messages.
     fn display_path(&self, name: &str) -> String;

@@ -18,7 +18,8 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 64 * 1024;
 pub const SNAPSHOTS_KEPT: usize = 2;
 pub const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
 
-/// The higher index is newer. `serial` distinguishes snapshots of the same index.
+/// Identifies a snapshot on one node. The higher index is newer. `serial` distinguishes snapshots
+/// of the same index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId {
     /// The last log entry that the snapshot contains; 0 if none.
@@ -40,6 +41,7 @@ pub struct SnapshotSum {
 }
 
 impl SnapshotSum {
+    /// Extends the length and the checksum by the next chunk.
     pub(crate) fn add(&mut self, chunk: &[u8]) {
         self.bytes += chunk.len() as u64;
         self.crc32c = crc32c::crc32c_append(self.crc32c, chunk);
@@ -56,7 +58,8 @@ pub struct SnapshotInfo {
 
 /// The newest [`SNAPSHOTS_KEPT`] snapshots of one node.
 pub trait SnapshotStore: Send + Sync + 'static {
-    /// Newest first. Headers are verified when the store is opened, contents when they are read.
+    /// Returns the usable snapshots, newest first. Headers are verified when the store is opened,
+    /// contents when they are read.
     fn list(&self) -> Vec<SnapshotInfo>;
 
     fn latest(&self) -> Option<SnapshotInfo> {
@@ -81,19 +84,20 @@ pub trait SnapshotStore: Send + Sync + 'static {
     fn verify(&self, id: SnapshotId) -> StoreFuture<'_, ()>;
 }
 
-/// Dropped before `finish`, it removes its file.
+/// Writes one new snapshot. If it is dropped before `finish`, it removes its file.
 pub trait SnapshotWriter: Send {
     /// Appends a piece of any size. Fails with [`StoreError::NoRoomForSnapshot`] when the disk has
-    /// no room for it. The snapshot must be dropped then, and may be written again later.
+    /// no space for it. The snapshot must be dropped then, and may be written again later.
     fn write(&mut self, piece: Bytes) -> StoreFuture<'_, ()>;
 
-    /// Resolves when the snapshot is durable and listed. Then removes all but the newest
-    /// [`SNAPSHOTS_KEPT`]. If the contents differ from `expected`, fails with
+    /// Completes the snapshot, and resolves when it is durable and listed. Then removes all but the
+    /// newest [`SNAPSHOTS_KEPT`]. If the contents differ from `expected`, fails with
     /// [`StoreError::SnapshotDamaged`] and keeps nothing.
     fn finish(self: Box<Self>, expected: Option<SnapshotSum>)
     -> StoreFuture<'static, SnapshotInfo>;
 }
 
+/// Reads one snapshot, chunk by chunk.
 pub trait SnapshotReader: Send {
     fn info(&self) -> &SnapshotInfo;
 

@@ -77,6 +77,7 @@ pub(crate) fn file_name(id: SnapshotId) -> String {
     format!("{id}{SUFFIX}")
 }
 
+/// Returns the id in a snapshot's file name, or `None` for any other file.
 pub(crate) fn parse_name(name: &str) -> Option<SnapshotId> {
     let (index, serial) = name.strip_suffix(SUFFIX)?.split_once('-')?;
     let id = SnapshotId {
@@ -104,7 +105,7 @@ struct SnapshotList {
     serial_last: u64,
 }
 
-/// More reports of one process would tell the operator nothing new.
+/// Errors about damaged snapshots that one process keeps. More would tell the operator nothing new.
 const DAMAGED_REPORTS_MAX: usize = 16;
 
 impl<F: SnapshotFiles> SharedSnapshots<F> {
@@ -362,7 +363,8 @@ fn temporary_name(id: SnapshotId) -> String {
 }
 
 impl<F: SnapshotFiles> FileSnapshotStore<F> {
-    /// Lists complete snapshots, renames damaged ones, and removes unfinished ones.
+    /// Opens the folder of snapshots. Lists complete snapshots, renames damaged ones, and removes
+    /// unfinished ones.
     pub(crate) fn open(files: F, seed: FolderSeed) -> Result<Self, StoreError> {
         let shared = Arc::new(SharedSnapshots {
             files: Arc::new(files),

@@ -8,4 +8,4 @@ mod damage;
 mod folder;
 mod journal;
 mod log_check;
-mod snapshot_room;
+mod snapshot_space;

@@ -6,7 +6,8 @@ use crate::queries::statements::EventKind::{self, Failed, Paid, Returned};
 use crate::result::{InvoiceResult, MAY_BE_DEPOSIT, MadeBy, Payment, Stage};
 use crate::row::{Row, RowState, Unit, amount_text, exact_amount};
 
-/// The statements of one phase change the row that the next one sees.
+/// The steps in which a result is booked, in their order. The statements of one phase change the
+/// row that the next one sees.
 #[derive(Clone, Copy)]
 pub enum BookingPhase {
     Returns,
@@ -39,7 +40,8 @@ pub enum StatementRule {
     MustRaise(u64),
 }
 
-/// An invoice's result, and what billingd's tables have of it.
+/// Compares an invoice's result with what billingd's tables have of it, and plans the missing
+/// events.
 pub struct EventPlanner<'a> {
     pub result: &'a InvoiceResult,
     pub stored: StoredResult,
@@ -53,7 +55,7 @@ pub struct EventPlanner<'a> {
 }
 
 impl<'a> EventPlanner<'a> {
-    /// False: the phase needs neither the row nor its lock.
+    /// Whether the phase may have something to do. If not, it needs neither the row nor its lock.
     pub fn has_work(&self, phase: BookingPhase) -> bool {
         let is_disputed = |paid| !self.disputes(paid, false).is_empty();
         match phase {
@@ -71,7 +73,8 @@ impl<'a> EventPlanner<'a> {
         }
     }
 
-    /// The new events, in order. `row.counted` has the payments that the application lists.
+    /// Returns the phase's new events in order, each with the rule for the user's statements.
+    /// `row.counted` has the payments that the application lists.
     pub fn plan(&mut self, phase: BookingPhase, row: &Row) -> Vec<(Event, StatementRule)> {
         match phase {
             BookingPhase::Returns => self.plan_returns(row),
@@ -100,7 +103,8 @@ impl<'a> EventPlanner<'a> {
         }
     }
 
-    /// The row for the table of results, and what a person must know about it.
+    /// Returns the new row for the table of results, and the problem that an operator must look at,
+    /// if there is one.
     pub fn next_result(&self) -> (StoredResult, Option<String>) {
         let (result, stored) = (self.result, &self.stored);
         // Another payment's event must not make the row name one that it has not taken.
@@ -137,7 +141,9 @@ impl<'a> EventPlanner<'a> {
         (next, problem)
     }
 
-    /// A payment of 80 is struck after its dispute of 30 was booked, so 50 go back.
+    /// Plans a return for each booked payment that the ledger has struck, less its disputes that
+    /// are already booked. For example, a payment of 80 is struck after its dispute of 30 was
+    /// booked, so 50 go back.
     fn plan_returns(&self, row: &Row) -> Vec<(Event, StatementRule)> {
         let (result, mut events) = (self.result, Vec::new());
         for paid in self.returned() {
@@ -172,7 +178,8 @@ impl<'a> EventPlanner<'a> {
         events
     }
 
-    /// `on_paid` runs for transfers of 30 and 50 only if the row asks for exactly 80.
+    /// Plans an event for each new payment. `on_paid` runs only if the row asks for exactly the
+    /// payments that the application lacks: for transfers of 30 and 50, the row must ask for 80.
     fn plan_payments(&mut self, row: &Row) -> Vec<(Event, StatementRule)> {
         let (result, new) = (self.result, self.new_payments());
         if let Some(old) = new.iter().find(|it| has(&self.events, Paid, &it.reference)) {
@@ -237,11 +244,14 @@ impl<'a> EventPlanner<'a> {
         }))
     }
 
+    /// Whether the file can undo a booking: it has `on_returned`, or no `on_paid` to undo.
     fn can_undo(&self) -> bool {
         self.has_on_returned || !self.has_on_paid
     }
 
-    /// An application that has opened the row for a refund of 80 must not lose another 80.
+    /// Whether `on_returned` may run for this payment: its booking was applied, and the row is
+    /// still as that booking left it. An application that has itself opened the row for a refund of
+    /// 80 must not lose another 80.
     fn may_undo(&self, paid: &Event, row: &Row) -> bool {
         let is_as_left = says_paid(row) || (row.owed && !self.stored.closed);
         paid.applied && self.can_undo() && is_as_left
@@ -259,7 +269,8 @@ impl<'a> EventPlanner<'a> {
             || row.reference.as_ref() == Some(reference)
     }
 
-    /// A part payment of 30 waits until all 80 are paid, and each payment waits during a review.
+    /// Whether payments are booked now. They wait until the invoice was paid in full, and during a
+    /// review. For example, a part payment of 30 waits until all 80 are paid.
     fn books_payments(&self) -> bool {
         let stage = self.result.stage;
         let was_paid = stage != Stage::Review && self.result.is_partly_disputed();
@@ -282,7 +293,8 @@ impl<'a> EventPlanner<'a> {
             .filter(|it| !it.applied && !self.stored.booked)
     }
 
-    /// A booked payment stands until it is returned, even if a restored ledger has forgotten it.
+    /// Returns a booked payment that the ledger does not list. A booked payment stands until it is
+    /// returned, even if a restored ledger has forgotten it.
     fn forgotten(&self) -> Option<&Event> {
         let references = self.result.references();
         self.standing()
@@ -339,7 +351,8 @@ impl<'a> EventPlanner<'a> {
     }
 }
 
-/// Without the query `state`, each closed row may be paid.
+/// Whether the application may take the row for paid. Without the query `state`, each row that is
+/// not owed may be paid.
 fn says_paid(row: &Row) -> bool {
     !row.owed && row.status.as_deref().is_none_or(|word| word == "paid")
 }

@@ -60,8 +60,8 @@ pub(crate) fn in_use(db: &sled::Db) -> BTreeMap<u64, Segment> {
 }
 
 impl Segment {
-    /// Reads the segment from the disk. [`StoreError::Damaged`] counts only if sled still needs the
-    /// segment afterwards.
+    /// Reads the segment from the disk and verifies its checksums. [`StoreError::Damaged`] counts
+    /// only if sled still needs the segment afterwards.
     pub fn check(&self, path: &Path) -> Result<(), StoreError> {
         let damaged = |what: &str, at: usize| {
             let what = format!("{what} at byte {}", self.offset + at as u64);
@@ -92,7 +92,7 @@ impl Segment {
     }
 }
 
-/// `None` if the head is damaged.
+/// Returns the LSN in a segment's head, or `None` if the head is damaged.
 fn lsn_in_head(segment: &[u8]) -> Option<u64> {
     let mut fields = FieldReader(segment.get(..SEGMENT_HEAD_BYTES)?);
     if fields.u32()? != !crc32fast::hash(fields.0) {
