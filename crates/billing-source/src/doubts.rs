@@ -29,7 +29,8 @@ impl DoubtColumns {
     ) -> Option<DoubtColumns> {
         let dialect = table.dialect;
         let cell = |name: &str| format!("t.{}", dialect.quoted(name));
-        let (mut cells, mut columns) = (vec![id_type.text(dialect, &cell(id))], Vec::new());
+        let mut cells = vec![id_type.text(dialect, &cell(id))];
+        let mut columns = Vec::new();
         for column in table.columns.iter().filter(|column| column.readable) {
             let sign = ColumnSign::of(column).filter(|sign| is_judged(*sign));
             if let Some(sign) = sign.filter(|sign| is_ignored(&column.name, *sign)) {
@@ -37,7 +38,8 @@ impl DoubtColumns {
                 columns.push((column.name.clone(), sign));
             }
         }
-        let (cells, table) = (cells.join(", "), table.quoted());
+        let cells = cells.join(", ");
+        let table = table.quoted();
         (!columns.is_empty()).then(|| DoubtColumns {
             select: format!("SELECT {cells} FROM {table} AS t WHERE {} IN", cell(id)),
             id_type,
@@ -66,21 +68,23 @@ impl DoubtColumns {
     /// The first column that speaks against a charge of the row's amount, and what it says.
     fn not_owed(&self, row: &Row, cells: &[String]) -> Option<(&str, String)> {
         let number = |text: &str| text.trim().parse::<f64>().ok();
-        let mut columns = self.columns.iter().zip(cells);
-        columns.find_map(|((name, sign), value)| {
-            let meaning = match sign {
-                ColumnSign::Removed if is_set(value) => "deleted or void",
-                ColumnSign::PaidAmount if number(value)? > 0.0 => "partly paid",
-                ColumnSign::OpenAmount if number(value)? < number(&row.raw.amount)? => {
-                    "partly paid"
-                }
-                _ => return None,
-            };
-            Some((
-                &**name,
-                format!("{name} is {value:?}, so it may be {meaning}"),
-            ))
-        })
+        self.columns
+            .iter()
+            .zip(cells)
+            .find_map(|((name, sign), value)| {
+                let meaning = match sign {
+                    ColumnSign::Removed if is_set(value) => "deleted or void",
+                    ColumnSign::PaidAmount if number(value)? > 0.0 => "partly paid",
+                    ColumnSign::OpenAmount if number(value)? < number(&row.raw.amount)? => {
+                        "partly paid"
+                    }
+                    _ => return None,
+                };
+                Some((
+                    &**name,
+                    format!("{name} is {value:?}, so it may be {meaning}"),
+                ))
+            })
     }
 
     /// The cells of the owed rows, by id.
@@ -96,13 +100,18 @@ impl DoubtColumns {
             return Ok(BTreeMap::new());
         };
         sql.text = format!("{} {list}", self.select);
-        let found = database.session().await?.rows(&sql).await?;
-        let found = found.into_iter().map(|cells| {
-            let mut cells = cells.into_iter();
-            let [id] = take(&mut cells);
-            (id, cells.map(Option::unwrap_or_default).collect())
-        });
-        Ok(found.collect())
+        Ok(database
+            .session()
+            .await?
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|cells| {
+                let mut cells = cells.into_iter();
+                let [id] = take(&mut cells);
+                (id, cells.map(Option::unwrap_or_default).collect())
+            })
+            .collect())
     }
 }
 
@@ -156,12 +165,15 @@ impl<'a> DoubtFinder<'a> {
             let (first_id, first) = self
                 .first
                 .get_or_insert_with(|| (row.id.clone(), cells.clone()));
-            let mut pairs = self.columns.columns.iter().zip(cells.iter().zip(&*first));
-            let differing =
-                pairs.find(|((_, sign), (own, first))| !is_about_debt(*sign) && own != first);
-            let differing = differing.map(|((name, _), (own, first))| {
-                format!("{name} is {own:?}, but {first:?} in row {first_id:?}")
-            });
+            let differing = self
+                .columns
+                .columns
+                .iter()
+                .zip(cells.iter().zip(&*first))
+                .find(|((_, sign), (own, first))| !is_about_debt(*sign) && own != first)
+                .map(|((name, _), (own, first))| {
+                    format!("{name} is {own:?}, but {first:?} in row {first_id:?}")
+                });
             let doubt = self.columns.not_owed(row, cells).map(|(_, why)| why);
             doubts.extend(doubt.or(differing).map(|doubt| (row.id.clone(), doubt)));
         }

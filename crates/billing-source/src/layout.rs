@@ -44,7 +44,8 @@ pub(crate) trait Layout: Send + Sync {
     fn origin(&self) -> Option<Origin>;
 
     fn name(&self) -> String {
-        self.origin().map_or("owed".to_owned(), |it| it.table)
+        self.origin()
+            .map_or("owed".to_owned(), |origin| origin.table)
     }
 
     fn mapping(&self) -> String;

@@ -72,32 +72,40 @@ pub enum Stage {
 impl InvoiceResult {
     /// The payment that the row of a paid invoice names: billingd's newest, or else the newest.
     pub fn payment(&self) -> Option<&Payment> {
-        let rank = |it: &&Payment| (it.amount > 0, it.made_by == MadeBy::Billingd);
+        let rank = |payment: &&Payment| (payment.amount > 0, payment.made_by == MadeBy::Billingd);
         let best = self.payments.iter().max_by_key(rank);
         best.filter(|_| self.stage == Stage::Paid)
     }
 
     /// Returns the references of the payments that stand.
     pub(crate) fn references(&self) -> Vec<String> {
-        Vec::from_iter(self.payments.iter().map(|it| it.reference.clone()))
+        self.payments
+            .iter()
+            .map(|payment| payment.reference.clone())
+            .collect()
     }
 
     /// Returns the disputes of the payment with this reference.
     pub(crate) fn disputes_of<'a>(&'a self, payment: &'a str) -> impl Iterator<Item = &'a Dispute> {
-        self.disputes.iter().filter(move |it| it.payment == payment)
+        self.disputes
+            .iter()
+            .filter(move |dispute| dispute.payment == payment)
     }
 
     /// Whether a bank has taken back a part of a payment that still stands.
     pub(crate) fn is_partly_disputed(&self) -> bool {
-        let mut payments = self.payments.iter();
-        payments.any(|it| self.disputes_of(&it.reference).next().is_some())
+        self.payments
+            .iter()
+            .any(|payment| self.disputes_of(&payment.reference).next().is_some())
     }
 
     /// Whether the row asks for exactly these payments and for what is still due. A table without
     /// part payments asks for the whole debt again after a dispute.
     pub(crate) fn is_asked_by(&self, row: &Row, unbooked: &[&Payment]) -> bool {
         let kept = |payment: &&Payment| {
-            let disputed = self.disputes_of(&payment.reference).map(|it| it.amount);
+            let disputed = self
+                .disputes_of(&payment.reference)
+                .map(|dispute| dispute.amount);
             payment.amount.saturating_sub(disputed.sum())
         };
         let open = unbooked.iter().map(kept).sum::<u64>() + self.due;
@@ -111,7 +119,8 @@ impl InvoiceResult {
     /// `why`.
     pub(crate) fn unbooked(&self, payment: &Payment, why: &str) -> String {
         let money = Money::new(payment.amount, self.debt.currency);
-        let (customer, reference) = (&self.debt.customer, &payment.reference);
+        let customer = &self.debt.customer;
+        let reference = &payment.reference;
         format!("received {money} from customer {customer} as {reference}, but {why}")
     }
 }

@@ -116,9 +116,12 @@ impl InvoiceColumns {
         let text = |value: Option<&str>| dialect.text(value.unwrap_or("NULL"));
         let due = self.due.as_deref();
         let is_due = due.map_or("true".to_owned(), |due| dialect.is_due(due));
-        let key = |name, value: &str| match self.binary.contains(&name) {
-            true => IdType::Bytes.text(dialect, value),
-            false => dialect.text(value),
+        let key = |name, value: &str| {
+            if self.binary.contains(&name) {
+                IdType::Bytes.text(dialect, value)
+            } else {
+                dialect.text(value)
+            }
         };
         let cells = [
             key("id", &self.id),

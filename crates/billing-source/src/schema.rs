@@ -83,35 +83,40 @@ impl TableSchema {
         };
         let rows = database.query(sql, &[name]).await?;
         let text = |cell: &Option<String>| cell.clone().unwrap_or_default();
-        let tables = rows.chunk_by(|a, b| a[..2] == b[..2]).map(|rows| {
-            let columns = rows.iter().map(|row| Column {
-                name: text(&row[2]),
-                sql_type: text(&row[3]),
-                unique: text(&row[4]) == "1",
-                readable: text(&row[6]) == "1",
-                required: text(&row[7]) == "1",
-            });
-            TableSchema {
-                dialect,
-                schema: rows[0][0].clone(),
-                name: text(&rows[0][1]),
-                on_search_path: text(&rows[0][5]) == "1",
-                columns: columns.collect(),
-            }
-        });
-        Ok(tables.collect())
+        Ok(rows
+            .chunk_by(|a, b| a[..2] == b[..2])
+            .map(|rows| {
+                let columns = rows.iter().map(|row| Column {
+                    name: text(&row[2]),
+                    sql_type: text(&row[3]),
+                    unique: text(&row[4]) == "1",
+                    readable: text(&row[6]) == "1",
+                    required: text(&row[7]) == "1",
+                });
+                TableSchema {
+                    dialect,
+                    schema: rows[0][0].clone(),
+                    name: text(&rows[0][1]),
+                    on_search_path: text(&rows[0][5]) == "1",
+                    columns: columns.collect(),
+                }
+            })
+            .collect())
     }
 
     /// Returns all tables. In SQLite it also reads the values: a text column that has only decimal
     /// numbers counts as a number.
     pub async fn list_by_values(database: &Database) -> Result<Vec<TableSchema>, Error> {
         let mut tables = TableSchema::list(database, "").await?;
-        for table in tables.iter_mut().filter(|it| it.dialect == Dialect::Sqlite) {
+        for table in tables
+            .iter_mut()
+            .filter(|table| table.dialect == Dialect::Sqlite)
+        {
             let exists = format!("EXISTS (SELECT 1 FROM {} WHERE", table.quoted());
             for column in table
                 .columns
                 .iter_mut()
-                .filter(|it| it.is_text() && !it.unique)
+                .filter(|column| column.is_text() && !column.unique)
             {
                 let name = Dialect::Sqlite.quoted(&column.name);
                 let sql = format!(
@@ -143,7 +148,7 @@ impl TableSchema {
     pub fn column(&self, name: &str) -> Result<&Column, Error> {
         let found = self.columns.iter().find(|column| column.name == name);
         found.ok_or_else(|| {
-            let names = Vec::from_iter(self.columns.iter().map(|column| &column.name));
+            let names: Vec<_> = self.columns.iter().map(|column| &column.name).collect();
             setup_error!("{:?} has no column {name:?}, only {names:?}", self.name)
         })
     }

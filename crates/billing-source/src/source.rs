@@ -88,8 +88,8 @@ impl Source {
     /// [`Source::place`].
     pub fn selection(&self) -> String {
         let asked = match &self.config {
-            Config::Columns(it) => json(&(&it.schema, &it.table, &it.status.open)),
-            Config::Queries(it) => Vec::from_iter(it.owed.split_whitespace()).join(" "),
+            Config::Columns(config) => json(&(&config.schema, &config.table, &config.status.open)),
+            Config::Queries(config) => config.owed.split_whitespace().collect::<Vec<_>>().join(" "),
         };
         asked + &self.instance
     }
@@ -166,9 +166,10 @@ impl Source {
     /// Reads the payments of many rows at once, which saves the next [`Source::add_counted`] of
     /// each row a round trip.
     pub async fn prefetch_payments(&self, mut rows: Vec<&mut Row>) -> Result<(), Error> {
-        match rows.is_empty() {
-            true => Ok(()),
-            false => self.layout.prefetch_payments(&mut rows).await,
+        if rows.is_empty() {
+            Ok(())
+        } else {
+            self.layout.prefetch_payments(&mut rows).await
         }
     }
 

@@ -41,8 +41,10 @@ impl Spool {
 
     /// Returns up to [`BATCH_ROWS`] further rows, and none after the last one.
     pub fn next_batch(&mut self) -> Result<Vec<Cells>, Error> {
-        let lines = self.0.by_ref().take(BATCH_ROWS);
-        let rows: io::Result<Vec<Cells>> = lines
+        let rows: io::Result<Vec<Cells>> = self
+            .0
+            .by_ref()
+            .take(BATCH_ROWS)
             .map(|line| Ok(serde_json::from_str(&line?)?))
             .collect();
         rows.map_err(|error| setup_error!("cannot read the temporary file of rows: {error}"))

@@ -90,9 +90,11 @@ impl<'a> Survey<'a> {
             Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
-        let (summary, mut charges) = (&mut self.summary, Vec::new());
+        let summary = &mut self.summary;
+        let mut charges = Vec::new();
         for row in &rows {
-            let (id, reference) = (&row.id, row.reference.as_deref().unwrap_or_default());
+            let id = &row.id;
+            let reference = row.reference.as_deref().unwrap_or_default();
             match (row.state, &row.debt, &row.hold) {
                 (RowState::Paid, ..) => summary.finished.add(id, format!("paid as {reference}")),
                 (RowState::Failed, ..) => summary.finished.add(id, "its attempts are used up"),

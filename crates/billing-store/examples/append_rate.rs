@@ -79,9 +79,12 @@ fn measure(work: &Path, rounds: usize) -> Outcome<()> {
     let space = 64 * 1024 * 1024;
     written.write_all_at(&vec![1; space], 0)?;
     written.sync_all()?;
-    let (mut next, mut at) = (1, 0);
-    let (mut alone, mut many, mut grown, mut rewritten) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut next = 1;
+    let mut at = 0;
+    let mut alone = Vec::new();
+    let mut many = Vec::new();
+    let mut grown = Vec::new();
+    let mut rewritten = Vec::new();
     for _ in 0..rounds {
         alone.push(rate(|| {
             Ok(runtime.block_on(append(&*disk.log, &mut next, 1))?)

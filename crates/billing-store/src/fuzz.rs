@@ -52,7 +52,8 @@ fn log_from(bytes: &[u8], sealed: Checksums) -> (MemoryRecords, [Vec<u8>; SLOTS]
     let mut high = [vec![0; SLOT_BYTES], vec![0; SLOT_BYTES]];
     let mut fields = FieldReader(bytes);
     while let Some((key, value)) = (|| {
-        let (key, value) = (fields.u8()?, [fields.u8()?, fields.u8()?]);
+        let key = fields.u8()?;
+        let value = [fields.u8()?, fields.u8()?];
         let key = fields.bytes(usize::from(key))?;
         Some((key, fields.bytes(u16::from_le_bytes(value).into())?))
     })() {
@@ -128,7 +129,8 @@ pub fn log(bytes: &[u8], sealed: Checksums) -> Option<Log> {
 /// The rest of the file is zero.
 fn sections_in_file(bytes: &[u8], file_bytes: usize) -> (Vec<u8>, Vec<usize>) {
     const UNIT_BYTES: usize = 64;
-    let (mut file, mut places) = (vec![0; file_bytes], Vec::new());
+    let mut file = vec![0; file_bytes];
+    let mut places = Vec::new();
     let mut fields = FieldReader(bytes);
     while let Some((at, section)) = (|| {
         let head = fields.u32()?;
@@ -198,8 +200,8 @@ pub fn identity(bytes: &[u8], sealed: Checksums) -> Option<(Identity, u32)> {
         file.extend(seal_body(FolderSeed(0), b"identity", KIND_IDENTITY, &body));
     }
     let (found, format) = identity::decode(Path::new(PLACE), &file).ok()?;
-    let again = identity::decode(Path::new(PLACE), &identity::encode(&found));
-    let again = again.expect("what was written is read");
+    let again = identity::decode(Path::new(PLACE), &identity::encode(&found))
+        .expect("what was written is read");
     assert_eq!(again.0, found);
     Some((found, format))
 }

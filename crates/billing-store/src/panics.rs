@@ -120,8 +120,7 @@ mod tests {
             meanwhile = store_error("page 7");
             panic!("as sled does");
         });
-        let message = meanwhile.map(|error| error.to_string());
-        let message = message.unwrap_or_default();
+        let message = meanwhile.map(|error| error.to_string()).unwrap_or_default();
         assert!(
             message.contains("n1/log is damaged") && message.contains("page 7"),
             "{message}"

@@ -135,10 +135,16 @@ impl SimDevice {
 
     fn bytes(&self) -> u64 {
         let contents = self.contents.lock();
-        let records = contents.records.iter();
-        let records: usize = records.map(|(key, value)| key.len() + value.len()).sum();
-        let files = contents.files.values();
-        let files: usize = files.map(|file| file.lock().bytes.len()).sum();
+        let records: usize = contents
+            .records
+            .iter()
+            .map(|(key, value)| key.len() + value.len())
+            .sum();
+        let files: usize = contents
+            .files
+            .values()
+            .map(|file| file.lock().bytes.len())
+            .sum();
         (records + files) as u64
     }
 }
@@ -664,7 +670,7 @@ struct SimArchiveFile {
 impl SimArchiveFile {
     fn bytes(&self, doing: &'static str) -> io::Result<MappedMutexGuard<'_, Vec<u8>>> {
         let contents = self.process.contents(doing)?;
-        let bytes = MutexGuard::try_map(contents, |it| it.archive.get_mut(&self.name));
+        let bytes = MutexGuard::try_map(contents, |disk| disk.archive.get_mut(&self.name));
         bytes.map_err(|_| io::ErrorKind::NotFound.into())
     }
 }

@@ -38,7 +38,8 @@ async fn a_purged_log_frees_its_disk_space() {
     let path = folder.path().join("node");
     let disk = billing_store::create(&path, &identity()).expect("creates");
     let kept = KEPT * ENTRY_BYTES as u64;
-    let (mut most, mut most_early) = (0, 0);
+    let mut most = 0;
+    let mut most_early = 0;
     for first in (1..=ENTRIES).step_by(TOGETHER as usize) {
         let last = first + TOGETHER - 1;
         let new = (first..=last).map(|index| salted(index, ENTRY_BYTES, index));

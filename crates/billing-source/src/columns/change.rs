@@ -68,7 +68,7 @@ pub fn decide<'a>(
         .iter()
         .filter(|payment| !payment.is_counted && payment.amount > 0)
         .collect();
-    let is_made_by = |maker| unbooked.iter().any(|it| it.made_by == maker);
+    let is_made_by = |maker| unbooked.iter().any(|payment| payment.made_by == maker);
     let mismatch = if !follows_ledger {
         // Only a payment by billingd is reported, because the application learns of the other
         // payments without billingd.
@@ -96,8 +96,8 @@ pub fn decide<'a>(
     };
     let change = RowChange {
         state: (state != row.state || new_payment.is_some()).then_some(state),
-        reference: result.payment().map(|it| &*it.reference),
-        paid_at_s: result.payment().and_then(|it| it.paid_at_s),
+        reference: result.payment().map(|payment| &*payment.reference),
+        paid_at_s: result.payment().and_then(|payment| payment.paid_at_s),
         reason: result.reason.clone(),
         next_attempt_s: result.next_attempt_s,
         ..unchanged

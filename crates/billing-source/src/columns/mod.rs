@@ -61,9 +61,8 @@ impl ResultColumns {
             .find(|table| match config.schema {
                 Some(_) => table.schema == config.schema,
                 None => table.on_search_path,
-            });
-        let schema =
-            schema.ok_or_else(|| setup_error!("the database has no table {:?}", config.table))?;
+            })
+            .ok_or_else(|| setup_error!("the database has no table {:?}", config.table))?;
         check_columns(config, schema)?;
         let statements = Statements::new(config, schema)?;
         let is_ignored = |name: &str, _| {
@@ -126,7 +125,8 @@ impl ResultColumns {
     /// Runs the UPDATE, and returns what became of each change, by id. A refused batch is halved
     /// until the refused row is alone, so a row that breaks a constraint stops no other.
     async fn apply(&self, changes: &[RowChange<'_>]) -> Result<BTreeMap<String, Written>, Error> {
-        let (mut answers, mut parts) = (BTreeMap::new(), vec![changes]);
+        let mut answers = BTreeMap::new();
+        let mut parts = vec![changes];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             let update = &self.statements.update;
             match (self.database.values(update, &[&json(&part)]).await, part) {
@@ -199,9 +199,10 @@ impl Layout for ResultColumns {
             &config.status,
             &config.results,
         ));
-        match config.ignore.is_empty() {
-            true => mapping,
-            false => mapping + &json(&config.ignore),
+        if config.ignore.is_empty() {
+            mapping
+        } else {
+            mapping + &json(&config.ignore)
         }
     }
 
@@ -240,7 +241,7 @@ impl Layout for ResultColumns {
 
     async fn notes(&self) -> Result<Vec<String>, Error> {
         let note = |_| format!("row-level security may hide rows of {}", self.table);
-        Ok(Vec::from_iter(self.policies().await?.map(note)))
+        Ok(self.policies().await?.map(note).into_iter().collect())
     }
 
     async fn create_tables(&self) -> Result<(), Error> {
@@ -270,7 +271,12 @@ impl Layout for ResultColumns {
 
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         row.is_remainder = self.amount_is_open;
-        row.counted = Vec::from_iter(row.reference.clone().filter(|_| !row.owed));
+        row.counted = row
+            .reference
+            .clone()
+            .filter(|_| !row.owed)
+            .into_iter()
+            .collect::<Vec<_>>();
         Ok(())
     }
 
@@ -294,20 +300,24 @@ impl Layout for ResultColumns {
         token: FencingToken,
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
-        let (mut changes, mut answers) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut answers = Vec::new();
         for (row, result) in results {
             let (change, answer) = decide(row, result, token, self.amount_is_open).unzip();
             changes.extend(change);
             answers.push(answer);
         }
         let mut applied = self.apply(&changes).await?;
-        let answers = results.iter().zip(answers).map(|((row, _), answer)| {
-            match (answer, applied.remove(&row.id)) {
-                (None, _) => Written::Skipped,
-                (Some(answer), Some(Written::Done)) => answer,
-                (Some(_), refused) => refused.unwrap_or(Written::Later),
-            }
-        });
-        Ok(answers.collect())
+        Ok(results
+            .iter()
+            .zip(answers)
+            .map(
+                |((row, _), answer)| match (answer, applied.remove(&row.id)) {
+                    (None, _) => Written::Skipped,
+                    (Some(answer), Some(Written::Done)) => answer,
+                    (Some(_), refused) => refused.unwrap_or(Written::Later),
+                },
+            )
+            .collect())
     }
 }

@@ -18,16 +18,18 @@ pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String
         (results.reason.as_ref(), "text"),
         (results.next_attempt.as_ref(), time),
     ];
-    let statements = columns.into_iter().filter_map(|(name, sql_type)| {
-        let name = table
-            .dialect
-            .quoted(name.filter(|name| table.column(name).is_err())?);
-        Some(format!(
-            "ALTER TABLE {} ADD COLUMN {name} {sql_type};",
-            table.quoted()
-        ))
-    });
-    statements.collect()
+    columns
+        .into_iter()
+        .filter_map(|(name, sql_type)| {
+            let name = table
+                .dialect
+                .quoted(name.filter(|name| table.column(name).is_err())?);
+            Some(format!(
+                "ALTER TABLE {} ADD COLUMN {name} {sql_type};",
+                table.quoted()
+            ))
+        })
+        .collect()
 }
 
 /// Returns the GRANTs that let `role` read the table and update the results. Empty for SQLite,
@@ -37,7 +39,8 @@ pub fn grants(config: &ColumnConfig, table: &TableSchema, role: &str) -> Vec<Str
         return Vec::new();
     };
     let quoted = |name: &str| table.dialect.quoted(name);
-    let (table, role) = (table.quoted(), quoted(role));
+    let table = table.quoted();
+    let role = quoted(role);
     let written: Vec<_> = config.written_columns().map(|name| quoted(name)).collect();
     vec![
         format!("GRANT USAGE ON SCHEMA {} TO {role};", quoted(schema)),

@@ -32,21 +32,19 @@ impl IdType {
     pub fn of(table: &TableSchema, column: &str) -> Result<IdType, Error> {
         let id = table.column(column)?;
         if !id.unique {
-            let (index, table) = (
-                quoted(&format!("{}_{column}_key", table.name)),
-                table.quoted(),
-            );
+            let index = quoted(&format!("{}_{column}_key", table.name));
+            let table = table.quoted();
             return Err(setup_error!(
                 "the id column must be unique: CREATE UNIQUE INDEX {index} ON {table} ({});",
                 quoted(column)
             ));
         }
         // SQLite converts no text for a column of these two types.
-        let id_type = IdType::named(table.dialect, &id.sql_type);
-        let id_type = id_type.filter(|_| !["", "blob"].contains(&&*id.sql_type));
-        id_type.ok_or_else(|| {
-            setup_error!("the id column {column:?} must have the type integer, uuid or text")
-        })
+        IdType::named(table.dialect, &id.sql_type)
+            .filter(|_| !["", "blob"].contains(&&*id.sql_type))
+            .ok_or_else(|| {
+                setup_error!("the id column {column:?} must have the type integer, uuid or text")
+            })
     }
 }
 
@@ -58,9 +56,12 @@ impl Statements {
             table,
             id_type,
         };
-        let (dialect, invoice) = (table.dialect, sql.invoice_columns()?);
-        let (id, name) = (&invoice.id, table.quoted());
-        let (reference, fence) = (cell(&config.results.reference), cell(&config.results.fence));
+        let dialect = table.dialect;
+        let invoice = sql.invoice_columns()?;
+        let id = &invoice.id;
+        let name = table.quoted();
+        let reference = cell(&config.results.reference);
+        let fence = cell(&config.results.fence);
         let cells = [
             invoice.select(dialect),
             sql.state(),
@@ -69,7 +70,8 @@ impl Statements {
             sql.version(),
         ];
         let select = format!("SELECT {} FROM {name} AS t", cells.join(", "));
-        let (is_open, is_due) = (sql.is_open(), invoice.is_due(dialect));
+        let is_open = sql.is_open();
+        let is_due = invoice.is_due(dialect);
         // A locking read obeys the policies for UPDATE.
         let policies_refuse = format!(
             "SELECT '' WHERE CASE WHEN row_security_active({}::text) THEN NOT EXISTS
@@ -159,8 +161,10 @@ impl Builder<'_> {
     }
 
     fn state(&self) -> String {
-        let (status, values) = (cell(&self.config.columns.status), &self.config.status);
-        let (is_open, paid) = (self.is_open(), self.literal(&values.paid));
+        let status = cell(&self.config.columns.status);
+        let values = &self.config.status;
+        let is_open = self.is_open();
+        let paid = self.literal(&values.paid);
         let failed = values
             .failed
             .as_ref()
@@ -191,10 +195,8 @@ impl Builder<'_> {
     }
 
     fn id_is_listed(&self) -> String {
-        let (id, listed) = (
-            cell(&self.config.columns.id),
-            self.id_type.convert("v.value"),
-        );
+        let id = cell(&self.config.columns.id);
+        let listed = self.id_type.convert("v.value");
         match self.table.dialect {
             Dialect::Postgres => format!(
                 "{id} = ANY (ARRAY(SELECT {listed} FROM json_array_elements_text($1::json) AS v))"
@@ -207,10 +209,8 @@ impl Builder<'_> {
 
     /// Converts a field with unix seconds for a column.
     fn time(&self, name: &str, column: &str) -> Result<String, Error> {
-        let (seconds, column) = (
-            format!("CAST({} AS bigint)", field(name)),
-            self.table.column(column)?,
-        );
+        let seconds = format!("CAST({} AS bigint)", field(name));
+        let column = self.table.column(column)?;
         let time = self.table.dialect.time(&field(name));
         Ok(match self.table.dialect {
             _ if column.is_integer() => seconds,
@@ -227,9 +227,11 @@ impl Builder<'_> {
             status,
             ..
         } = self.config;
-        let (open, paid) = (self.literal(&status.open[0]), self.literal(&status.paid));
+        let open = self.literal(&status.open[0]);
+        let paid = self.literal(&status.paid);
         let failed = self.literal(status.failed.as_ref().unwrap_or(&status.open[0]));
-        let (state, old) = (field("state"), cell(&columns.status));
+        let state = field("state");
+        let old = cell(&columns.status);
         let new_status = format!(
             "CASE {state} WHEN 'open' THEN {open} WHEN 'paid' THEN {paid}
                 WHEN 'failed' THEN {failed} ELSE {old} END"
@@ -257,14 +259,16 @@ impl Builder<'_> {
         if let Some(column) = &results.next_attempt {
             values.push((column, self.time("next_attempt_s", column)?));
         }
-        let values = values
+        Ok(values
             .iter()
-            .map(|(column, value)| format!("{} = {value}", quoted(column)));
-        Ok(values.collect::<Vec<_>>().join(", "))
+            .map(|(column, value)| format!("{} = {value}", quoted(column)))
+            .collect::<Vec<_>>()
+            .join(", "))
     }
 
     fn update(&self) -> Result<String, Error> {
-        let (table, id) = (self.table.quoted(), quoted(&self.config.columns.id));
+        let table = self.table.quoted();
+        let id = quoted(&self.config.columns.id);
         let fence = cell(&self.config.results.fence);
         let token = format!("CAST({} AS bigint)", field("token"));
         let set = self.assignments(&token)?;

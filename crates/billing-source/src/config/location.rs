@@ -40,17 +40,22 @@ impl Location {
         match self {
             Location::UrlEnv(variable) => {
                 check_variable(variable)?;
-                let url = std::env::var(variable).ok().filter(|url| !url.is_empty());
-                url.ok_or_else(|| {
-                    setup_error!("{variable} is not set: export it with the database's URL")
-                })
+                std::env::var(variable)
+                    .ok()
+                    .filter(|url| !url.is_empty())
+                    .ok_or_else(|| {
+                        setup_error!("{variable} is not set: export it with the database's URL")
+                    })
             }
-            Location::Url(url) => match Address::parse(url)?.has_password() {
-                true => Err(setup_error!(
-                    "`url` has a password: export the URL, and write url_env = \"DATABASE_URL\" instead"
-                )),
-                false => Ok(url.clone()),
-            },
+            Location::Url(url) => {
+                if Address::parse(url)?.has_password() {
+                    Err(setup_error!(
+                        "`url` has a password: export the URL, and write url_env = \"DATABASE_URL\" instead"
+                    ))
+                } else {
+                    Ok(url.clone())
+                }
+            }
             Location::Sqlite(path) | Location::Simulated(path, _) => {
                 Ok(format!("sqlite:{}", path.display()))
             }

@@ -154,8 +154,11 @@ fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
         // The whole error would quote the line, which may have a password.
         let before = text.bytes().take(error.span().map_or(0, |span| span.start));
         let line = before.filter(|byte| *byte == b'\n').count() + 1;
-        let words = error.message().split(' ');
-        let words: Vec<_> = words.filter(|word| !word.contains("://")).collect();
+        let words: Vec<_> = error
+            .message()
+            .split(' ')
+            .filter(|word| !word.contains("://"))
+            .collect();
         // TOML puts a key below a heading into that table.
         let advice = match error.message() {
             text if text.contains("more than 1 element") => {

@@ -16,8 +16,10 @@ pub enum Address {
 impl Address {
     pub fn parse(url: &str) -> Result<Address, Error> {
         // Symfony may put the name of its driver before the scheme, and SQLAlchemy after it.
-        let parts = url.trim_start_matches("pdo-").split_once(':');
-        let parts = parts.map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
+        let parts = url
+            .trim_start_matches("pdo-")
+            .split_once(':')
+            .map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
         let file = |path| Ok(Address::Sqlite(sqlite::File::new(path)));
         match parts {
             Some(("postgres" | "postgresql" | "pgsql" | "postgis", rest))

@@ -40,9 +40,10 @@ impl Sql {
     /// Like [`Sql::bind`], for the text of an [`IdType::Bytes`].
     pub fn bind_bytes(&mut self, text: &str) -> String {
         let placeholder = self.bind(Dialect::MySql, Some(text));
-        match text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            true => format!("unhex({placeholder})"),
-            false => placeholder,
+        if text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            format!("unhex({placeholder})")
+        } else {
+            placeholder
         }
     }
 
@@ -55,9 +56,10 @@ impl Sql {
     ) -> Option<String> {
         let mut list = Vec::new();
         for id in ids.into_iter().filter(|id| id_type.accepts(id)) {
-            list.push(match id_type == IdType::Bytes {
-                true => self.bind_bytes(id),
-                false => id_type.convert(&self.bind(dialect, Some(id))),
+            list.push(if id_type == IdType::Bytes {
+                self.bind_bytes(id)
+            } else {
+                id_type.convert(&self.bind(dialect, Some(id)))
             });
             // SQLite converts no text for a computed id, or for a column without a type.
             if dialect == Dialect::Sqlite && id.parse::<i64>().is_ok() {

@@ -131,8 +131,11 @@ impl Database {
 
     /// Takes an idle connection or opens a new one. Waits while all connections are in use.
     pub(crate) async fn session(&self) -> Result<Session<'_>, Error> {
-        let permit = self.permits.acquire().await;
-        let permit = permit.map_err(|error| Error::Unavailable(error.to_string()))?;
+        let permit = self
+            .permits
+            .acquire()
+            .await
+            .map_err(|error| Error::Unavailable(error.to_string()))?;
         let idle = std::iter::from_fn(|| self.idle.lock().pop()).find(|idle| idle.is_open());
         let connection = match idle {
             Some(connection) => connection,
@@ -219,10 +222,12 @@ impl Session<'_> {
     async fn query(&mut self, sql: &Sql, sink: Sink<'_>, limit: Duration) -> Result<(), Error> {
         let database = self.database;
         let is_read_only = database.is_read_only.load(Ordering::Relaxed);
-        let begin = match is_read_only {
-            _ if self.in_transaction => None,
-            true => Some(database.dialect().begin_read_only()),
-            false => database.transaction_zone().map(|_| "BEGIN"),
+        let begin = if self.in_transaction {
+            None
+        } else if is_read_only {
+            Some(database.dialect().begin_read_only())
+        } else {
+            database.transaction_zone().map(|_| "BEGIN")
         };
         if let Some(begin) = begin {
             self.begin_with(begin).await?;

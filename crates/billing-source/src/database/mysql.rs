@@ -85,7 +85,8 @@ impl Driver for Server {
 
     fn identity(&self) -> String {
         let host = self.0.socket().unwrap_or(self.0.ip_or_hostname());
-        let (port, name) = (self.0.tcp_port(), self.0.db_name().unwrap_or_default());
+        let port = self.0.tcp_port();
+        let name = self.0.db_name().unwrap_or_default();
         format!("{host} {port} {name}")
     }
 
@@ -138,8 +139,11 @@ impl Connection for Conn {
 }
 
 fn parameters(sql: &Sql) -> Params {
-    let values = sql.parameters.iter().map(|value| value.as_deref().into());
-    Vec::<Value>::from_iter(values).into()
+    sql.parameters
+        .iter()
+        .map(|value| value.as_deref().into())
+        .collect::<Vec<Value>>()
+        .into()
 }
 
 fn text(value: Option<Value>) -> Option<String> {
@@ -180,13 +184,12 @@ impl From<mysql_async::Error> for Error {
     fn from(error: mysql_async::Error) -> Error {
         let mysql_async::Error::Server(refusal) = error else {
             let why = error.to_string();
-            let is_tls = ["TLS", "SSL", "certificate"].map(|word| why.contains(word));
-            return Error::Unavailable(match is_tls.contains(&true) {
-                true if why.contains("certificate") => {
-                    format!("{}. {SELF_MADE_CERTIFICATE}", with_tls_advice(&why))
-                }
-                true => with_tls_advice(&why),
-                false => why,
+            return Error::Unavailable(if why.contains("certificate") {
+                format!("{}. {SELF_MADE_CERTIFICATE}", with_tls_advice(&why))
+            } else if why.contains("TLS") || why.contains("SSL") {
+                with_tls_advice(&why)
+            } else {
+                why
             });
         };
         let why = refusal.message;

@@ -48,8 +48,10 @@ impl Server {
         let mode = url.take("sslmode ssl").or_else(|| variable("PGSSLMODE"));
         // Prisma calls the CA's file `sslcert`.
         let prisma_authority = url.take("sslcert");
-        let authority = url.take("sslrootcert").or(prisma_authority);
-        let authority = authority.or_else(|| variable("PGSSLROOTCERT"));
+        let authority = url
+            .take("sslrootcert")
+            .or(prisma_authority)
+            .or_else(|| variable("PGSSLROOTCERT"));
         let schemas = url.take("schema schema_search_path");
         let mut config: tokio_postgres::Config = (url.join("postgres").parse())
             .map_err(|error| setup_error!("the database's URL: {}", describe(&error)))?;
@@ -61,15 +63,21 @@ impl Server {
         // PgBouncer refuses this option, so the usual schema goes without it.
         if let Some(schemas) = schemas.filter(|schemas| schemas != "public") {
             let quoted = |name: &str| Dialect::Postgres.quoted(name.trim());
-            let path = Vec::from_iter(schemas.split(',').map(quoted)).join(",");
-            let path = path.replace('\\', "\\\\").replace(' ', "\\ ");
+            let path = schemas
+                .split(',')
+                .map(quoted)
+                .collect::<Vec<_>>()
+                .join(",")
+                .replace('\\', "\\\\")
+                .replace(' ', "\\ ");
             let others = config.get_options().unwrap_or_default();
             config.options(format!("{others} -c search_path={path}"));
         }
         let tls = needs_tls(mode.as_deref(), authority.is_some(), is_local(&config))?;
-        config.ssl_mode(match tls {
-            true => SslMode::Require,
-            false => SslMode::Disable,
+        config.ssl_mode(if tls {
+            SslMode::Require
+        } else {
+            SslMode::Disable
         });
         let authority = authority.filter(|path| path != "system");
         Ok(Server { config, authority })
@@ -119,7 +127,9 @@ pub struct Postgres {
 impl Postgres {
     /// Prepares the driver, without connecting. Takes a missing password from `PGPASSWORD`.
     pub fn new(mut server: Server) -> Result<Postgres, Error> {
-        if let (false, Ok(password)) = (server.has_password(), std::env::var("PGPASSWORD")) {
+        if !server.has_password()
+            && let Ok(password) = std::env::var("PGPASSWORD")
+        {
             server.config.password(password);
         }
         if server.config.get_application_name().is_none() {
@@ -154,7 +164,12 @@ impl Driver for Postgres {
             let (_, path) = options.split_once("-c search_path=\"")?;
             Some(format!("\"{path}"))
         });
-        Vec::from_iter(hosts.chain(ports).chain(name).chain(path)).join(" ")
+        hosts
+            .chain(ports)
+            .chain(name)
+            .chain(path)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     async fn connect(&self) -> Result<Box<dyn Connection>, Error> {
@@ -183,7 +198,8 @@ impl PostgresConnection {
         text: &str,
         parameters: Cells,
     ) -> Result<[Option<String>; N], Error> {
-        let (text, mut first) = (text.to_owned(), Cells::new());
+        let text = text.to_owned();
+        let mut first = Cells::new();
         let mut keep = |row| {
             first = row;
             Ok(())
@@ -240,8 +256,10 @@ impl Connection for PostgresConnection {
 
     async fn execute(&mut self, sql: &Sql) -> Result<u64, Error> {
         let values = untyped(sql);
-        let parameters = values.iter().map(|value| (value as _, Type::UNKNOWN));
-        let parameters: Vec<_> = parameters.collect();
+        let parameters: Vec<_> = values
+            .iter()
+            .map(|value| (value as _, Type::UNKNOWN))
+            .collect();
         Ok(self.client.execute_typed(&sql.text, &parameters).await?)
     }
 
@@ -284,8 +302,10 @@ impl Connection for PostgresConnection {
 struct Untyped<'a>(Option<&'a str>);
 
 fn untyped(sql: &Sql) -> Vec<Untyped<'_>> {
-    let values = sql.parameters.iter();
-    values.map(|value| Untyped(value.as_deref())).collect()
+    sql.parameters
+        .iter()
+        .map(|value| Untyped(value.as_deref()))
+        .collect()
 }
 
 impl ToSql for Untyped<'_> {

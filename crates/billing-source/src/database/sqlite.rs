@@ -78,7 +78,8 @@ impl Driver for File {
         if self.quotes_are_names {
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
         }
-        let (zone, utc) = (&self.time_zone, &TimeZone::UTC);
+        let zone = &self.time_zone;
+        let utc = &TimeZone::UTC;
         define_conversion(&connection, "billingd_to_utc", zone.clone(), utc.clone())?;
         define_conversion(&connection, "billingd_to_local", utc.clone(), zone.clone())?;
         if let Some(clock) = &self.simulated_clock {
@@ -120,7 +121,8 @@ fn simulate(sqlite: &rusqlite::Connection, clock: &Arc<dyn Clock>) -> rusqlite::
     let clock = clock.clone();
     let now =
         move || Timestamp::from_millisecond(clock.wall_ms().cast_signed()).unwrap_or_default();
-    let (flags, seconds) = (FunctionFlags::SQLITE_UTF8, now.clone());
+    let flags = FunctionFlags::SQLITE_UTF8;
+    let seconds = now.clone();
     sqlite.create_scalar_function("unixepoch", 0, flags, move |_| Ok(seconds().as_second()))?;
     sqlite.create_scalar_function("current_timestamp", 0, flags, move |_| {
         Ok(now().strftime("%F %T").to_string())
@@ -173,7 +175,8 @@ impl Connection for SqliteConnection {
             })?;
             return passed;
         }
-        let (sql, (sender, mut receiver)) = (sql.clone(), mpsc::channel(ROWS_QUEUED_MAX));
+        let sql = sql.clone();
+        let (sender, mut receiver) = mpsc::channel(ROWS_QUEUED_MAX);
         let read = self.run(move |sqlite| {
             read_rows(sqlite, &sql, |cells| sender.blocking_send(cells).is_ok())
         });
@@ -205,19 +208,21 @@ impl Connection for SqliteConnection {
             // Only a statement that runs makes SQLite notice a changed schema.
             sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE false")?;
             let statement = sqlite.prepare(&sql)?;
-            let columns = statement.columns_with_metadata().map(|column| {
-                let origin = column.table_name().zip(column.origin_name());
-                ResultColumn {
-                    name: column.name().to_owned(),
-                    sql_type: String::new(),
-                    origin: origin.map(|(table, column)| Origin {
-                        schema: None,
-                        table: table.to_owned(),
-                        column: column.to_owned(),
-                    }),
-                }
-            });
-            Ok(columns.collect())
+            Ok(statement
+                .columns_with_metadata()
+                .map(|column| {
+                    let origin = column.table_name().zip(column.origin_name());
+                    ResultColumn {
+                        name: column.name().to_owned(),
+                        sql_type: String::new(),
+                        origin: origin.map(|(table, column)| Origin {
+                            schema: None,
+                            table: table.to_owned(),
+                            column: column.to_owned(),
+                        }),
+                    }
+                })
+                .collect())
         })
         .await
     }
@@ -335,7 +340,8 @@ mod tests {
         let mut file = File::new(empty.path().to_owned());
         file.simulated_clock = Some(Arc::new(NewYear2001));
         let is_due = |day| Dialect::Sqlite.is_due(day);
-        let (past, future) = (is_due("'2000-12-31'"), is_due("'2001-01-02'"));
+        let past = is_due("'2000-12-31'");
+        let future = is_due("'2001-01-02'");
         let sql = Sql::plain(format!("SELECT current_timestamp, {past}, {future}"));
         let mut cells = Vec::new();
         let mut keep = |row: Cells| {

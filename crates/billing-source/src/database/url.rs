@@ -91,11 +91,10 @@ pub fn needs_tls(mode: Option<&str>, has_authority: bool, is_local: bool) -> Res
 /// Adds advice for the operator to an error of TLS. The drivers pass rustls's error on only as
 /// text.
 pub fn with_tls_advice(why: &str) -> String {
-    let remedy = match why.contains("not valid for name") {
-        true => {
-            "the CA is right, but the server needs a certificate with the host name of the URL: install one"
-        }
-        false => "name a private CA in the URL with sslrootcert=FILE",
+    let remedy = if why.contains("not valid for name") {
+        "the CA is right, but the server needs a certificate with the host name of the URL: install one"
+    } else {
+        "name a private CA in the URL with sslrootcert=FILE"
     };
     format!("{why}; {remedy}, or use sslmode=disable if you trust the network")
 }

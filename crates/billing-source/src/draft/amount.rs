@@ -22,25 +22,25 @@ impl<'a> Drafter<'a> {
     /// row's amounts. Asks where the data leaves a doubt.
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let signed = |sign| -> Vec<_> {
-            let columns = self.unexamined().into_iter();
-            columns
-                .filter(|it| ColumnSign::of(it) == Some(sign))
+            self.unexamined()
+                .into_iter()
+                .filter(|column| ColumnSign::of(column) == Some(sign))
                 .collect()
         };
-        let (balances, mut paid) = (
-            signed(ColumnSign::OpenAmount),
-            signed(ColumnSign::PaidAmount),
-        );
+        let balances = signed(ColumnSign::OpenAmount);
+        let mut paid = signed(ColumnSign::PaidAmount);
         if self.is_chosen("amount_paid") {
             paid = self.candidates("amount_paid")?;
         }
         let totals = self.candidates("amount")?;
         let chosen_balance = self.candidates("amount_open")?;
         let prefers_balance = self.version == FileVersion::Queries || totals.is_empty();
-        let found = match prefers_balance && !balances.is_empty() && !self.is_chosen("amount") {
-            _ if !chosen_balance.is_empty() => chosen_balance,
-            true => balances,
-            false => totals,
+        let found = if !chosen_balance.is_empty() {
+            chosen_balance
+        } else if prefers_balance && !balances.is_empty() && !self.is_chosen("amount") {
+            balances
+        } else {
+            totals
         };
         let Some(first) = found.first() else {
             return self.sum_items().await;
@@ -51,7 +51,9 @@ impl<'a> Drafter<'a> {
         if self.version == FileVersion::Columns {
             return Ok(());
         }
-        if let (Some(amount), []) = (amount, &paid[..]) {
+        if let Some(amount) = amount
+            && paid.is_empty()
+        {
             paid.extend(self.deducted_paid_amount(amount).await?);
         }
         let paid = self.take("amount_paid", &paid);
@@ -72,13 +74,15 @@ impl<'a> Drafter<'a> {
         if is_balance || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount) {
             self.findings
                 .examined
-                .extend(self.totals().first().map(|it| &*it.name));
+                .extend(self.totals().first().map(|total| &*total.name));
         }
         let rest = if is_balance {
             self.findings.total = self.totals().first().copied();
             let booked = self.rounded(amount, &format!("{number} - :amount"));
             let returned = self.rounded(amount, &format!("{number} + :amount"));
-            if let (None, [total]) = (paid, &self.totals()[..]) {
+            if paid.is_none()
+                && let [total] = &self.totals()[..]
+            {
                 self.findings.stays_partly_paid =
                     Some(format!("{returned} < {}", self.inspector.number(total)));
             }
@@ -102,13 +106,13 @@ impl<'a> Drafter<'a> {
             let rounded = self.rounded(amount, &rest);
             let is_float = ["real", "double", "float"]
                 .iter()
-                .any(|it| amount.sql_type.starts_with(it));
-            let owed = match is_float && rounded != rest {
-                true => format!("iif(typeof({rest}) = 'real', {rounded}, {rest})"),
-                false if amount.sql_type == DECIMAL_STRING && self.findings.total.is_some() => {
-                    self.inspector.name(&amount.name)
-                }
-                false => rest,
+                .any(|prefix| amount.sql_type.starts_with(prefix));
+            let owed = if is_float && rounded != rest {
+                format!("iif(typeof({rest}) = 'real', {rounded}, {rest})")
+            } else if amount.sql_type == DECIMAL_STRING && self.findings.total.is_some() {
+                self.inspector.name(&amount.name)
+            } else {
+                rest
             };
             self.findings.expressions.insert("amount", owed);
             return Ok(());
@@ -125,7 +129,7 @@ impl<'a> Drafter<'a> {
             .await?;
         self.findings.amount_is_open |= 2 * cleared > paid
             || (self.findings.sums.iter())
-                .any(|it| self.findings.status.is_none() || is_payments_table(it.reference));
+                .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
         self.findings.is_unpaid.push(format!("{owed} > 0"));
         self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
         self.findings.expressions.insert("amount", owed);
@@ -138,10 +142,8 @@ impl<'a> Drafter<'a> {
         if !self.inspector.is_short_float(amount) || self.is_confirmed(&amount.name) {
             return Ok(());
         }
-        let (name, number) = (
-            self.inspector.name(&amount.name),
-            self.inspector.number(amount),
-        );
+        let name = self.inspector.name(&amount.name);
+        let number = self.inspector.number(amount);
         let rows = self
             .count_owed(&format!(
                 "{name} >= 131072 OR abs({name} - {number}) > abs({name}) / 1e7"
@@ -154,9 +156,10 @@ impl<'a> Drafter<'a> {
     }
 
     fn totals(&self) -> Vec<&'a Column> {
-        let mut totals = match self.is_chosen("amount_open") {
-            true => self.candidates("amount").unwrap_or_default(),
-            false => usual_columns(self.inspector.table, "amount"),
+        let mut totals = if self.is_chosen("amount_open") {
+            self.candidates("amount").unwrap_or_default()
+        } else {
+            usual_columns(self.inspector.table, "amount")
         };
         totals.retain(|column| column.is_number());
         totals
@@ -174,7 +177,8 @@ impl<'a> Drafter<'a> {
 
             return Ok(false);
         }
-        let (name, number) = (&amount.name, self.inspector.number(amount));
+        let name = &amount.name;
+        let number = self.inspector.number(amount);
         let is_chosen = self.choices.columns.get("amount_open") == Some(name);
         let is_named = is_chosen || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount);
         let is_paid = match self.findings.status {
@@ -190,11 +194,16 @@ impl<'a> Drafter<'a> {
             .count(&format!("{is_paid} AND {number} <> 0"))
             .await?;
         if !is_named {
-            return Ok(cleared > 0 && kept == 0 && self.totals().iter().all(|it| it.name != *name));
+            return Ok(cleared > 0
+                && kept == 0
+                && self.totals().iter().all(|total| total.name != *name));
         }
         let may_be_total =
             !is_chosen && folded(name).contains("due") && !folded(name).contains("balance");
-        if let (Some(paid), 0, 0, true) = (paid, cleared, kept, may_be_total)
+        if let Some(paid) = paid
+            && cleared == 0
+            && kept == 0
+            && may_be_total
             && !self.is_chosen("amount_paid")
         {
             self.ask(guess_column("amount_paid", &paid.name), format!(
@@ -219,12 +228,14 @@ impl<'a> Drafter<'a> {
             ),
         };
         let fits = totals.iter().map(fits).collect::<Vec<_>>().join(" OR ");
-        let (mut misfits, mut is_unused, mut has_fallen) = (0, false, cleared > 0 || is_chosen);
-        if let Some(total) = totals.first().map(|it| self.inspector.number(it)) {
+        let mut misfits = 0;
+        let mut is_unused = false;
+        let mut has_fallen = cleared > 0 || is_chosen;
+        if let Some(total) = totals.first().map(|total| self.inspector.number(total)) {
             misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
             is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
                 && self.count_owed(&format!("{total} > 0")).await? > 0
-                && (self.findings.status.as_ref()).is_some_and(|it| it.is_open.is_some());
+                && (self.findings.status.as_ref()).is_some_and(|status| status.is_open.is_some());
             // A partly paid row also shows that payments reduce the column: 50 beside a total of
             // 200 and a paid amount of 150.
             let is_lower = format!("({fits}) AND {number} < {total}");
@@ -238,7 +249,7 @@ impl<'a> Drafter<'a> {
                         .findings
                         .status
                         .as_ref()
-                        .is_some_and(|it| it.paid.is_none()) =>
+                        .is_some_and(|status| status.paid.is_none()) =>
             {
                 return Ok(true);
             }
@@ -247,7 +258,8 @@ impl<'a> Drafter<'a> {
             _ => format!("it does not fit the total in {misfits} of the open rows"),
         };
         if !self.is_confirmed(name) {
-            let (confirm, ignore) = (option("confirm", name), option("ignore", name));
+            let confirm = option("confirm", name);
+            let ignore = option("ignore", name);
             self.ask(guess("confirm", name), format!("is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass {confirm} if it is, or else {ignore}"));
         }
         Ok(kept == 0 || cleared > 0)
@@ -269,8 +281,12 @@ impl<'a> Drafter<'a> {
 
     /// Drafts the amount as the sum of the invoice's items, for a table without an amount column.
     async fn sum_items(&mut self) -> Result<(), Error> {
-        let mut references = self.findings.references.iter().filter(|it| !it.is_weak);
-        let items = references.find_map(|it| Some((*it, item_amount(it.table)?)));
+        let items = self
+            .findings
+            .references
+            .iter()
+            .filter(|reference| !reference.is_weak)
+            .find_map(|reference| Some((*reference, item_amount(reference.table)?)));
         let (Some((reference, amount)), FileVersion::Queries) = (items, self.version) else {
             let mut columns = self.unexamined();
             columns.retain(|column| column.is_number() && !folded(&column.name).ends_with("id"));
@@ -290,7 +306,7 @@ impl<'a> Drafter<'a> {
         let sum = reference.subquery(&self.inspector, &sum, None);
         self.findings
             .references
-            .retain(|it| it.table.name != table.name);
+            .retain(|reference| reference.table.name != table.name);
         self.findings.reads.push((table, "SELECT".to_owned()));
         self.ask(String::new(), format!(
             "does an invoice owe the sum of {:?} in {:?}? The draft charges that, without taxes, quantities or payments from elsewhere. Edit the amount in owed, or pass --columns amount=NAME",
@@ -304,7 +320,8 @@ impl<'a> Drafter<'a> {
     /// number may count euros or cents.
     async fn find_unit(&mut self, table: &TableSchema, column: &Column) -> Result<(), Error> {
         let scale = column.sql_type.split([',', ')']).nth(1);
-        let has_scale = scale.is_some_and(|it| it.trim().parse::<u32>().is_ok_and(|it| it > 0));
+        let has_scale =
+            scale.is_some_and(|digits| digits.trim().parse::<u32>().is_ok_and(|places| places > 0));
         self.findings.unit = (self.choices.amounts)
             .or(names_minor_units(column).then_some(Unit::Minor))
             .or((has_scale || column.sql_type == "money").then_some(Unit::Decimal));
@@ -321,10 +338,11 @@ impl<'a> Drafter<'a> {
             self.findings.unit = Some(Unit::Decimal);
             return Ok(());
         }
-        let mut numbers = sample
+        let example = sample
             .iter()
-            .filter_map(|amount| amount.parse::<u64>().ok());
-        let example = numbers.find(|number| *number > 0).unwrap_or(1250);
+            .filter_map(|amount| amount.parse::<u64>().ok())
+            .find(|number| *number > 0)
+            .unwrap_or(1250);
         self.ask(guess("amounts", ""), format!(
             "{example} in the column {:?} may mean {}.{:02} (--amounts minor) or {example}.00 (--amounts decimal): pass one of the two",
             column.name,
@@ -376,9 +394,10 @@ impl<'a> Drafter<'a> {
     fn rounded(&self, column: &Column, sql: &str) -> String {
         let is_float = self.inspector.table.dialect == Dialect::Sqlite
             && (!column.is_integer() || self.findings.unit == Some(Unit::Decimal));
-        match is_float && self.findings.unit != Some(Unit::Minor) {
-            true => format!("round({sql}, {ROUNDED_PLACES})"),
-            false => sql.to_owned(),
+        if is_float && self.findings.unit != Some(Unit::Minor) {
+            format!("round({sql}, {ROUNDED_PLACES})")
+        } else {
+            sql.to_owned()
         }
     }
 }

@@ -42,8 +42,14 @@ impl Drafter<'_> {
 
     /// Returns the contents of the file, or `None` if a required part is still unknown.
     fn column_config(&self, location: Location, results: Results) -> Option<ColumnConfig> {
-        let (table, status) = (self.inspector.table, self.findings.status.as_ref()?);
-        let column = |field| self.findings.columns.get(field).map(|it| it.name.clone());
+        let table = self.inspector.table;
+        let status = self.findings.status.as_ref()?;
+        let column = |field| {
+            self.findings
+                .columns
+                .get(field)
+                .map(|column| column.name.clone())
+        };
         let mut ignore = self.choices.ignore.clone();
         ignore.retain(|name| table.column(name).is_ok());
         Some(ColumnConfig {

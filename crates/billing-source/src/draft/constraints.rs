@@ -53,17 +53,19 @@ impl ForeignKey {
             Dialect::MySql => MYSQL_KEYS,
         };
         let rows = database.query(sql, &[]).await?;
-        let keys = rows.into_iter().filter_map(|row| {
-            let [schema, table, column, target_schema, target, target_column] =
-                row.try_into().ok()?;
-            Some(ForeignKey {
-                table: (schema, table?),
-                column: column?,
-                target: (target_schema, target?),
-                target_column: target_column?,
+        Ok(rows
+            .into_iter()
+            .filter_map(|row| {
+                let [schema, table, column, target_schema, target, target_column] =
+                    row.try_into().ok()?;
+                Some(ForeignKey {
+                    table: (schema, table?),
+                    column: column?,
+                    target: (target_schema, target?),
+                    target_column: target_column?,
+                })
             })
-        });
-        Ok(keys.collect())
+            .collect())
     }
 
     /// Whether this is the foreign key of `column` in `table`.
@@ -83,7 +85,8 @@ pub async fn allowed_values(
     table: &TableSchema,
     column: &Column,
 ) -> Result<Vec<String>, Error> {
-    let (quoted, is_enum) = (table.quoted(), column.sql_type == "enum");
+    let quoted = table.quoted();
+    let is_enum = column.sql_type == "enum";
     let definitions = match table.dialect {
         Dialect::Postgres if is_enum => {
             return database
@@ -115,8 +118,11 @@ pub async fn allowed_values(
         },
     };
     let is_list = |check: &&str| {
-        let mut named = table.columns.iter().filter(|it| mentions(check, &it.name));
-        named.next().is_some_and(|it| it.name == column.name)
+        let mut named = table
+            .columns
+            .iter()
+            .filter(|column| mentions(check, &column.name));
+        named.next().is_some_and(|first| first.name == column.name)
             && named.next().is_none()
             && (mentions(check, "in") || mentions(check, "any"))
             && !mentions(check, "not")
@@ -154,10 +160,14 @@ pub async fn sequences(database: &Database, table: &TableSchema) -> Result<Vec<S
 /// Splits `sql` into the text outside its subqueries and the text inside them. Both are in lower
 /// case, and without string literals.
 pub fn split_subqueries(sql: &str) -> [String; 2] {
-    let code = Vec::from_iter(sql.split('\'').step_by(2))
+    let code = sql
+        .split('\'')
+        .step_by(2)
+        .collect::<Vec<_>>()
         .join(" ")
         .to_lowercase();
-    let (mut parts, mut depth) = ([String::new(), String::new()], 0);
+    let mut parts = [String::new(), String::new()];
+    let mut depth = 0;
     for (at, c) in code.char_indices() {
         match c {
             '(' if depth > 0 || code[at + 1..].trim_start().starts_with("select") => depth += 1,
@@ -172,21 +182,24 @@ pub fn split_subqueries(sql: &str) -> [String; 2] {
 /// The parenthesis after each CHECK in `sql`.
 fn checks(sql: &str) -> Vec<&str> {
     let lower = sql.to_ascii_lowercase();
-    let checks = lower.match_indices("check").filter_map(|(start, word)| {
-        let rest = sql[start + word.len()..].trim_start().strip_prefix('(')?;
-        let (mut depth, mut in_literal) = (1, false);
-        let end = rest.find(|c| {
-            match c {
-                '\'' => in_literal = !in_literal,
-                '(' if !in_literal => depth += 1,
-                ')' if !in_literal => depth -= 1,
-                _ => {}
-            }
-            depth == 0
-        })?;
-        Some(&rest[..end])
-    });
-    checks.collect()
+    lower
+        .match_indices("check")
+        .filter_map(|(start, word)| {
+            let rest = sql[start + word.len()..].trim_start().strip_prefix('(')?;
+            let mut depth = 1;
+            let mut in_literal = false;
+            let end = rest.find(|c| {
+                match c {
+                    '\'' => in_literal = !in_literal,
+                    '(' if !in_literal => depth += 1,
+                    ')' if !in_literal => depth -= 1,
+                    _ => {}
+                }
+                depth == 0
+            })?;
+            Some(&rest[..end])
+        })
+        .collect()
 }
 
 /// The values of the string literals in `sql`.
@@ -205,8 +218,13 @@ fn literals(sql: &str) -> Vec<String> {
 
 /// Whether `sql` has `name` as a whole word outside its string literals.
 pub fn mentions(sql: &str, name: &str) -> bool {
-    let code = sql.split('\'').step_by(2).collect::<Vec<_>>().join(" ");
-    let (code, name) = (code.to_lowercase(), name.to_lowercase());
+    let code = sql
+        .split('\'')
+        .step_by(2)
+        .collect::<Vec<_>>()
+        .join(" ")
+        .to_lowercase();
+    let name = name.to_lowercase();
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     code.match_indices(&name).any(|(start, _)| {
         !code[..start].ends_with(is_word) && !code[start + name.len()..].starts_with(is_word)

@@ -31,15 +31,15 @@ impl<'a> Drafter<'a> {
                 .lacks_status
                 .then(|| status_question(&evidence)),
         );
-        let is_unread = |it: &Reference<'a>| {
-            !self.is_ignored(&it.table.name)
-                && !self.findings.sums.iter().any(|sum| sum.follows(it))
+        let is_unread = |reference: &Reference<'a>| {
+            !self.is_ignored(&reference.table.name)
+                && !self.findings.sums.iter().any(|sum| sum.follows(reference))
         };
         questions.extend(
             evidence
                 .table_questions(
                     is_unread,
-                    |it| self.is_answered(it),
+                    |reference| self.is_answered(reference),
                     self.findings.amount_is_open,
                 )
                 .await?,
@@ -63,7 +63,7 @@ impl<'a> Drafter<'a> {
         let mut may_deduct = !self.findings.amount_is_open;
         for question in questions
             .iter_mut()
-            .filter(|it| it.rank != QuestionRank::MissingPart)
+            .filter(|question| question.rank != QuestionRank::MissingPart)
         {
             if question.answer.starts_with("--deduct")
                 && !question.answer.contains(GUESS_MARK)
@@ -96,26 +96,27 @@ impl<'a> Drafter<'a> {
     /// open, a unique column or the first one.
     pub(super) fn row_key(&self) -> &'a Column {
         let columns = &self.inspector.table.columns;
-        let id = self.findings.columns.get("id").copied();
-        id.or(columns.iter().find(|it| it.unique))
+        self.findings
+            .columns
+            .get("id")
+            .copied()
+            .or(columns.iter().find(|column| column.unique))
             .unwrap_or(&columns[0])
     }
 
     /// Runs the draft's conditions, and returns the newest open and paid invoices with their
     /// amounts.
     async fn reading(&self) -> Result<TableReading<'a>, Error> {
-        let (table, dialect, id) = (
-            self.inspector.table,
-            self.inspector.table.dialect,
-            self.row_key(),
-        );
+        let table = self.inspector.table;
+        let dialect = self.inspector.table.dialect;
+        let id = self.row_key();
         let value = |field| dialect.text(&self.expression(field).unwrap_or("NULL".to_owned()));
         let is_time = dialect == Dialect::Sqlite
             || self
                 .findings
                 .columns
                 .get("due")
-                .is_none_or(|it| it.is_time());
+                .is_none_or(|column| column.is_time());
         let due = self.expression("due").filter(|_| is_time);
         let is_due = due.map_or("1 = 1".to_owned(), |due| dialect.is_due(&due));
         let is_open = [self.conditions(), vec!["1 = 1".to_owned()]]
@@ -142,8 +143,10 @@ impl<'a> Drafter<'a> {
                 } else {
                     category
                 };
-                let currency = Currency::new(code.trim()).ok().zip(self.findings.unit);
-                let currency = currency.map(|(currency, unit)| scale(currency, unit));
+                let currency = Currency::new(code.trim())
+                    .ok()
+                    .zip(self.findings.unit)
+                    .map(|(currency, unit)| scale(currency, unit));
                 let owed = number(&owed).unwrap_or(0.0);
                 invoices.insert(id, SampledInvoice::new(category, owed, currency));
             }
@@ -163,20 +166,29 @@ impl<'a> Drafter<'a> {
         if self.version == FileVersion::Columns {
             for field in RESULT_FIELDS {
                 let results = self.candidates(field).unwrap_or_default();
-                unexamined.retain(|it| results.iter().all(|result| result.name != it.name));
+                unexamined
+                    .retain(|candidate| results.iter().all(|result| result.name != candidate.name));
             }
         }
         let mut unread: Vec<_> = evidence.columns.iter().collect();
-        unread.retain(|(column, _)| unexamined.iter().any(|it| it.name == column.name));
+        unread.retain(|(column, _)| {
+            unexamined
+                .iter()
+                .any(|candidate| candidate.name == column.name)
+        });
         // Ask for a due date only if no column has a usual name and the operator has named none.
         let lacks_due =
-            !self.is_chosen("due") && self.candidates("due").is_ok_and(|it| it.is_empty());
-        let mut questions = Vec::from_iter(evidence.due_question(&unread).filter(|_| lacks_due));
+            !self.is_chosen("due") && self.candidates("due").is_ok_and(|found| found.is_empty());
+        let mut questions: Vec<_> = evidence
+            .due_question(&unread)
+            .filter(|_| lacks_due)
+            .into_iter()
+            .collect();
         let asks_due = !questions.is_empty();
         let mut dismissed = Vec::new();
         // A column in a `--where` counts as answered, unless it shows that the draft overcharges.
-        for (column, profile) in unread.into_iter().filter(|(it, profile)| {
-            !self.is_in_condition(&it.name) || profile.amounts.shows_overcharge()
+        for (column, profile) in unread.into_iter().filter(|(column, profile)| {
+            !self.is_in_condition(&column.name) || profile.amounts.shows_overcharge()
         }) {
             let sign = self.findings.signs.get(&*column.name).copied();
             let is_due_date = asks_due && profile.future.open > 0 && profile.unset.open == 0;
@@ -201,24 +213,30 @@ impl<'a> Drafter<'a> {
     /// paid row counts as open, and nearly every column would be a question.
     fn knows_open_rows(&self) -> bool {
         self.expression("amount").is_some()
-            && (self.findings.status.as_ref())
-                .map_or(!self.findings.lacks_status, |it| it.is_open.is_some())
+            && (self.findings.status.as_ref()).map_or(!self.findings.lacks_status, |status| {
+                status.is_open.is_some()
+            })
     }
 
     /// Returns a warning about the columns that the application seems to change with a payment, and
     /// that `on_paid` does not change.
     fn untouched_columns_warning(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
-        let columns = evidence.columns.iter().filter(|(column, profile)| {
-            let is_named = matches!(
-                ColumnSign::of(column),
-                Some(ColumnSign::PaidAmount | ColumnSign::Settled)
-            );
-            let reference = self.candidates("reference").unwrap_or_default();
-            let mut used = self.findings.columns.values().chain(&reference);
-            let is_used = self.is_changed(column) || used.any(|it| it.name == column.name);
-            (is_named || profile.follows_payment()) && !is_used
-        });
-        let names: Vec<_> = columns.map(|(column, _)| &column.name).collect();
+        let names: Vec<_> = evidence
+            .columns
+            .iter()
+            .filter(|(column, profile)| {
+                let is_named = matches!(
+                    ColumnSign::of(column),
+                    Some(ColumnSign::PaidAmount | ColumnSign::Settled)
+                );
+                let reference = self.candidates("reference").unwrap_or_default();
+                let mut used = self.findings.columns.values().chain(&reference);
+                let is_used =
+                    self.is_changed(column) || used.any(|other| other.name == column.name);
+                (is_named || profile.follows_payment()) && !is_used
+            })
+            .map(|(column, _)| &column.name)
+            .collect();
         (self.version == FileVersion::Queries && !names.is_empty()).then(|| {
             format!("warning: on_paid leaves {names:?} untouched, which the application seems to change with a payment. Extend on_paid and on_returned if it relies on that")
         })
@@ -228,9 +246,9 @@ impl<'a> Drafter<'a> {
 /// Returns the question for a table without a known status. It shows the values of each column that
 /// could tell paid rows from unpaid ones.
 fn status_question(evidence: &Evidence<'_, '_>) -> Question {
-    let lists = evidence.columns.iter().filter(|(column, it)| {
-        let may_tell = it.is_list() || it.has_dates() && it.unset.rows > 0;
-        may_tell && it.values.len() > 1 && !column.unique
+    let lists = evidence.columns.iter().filter(|(column, profile)| {
+        let may_tell = profile.is_list() || profile.has_dates() && profile.unset.rows > 0;
+        may_tell && profile.values.len() > 1 && !column.unique
     });
     Question::missing_part(
         [
@@ -241,7 +259,7 @@ fn status_question(evidence: &Evidence<'_, '_>) -> Question {
         .join(" "),
         format!(
             "which rows are unpaid? Pass --columns status=NAME with --open and --paid, --columns amount_open=NAME, --columns paid_at=NAME --file-version 2, or else --columns status= and select them with --where{}",
-            describe_values(&Vec::from_iter(lists))
+            describe_values(&lists.collect::<Vec<_>>())
         ),
     )
 }

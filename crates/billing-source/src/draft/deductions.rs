@@ -16,13 +16,14 @@ impl<'a> Drafter<'a> {
         &self,
         total: &Column,
     ) -> Result<Option<&'a Column>, Error> {
-        let (inspector, is_paid) = (&self.inspector, self.is_paid());
+        let inspector = &self.inspector;
+        let is_paid = self.is_paid();
         let columns = self
             .choices
             .deduct
             .iter()
             .filter_map(|name| inspector.table.column(name).ok());
-        for column in columns.filter(|it| it.is_number() && total.is_number()) {
+        for column in columns.filter(|column| column.is_number() && total.is_number()) {
             let is_equal = format!(
                 "{is_paid} AND abs({} - {}) < 0.0001",
                 inspector.number(column),
@@ -38,12 +39,18 @@ impl<'a> Drafter<'a> {
     /// Applies `--deduct` and `--payments`. Returns the SQL terms that follow the amount, such as
     /// ` - coalesce(credit, 0)`, each with its column.
     pub(super) async fn deductions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
-        let (choices, table, mut terms) = (self.choices, self.inspector.table, Vec::new());
+        let choices = self.choices;
+        let table = self.inspector.table;
+        let mut terms = Vec::new();
         if let Some(text) = &choices.payments {
             let sum = self.table_sum(text, choices.deduct.contains(text)).await?;
             self.findings.sums.push(sum);
         }
-        for text in std::collections::BTreeSet::from_iter(&choices.deduct) {
+        for text in choices
+            .deduct
+            .iter()
+            .collect::<std::collections::BTreeSet<_>>()
+        {
             match table.column(text) {
                 Ok(column) if self.is_used_as("amount_paid", column) => {}
                 Ok(column) => {
@@ -58,7 +65,7 @@ impl<'a> Drafter<'a> {
                 }
             }
         }
-        for sum in self.findings.sums.iter().filter(|it| it.is_deducted) {
+        for sum in self.findings.sums.iter().filter(|sum| sum.is_deducted) {
             let value = format!("sum({})", self.inspector.number(sum.amount));
             let condition = sum.condition.as_deref();
             let sql = sum.reference.subquery(&self.inspector, &value, condition);
@@ -76,9 +83,9 @@ impl<'a> Drafter<'a> {
                 .inspector
                 .tables
                 .iter()
-                .filter(|it| it.name == table || it.full_name() == table);
+                .filter(|schema| schema.name == table || schema.full_name() == table);
             Some((
-                tables.min_by_key(|it| it.schema != self.inspector.table.schema)?,
+                tables.min_by_key(|schema| schema.schema != self.inspector.table.schema)?,
                 column,
             ))
         });
@@ -90,8 +97,9 @@ impl<'a> Drafter<'a> {
         })?;
         let amount = table.column(amount)?;
         let mut known = self.findings.references.clone();
-        known.retain(|it| {
-            it.table.full_name() == table.full_name() && by.is_none_or(|by| it.column.name == by)
+        known.retain(|reference| {
+            reference.table.full_name() == table.full_name()
+                && by.is_none_or(|by| reference.column.name == by)
         });
         let reference = match (&known[..], by) {
             ([reference], _) => *reference,
@@ -177,7 +185,7 @@ impl<'a> Drafter<'a> {
             "paid rows would owe less than nothing, as if it took the same money off twice"
         } else if terms
             .iter()
-            .any(|(_, it)| it.is_integer() != amount.is_integer())
+            .any(|(_, column)| column.is_integer() != amount.is_integer())
         {
             "the columns may have different units"
         } else if paid == 0 && (terms.len() > 1 || self.findings.amount_is_open) {
@@ -202,17 +210,21 @@ impl<'a> Drafter<'a> {
             let mut rows = evidence
                 .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
                 .await?;
-            rows.sums.retain(|(it, _)| it.name == sum.amount.name);
+            rows.sums
+                .retain(|(column, _)| column.name == sum.amount.name);
             questions.extend(self.sum_questions(evidence, sum, &rows).await?);
             // Without a status, an invoice with a full credit note counts as paid, too.
-            let looks_paid = rows.sums.iter().any(|(_, it)| it.looks_paid())
+            let looks_paid = rows
+                .sums
+                .iter()
+                .any(|(_, comparison)| comparison.looks_paid())
                 && (self.findings.status.is_some() || self.findings.sums.len() == 1);
             let all = evidence.follow(sum.reference, "1 = 1").await?;
             questions.extend(evidence.instalment_question(sum.reference, &all));
             let awaits_payment = all
                 .sums
                 .iter()
-                .any(|(_, it)| 2 * it.equals_total.open > it.all.open);
+                .any(|(_, comparison)| 2 * comparison.equals_total.open > comparison.all.open);
             if awaits_payment && self.choices.payments.is_none() {
                 notes.push(format!("warning: on_paid leaves {:?} untouched, because it has rows for the open amounts already. Add an UPDATE, or pass it to --payments for an INSERT", sum.reference.table.name));
                 continue;
@@ -236,7 +248,8 @@ impl<'a> Drafter<'a> {
         sum: &TableSum<'a>,
         rows: &ReferringRows<'a>,
     ) -> Result<Vec<Question>, Error> {
-        let (table, mut questions) = (&sum.reference.table.name, Vec::new());
+        let table = &sum.reference.table.name;
+        let mut questions = Vec::new();
         let ignore = option("ignore", table);
         let mut ask = |finding, advice, answer| {
             questions.push(Question {
@@ -247,8 +260,8 @@ impl<'a> Drafter<'a> {
                 answer,
             });
         };
-        if let Some((_, sums)) = rows.sums.first().filter(|(_, it)| {
-            !sum.is_deducted && it.uncounted.open > 0 && self.findings.total.is_some()
+        if let Some((_, sums)) = rows.sums.first().filter(|(_, comparison)| {
+            !sum.is_deducted && comparison.uncounted.open > 0 && self.findings.total.is_some()
         }) {
             ask(
                 format!("{table:?} has more payments than the amount counts for {}", sums.uncounted),
@@ -257,7 +270,7 @@ impl<'a> Drafter<'a> {
             );
         }
         let mut state_columns = evidence.state_columns(sum.reference, rows);
-        state_columns.retain(|(it, _)| !sum.selects_by(it));
+        state_columns.retain(|(column, _)| !sum.selects_by(column));
         if !state_columns.is_empty() && !self.is_ignored(table) {
             ask(
                 format!(
@@ -283,11 +296,11 @@ impl<'a> Drafter<'a> {
             let state_columns: Vec<_> = others
                 .columns
                 .iter()
-                .filter(|(it, _)| sum.selects_by(it))
+                .filter(|(column, _)| sum.selects_by(column))
                 .collect();
             let example = state_columns
                 .first()
-                .map(|(it, _)| format!("{} IN (...)", self.inspector.name(&it.name)));
+                .map(|(column, _)| format!("{} IN (...)", self.inspector.name(&column.name)));
             let none = evidence.not_exists(sum.reference, example.as_deref());
             if others.with.open > 0 {
                 ask(

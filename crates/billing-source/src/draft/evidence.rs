@@ -62,7 +62,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
         let today = format!("SELECT {}", table.dialect.text("current_date"));
         let keys = references
             .iter()
-            .map(|it| (position(table, it.key), BTreeMap::new()));
+            .map(|reference| (position(table, reference.key), BTreeMap::new()));
         let mut evidence = Evidence {
             inspector,
             references,
@@ -76,31 +76,34 @@ impl<'s, 'a> Evidence<'s, 'a> {
             positions: keys.collect(),
             today: inspector.database.values(&today, &[]).await?.concat(),
         };
-        let (id, total) = (
-            position(table, reading.id),
-            reading.total.map(|it| position(table, it)),
-        );
+        let id = position(table, reading.id);
+        let total = reading.total.map(|column| position(table, column));
         let other = SampledInvoice::new(reading.others, 0.0, None);
         let mut paid_rows = 0;
-        let scan = inspector.scan(table, "1 = 1", ROWS_MAX, |cells| {
-            let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
-            let mut invoice = *known.unwrap_or(&other);
-            invoice.total = total
-                .and_then(|at| number(cells[at].as_ref()?))
-                .unwrap_or(invoice.total);
-            for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
-                profile.add(&invoice, cell, &evidence.today);
-            }
-            let is_paid = invoice.category == InvoiceCategory::Paid;
-            paid_rows += usize::from(is_paid);
-            if invoice.is_open() || is_paid && paid_rows <= PAID_ROWS_MAX {
-                for (key, positions) in &mut evidence.positions {
-                    positions.extend(cells[*key].clone().map(|it| (it, evidence.invoices.len())));
+        inspector
+            .scan(table, "1 = 1", ROWS_MAX, |cells| {
+                let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
+                let mut invoice = *known.unwrap_or(&other);
+                invoice.total = total
+                    .and_then(|at| number(cells[at].as_ref()?))
+                    .unwrap_or(invoice.total);
+                for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
+                    profile.add(&invoice, cell, &evidence.today);
                 }
-                evidence.invoices.push(invoice);
-            }
-        });
-        scan.await?;
+                let is_paid = invoice.category == InvoiceCategory::Paid;
+                paid_rows += usize::from(is_paid);
+                if invoice.is_open() || is_paid && paid_rows <= PAID_ROWS_MAX {
+                    for (key, positions) in &mut evidence.positions {
+                        positions.extend(
+                            cells[*key]
+                                .clone()
+                                .map(|value| (value, evidence.invoices.len())),
+                        );
+                    }
+                    evidence.invoices.push(invoice);
+                }
+            })
+            .await?;
         Ok(evidence)
     }
 
@@ -114,25 +117,31 @@ impl<'s, 'a> Evidence<'s, 'a> {
         let Reference {
             table, column, key, ..
         } = reference;
-        let amounts = self.inspector.amount_columns(table);
-        let amounts = amounts.filter(|it| it.name != column.name);
-        let amounts: Vec<_> = amounts.map(|it| position(table, it)).collect();
+        let amounts: Vec<_> = self
+            .inspector
+            .amount_columns(table)
+            .filter(|amount| amount.name != column.name)
+            .map(|amount| position(table, amount))
+            .collect();
         let positions = self.positions.get(&position(self.inspector.table, key));
-        let (own, mut columns) = (position(table, column), profiles(table));
+        let own = position(table, column);
+        let mut columns = profiles(table);
         let mut sums = vec![None; self.invoices.len()];
-        let scan = self.inspector.scan(table, condition, ROWS_MAX, |cells| {
-            let Some(&found) = cells[own].as_ref().and_then(|key| positions?.get(key)) else {
-                return;
-            };
-            for ((_, profile), cell) in columns.iter_mut().zip(&cells) {
-                profile.add(&self.invoices[found], cell, &self.today);
-            }
-            let sums: &mut Vec<f64> = sums[found].get_or_insert_with(|| vec![0.0; amounts.len()]);
-            for (sum, at) in sums.iter_mut().zip(&amounts) {
-                *sum += cells[*at].as_deref().and_then(number).unwrap_or(0.0);
-            }
-        });
-        scan.await?;
+        self.inspector
+            .scan(table, condition, ROWS_MAX, |cells| {
+                let Some(&found) = cells[own].as_ref().and_then(|key| positions?.get(key)) else {
+                    return;
+                };
+                for ((_, profile), cell) in columns.iter_mut().zip(&cells) {
+                    profile.add(&self.invoices[found], cell, &self.today);
+                }
+                let sums: &mut Vec<f64> =
+                    sums[found].get_or_insert_with(|| vec![0.0; amounts.len()]);
+                for (sum, at) in sums.iter_mut().zip(&amounts) {
+                    *sum += cells[*at].as_deref().and_then(number).unwrap_or(0.0);
+                }
+            })
+            .await?;
         let mut rows = ReferringRows {
             with: InvoiceGroup::default(),
             without: InvoiceGroup::default(),
@@ -151,16 +160,16 @@ impl<'s, 'a> Evidence<'s, 'a> {
                 amounts.add(invoice, sums.as_ref().map_or(0.0, |sums| sums[at]));
             }
         }
-        rows.sums.retain(|(it, sums)| {
-            let values = &rows.columns[position(table, it)].1;
-            let is_code = it.is_integer() && values.all.rows > 0 && values.largest <= CODE_MAX;
+        rows.sums.retain(|(column, sums)| {
+            let values = &rows.columns[position(table, column)].1;
+            let is_code = column.is_integer() && values.all.rows > 0 && values.largest <= CODE_MAX;
             sums.equals_total.rows > 0 || !(values.has_dates() || is_code)
         });
-        rows.sums.sort_by_key(|(column, it)| {
+        rows.sums.sort_by_key(|(column, comparison)| {
             std::cmp::Reverse((
-                it.equals_total.rows,
+                comparison.equals_total.rows,
                 !column.is_integer(),
-                it.nonzero.weight() as u64,
+                comparison.nonzero.weight() as u64,
             ))
         });
         Ok(rows)
@@ -175,8 +184,10 @@ impl TableInspector<'_> {
 
     /// Returns the columns of `table` that may be amounts.
     pub fn amount_columns<'t>(&self, table: &'t TableSchema) -> impl Iterator<Item = &'t Column> {
-        let columns = table.columns.iter();
-        columns.filter(move |it| self.may_be_amount(table, it))
+        table
+            .columns
+            .iter()
+            .filter(move |column| self.may_be_amount(table, column))
     }
 
     /// Whether the column is unique, is a foreign key, or has the name of a key.
@@ -189,6 +200,6 @@ fn profiles(table: &TableSchema) -> Vec<(&Column, ColumnProfile)> {
     table
         .columns
         .iter()
-        .map(|it| (it, ColumnProfile::default()))
+        .map(|column| (column, ColumnProfile::default()))
         .collect()
 }

@@ -102,7 +102,7 @@ pub fn find_table<'a>(
     let names: Vec<_> = listed
         .iter()
         .take(SAMPLE_MAX)
-        .map(|it| it.full_name())
+        .map(|table| table.full_name())
         .collect();
     Err(setup_error!(
         "which table has the invoices? Pass --table with one of {names:?}"
@@ -116,13 +116,19 @@ pub fn usual_columns<'a>(table: &'a TableSchema, field: &str) -> Vec<&'a Column>
         "provider_customer" | "payment_method" | "reference" | "reason" => column.is_text(),
         _ => true,
     };
-    let usual = COLUMN_NAMES.iter().filter(|(known, _)| *known == field);
-    let mut tiers = usual.flat_map(|(_, names)| names.split('|')).map(|names| {
-        let columns = table.columns.iter();
-        let found = columns.filter(|column| fits(column) && is_among(&column.name, names));
-        found.collect::<Vec<_>>()
-    });
-    tiers.find(|found| !found.is_empty()).unwrap_or_default()
+    COLUMN_NAMES
+        .iter()
+        .filter(|(known, _)| *known == field)
+        .flat_map(|(_, names)| names.split('|'))
+        .map(|names| {
+            table
+                .columns
+                .iter()
+                .filter(|column| fits(column) && is_among(&column.name, names))
+                .collect::<Vec<_>>()
+        })
+        .find(|found| !found.is_empty())
+        .unwrap_or_default()
 }
 
 impl<'a> Drafter<'a> {
@@ -157,7 +163,7 @@ impl<'a> Drafter<'a> {
             _ => {
                 self.findings
                     .examined
-                    .extend(found.iter().map(|it| &*it.name));
+                    .extend(found.iter().map(|column| &*column.name));
                 self.ask_for_column(field, found);
                 None
             }
@@ -187,10 +193,10 @@ impl<'a> Drafter<'a> {
         if self.candidates("customer")?.is_empty() {
             let mut columns = self.unexamined();
             columns.retain(|column| !column.is_time() && !column.is_boolean());
-            columns.sort_by_key(|it| {
+            columns.sort_by_key(|column| {
                 (
-                    self.inspector.link(it).is_none(),
-                    !self.inspector.is_key(self.inspector.table, it),
+                    self.inspector.link(column).is_none(),
+                    !self.inspector.is_key(self.inspector.table, column),
                 )
             });
             self.ask_for_column("customer", &columns);
@@ -200,12 +206,12 @@ impl<'a> Drafter<'a> {
             // The worker itself converts MySQL's BINARY(16), and so keeps the use of its index.
             let dialect = self.inspector.table.dialect;
             let is_converted =
-                |it: &Column| dialect == Dialect::MySql && it.sql_type == "binary(16)";
+                |column: &Column| dialect == Dialect::MySql && column.sql_type == "binary(16)";
             if let Some(column) = self
                 .findings
                 .columns
                 .get(field)
-                .filter(|it| it.is_binary() && !is_converted(it))
+                .filter(|column| column.is_binary() && !is_converted(column))
             {
                 self.findings
                     .expressions
@@ -222,9 +228,14 @@ impl<'a> Drafter<'a> {
 
     fn find_id(&mut self) -> Result<(), Error> {
         let table = self.inspector.table;
-        let unique: Vec<_> = table.columns.iter().filter(|it| it.unique).collect();
+        let unique: Vec<_> = table
+            .columns
+            .iter()
+            .filter(|column| column.unique)
+            .collect();
         let mut found = self.candidates("id")?;
-        if !self.is_chosen("id") && !unique.is_empty() && !found.iter().any(|it| it.unique) {
+        if !self.is_chosen("id") && !unique.is_empty() && !found.iter().any(|column| column.unique)
+        {
             found = unique;
         }
         if found.is_empty() {
@@ -262,9 +273,10 @@ impl<'a> Drafter<'a> {
             ),
         };
         let name = self.inspector.name(&start.name);
-        let time = match start.is_integer() {
-            true => table.dialect.time(&name),
-            false => name.clone(),
+        let time = if start.is_integer() {
+            table.dialect.time(&name)
+        } else {
+            name.clone()
         };
         let due = match table.dialect {
             Dialect::Postgres => format!("{time} + {days} * interval '1 day'"),
@@ -286,8 +298,8 @@ impl<'a> Drafter<'a> {
             .choices
             .columns
             .get("due")
-            .filter(|it| table.column(it).is_err());
-        if let Some((start, days)) = chosen.and_then(|it| it.split_once('+')) {
+            .filter(|text| table.column(text).is_err());
+        if let Some((start, days)) = chosen.and_then(|text| text.split_once('+')) {
             return self.add_days(table.column(start.trim())?, days.trim());
         }
         if let Some(due) = self.find("due")?

@@ -165,24 +165,31 @@ impl<'a> TableInspector<'a> {
             _ => (column.is_number() || column.is_boolean()) && value.parse::<i64>().is_ok(),
         };
         let is_hex = column.is_binary() && value.chars().all(|c| c.is_ascii_hexdigit());
-        match is_bare {
-            _ if is_hex && dialect == Dialect::Postgres => format!("decode('{value}', 'hex')"),
-            _ if is_hex => format!("X'{value}'"),
-            true => value.to_owned(),
-            false => self.text_literal(value),
+        if is_hex && dialect == Dialect::Postgres {
+            format!("decode('{value}', 'hex')")
+        } else if is_hex {
+            format!("X'{value}'")
+        } else if is_bare {
+            value.to_owned()
+        } else {
+            self.text_literal(value)
         }
     }
 
     pub fn text_literal(&self, text: &str) -> String {
-        match text.contains('\\') {
-            true => self.table.dialect.literal(text),
-            false => format!("'{}'", text.replace('\'', "''")),
+        if text.contains('\\') {
+            self.table.dialect.literal(text)
+        } else {
+            format!("'{}'", text.replace('\'', "''"))
         }
     }
 
     /// SQL: `column` has one of `values`.
     pub fn is_one_of(&self, column: &Column, values: &[String]) -> String {
-        let literals: Vec<_> = values.iter().map(|it| self.literal(column, it)).collect();
+        let literals: Vec<_> = values
+            .iter()
+            .map(|value| self.literal(column, value))
+            .collect();
         match &literals[..] {
             [literal] => format!("{} = {literal}", self.name(&column.name)),
             _ => format!("{} IN ({})", self.name(&column.name), literals.join(", ")),
@@ -199,7 +206,7 @@ impl<'a> TableInspector<'a> {
             let is_placeholder = |value: &String| {
                 ["0", "1970-01-01", "9999"]
                     .iter()
-                    .any(|it| value.starts_with(it))
+                    .any(|prefix| value.starts_with(prefix))
                     || value.is_empty()
             };
             (!values.texts().any(is_placeholder)).then(|| format!("{name} IS NULL"))
@@ -218,7 +225,10 @@ impl<'a> TableInspector<'a> {
             self.table.quoted()
         );
         let values = self.database.values(&sql, &[]).await?;
-        Ok(values.first().and_then(|it| it.parse().ok()).unwrap_or(0))
+        Ok(values
+            .first()
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(0))
     }
 
     /// Returns the most frequent values of a column of the invoice table.
@@ -264,14 +274,23 @@ impl<'a> TableInspector<'a> {
         limit: usize,
         mut visit: impl FnMut(Cells) + Send,
     ) -> Result<(), Error> {
-        let (dialect, name) = (table.dialect, table.quoted());
-        let cells = table.columns.iter().map(|column| match column.readable {
-            true => format!("substr({}, 1, {CELL_CHARS_MAX})", cell(dialect, column)),
-            false => dialect.text("NULL"),
+        let dialect = table.dialect;
+        let name = table.quoted();
+        let cells = table.columns.iter().map(|column| {
+            if column.readable {
+                format!("substr({}, 1, {CELL_CHARS_MAX})", cell(dialect, column))
+            } else {
+                dialect.text("NULL")
+            }
         });
-        let key = table.columns.iter().find(|it| it.unique && it.readable);
-        let order = key.map(|it| format!("ORDER BY {name}.{} DESC", dialect.quoted(&it.name)));
-        let (cells, order) = (Vec::from_iter(cells).join(", "), order.unwrap_or_default());
+        let key = table
+            .columns
+            .iter()
+            .find(|column| column.unique && column.readable);
+        let order =
+            key.map(|column| format!("ORDER BY {name}.{} DESC", dialect.quoted(&column.name)));
+        let cells = cells.collect::<Vec<_>>().join(", ");
+        let order = order.unwrap_or_default();
         let sql = Sql::plain(format!(
             "SELECT {cells} FROM {name} WHERE {condition} {order} LIMIT {limit}"
         ));
@@ -282,7 +301,10 @@ impl<'a> TableInspector<'a> {
             Ok(())
         };
         let scanned = self.database.session().await?.scan(&sql, &mut sink).await;
-        if scanned.is_err() || rows == ROWS_MAX || table.columns.iter().any(|it| !it.readable) {
+        if scanned.is_err()
+            || rows == ROWS_MAX
+            || table.columns.iter().any(|column| !column.readable)
+        {
             self.note_skipped(table);
         }
         match scanned {
@@ -307,7 +329,7 @@ impl<'a> TableInspector<'a> {
     pub fn reads_column(&self, sql: &str, name: &str) -> bool {
         let [outer, inner] = split_subqueries(sql);
         let is_shadowed = (self.other_tables().iter())
-            .any(|it| mentions(&inner, &it.name) && it.column(name).is_ok());
+            .any(|other| mentions(&inner, &other.name) && other.column(name).is_ok());
         mentions(&outer, name) || mentions(&inner, name) && !is_shadowed
     }
 
@@ -324,7 +346,8 @@ impl<'a> TableInspector<'a> {
 
     /// `column` in SQL, as an exact number that can be added to `:amount`.
     pub fn number(&self, column: &Column) -> String {
-        let (name, is_short) = (self.name(&column.name), self.is_short_float(column));
+        let name = self.name(&column.name);
+        let is_short = self.is_short_float(column);
         match (self.table.dialect, &*column.sql_type) {
             // A direct conversion keeps six digits, and would charge 12,345.70 for 12,345.67.
             (Dialect::Postgres, "real") => {
@@ -333,7 +356,9 @@ impl<'a> TableInspector<'a> {
             (Dialect::Postgres, "money" | "double precision") => format!("CAST({name} AS numeric)"),
             (Dialect::Sqlite, DECIMAL_STRING) => Dialect::Sqlite.decimal(&name),
             (Dialect::MySql, _) if is_short => format!("CAST({name} AS decimal(20, 2))"),
-            (Dialect::MySql, it) if it.starts_with("double") => Dialect::MySql.decimal(&name),
+            (Dialect::MySql, sql_type) if sql_type.starts_with("double") => {
+                Dialect::MySql.decimal(&name)
+            }
             (Dialect::Postgres | Dialect::Sqlite | Dialect::MySql, _) => name,
         }
     }
@@ -363,8 +388,8 @@ impl<'a> TableInspector<'a> {
     /// foreign key, or else a name such as `currency_id` to `currencies.id`.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
         let declared = self.foreign_key(self.table, from);
-        let stem = folded(&from.name);
-        let stem = stem.strip_suffix("id").unwrap_or(&stem);
+        let name = folded(&from.name);
+        let stem = name.strip_suffix("id").unwrap_or(&name);
         let table = self
             .other_tables()
             .into_iter()
@@ -373,8 +398,10 @@ impl<'a> TableInspector<'a> {
                 None => table.schema == self.table.schema && singular(&table.name) == stem,
             })?;
         let key_name = declared.map_or("id", |key| &key.target_column);
-        let mut columns = table.columns.iter();
-        let key = columns.find(|column| column.name.eq_ignore_ascii_case(key_name))?;
+        let key = table
+            .columns
+            .iter()
+            .find(|column| column.name.eq_ignore_ascii_case(key_name))?;
         let is_comparable =
             key.is_integer() == from.is_integer() && key.is_text() == from.is_text();
         (key.readable && key.unique && (declared.is_some() || is_comparable)).then_some(Link {
@@ -388,8 +415,10 @@ impl<'a> TableInspector<'a> {
     /// The column of the invoice to which `column` of `table` refers, if a foreign key says it.
     pub fn referred_by(&self, table: &TableSchema, column: &Column) -> Option<&'a Column> {
         let key = self.foreign_key(table, column)?;
-        let mut columns = self.table.columns.iter();
-        columns.find(|column| column.name.eq_ignore_ascii_case(&key.target_column))
+        self.table
+            .columns
+            .iter()
+            .find(|column| column.name.eq_ignore_ascii_case(&key.target_column))
     }
 
     /// A subquery over the rows of `table` whose `key` equals the invoice's column `own`. Unlike a
@@ -402,16 +431,17 @@ impl<'a> TableInspector<'a> {
         own: &Column,
         condition: Option<&str>,
     ) -> String {
-        let (alias, inner) = match table.name == self.table.name {
-            true => (" AS other", "other".to_owned()),
-            false => ("", self.name(&table.name)),
+        let (alias, inner) = if table.name == self.table.name {
+            (" AS other", "other".to_owned())
+        } else {
+            ("", self.name(&table.name))
         };
         let mut sides = [
             format!("{inner}.{}", self.name(&key.name)),
             format!("{}.{}", self.name(&self.table.name), self.name(&own.name)),
         ];
         if self.table.dialect == Dialect::Postgres && key.is_text() != own.is_text() {
-            sides = sides.map(|it| Dialect::Postgres.text(&it));
+            sides = sides.map(|side| Dialect::Postgres.text(&side));
         }
         let condition = and(condition);
         format!(
@@ -464,6 +494,6 @@ pub fn position(table: &TableSchema, column: &Column) -> usize {
     table
         .columns
         .iter()
-        .take_while(|it| it.name != column.name)
+        .take_while(|other| other.name != column.name)
         .count()
 }

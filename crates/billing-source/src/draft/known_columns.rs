@@ -53,11 +53,16 @@ impl<'a> Drafter<'a> {
     /// [`ColumnSign::of`], and the weaker signs that are worth a question but would not hold a row.
     fn sign(&self, column: &Column) -> Option<ColumnSign> {
         let name = folded(&column.name);
-        let used = |field| self.findings.columns.get(field).map(|it| folded(&it.name));
+        let used = |field| {
+            self.findings
+                .columns
+                .get(field)
+                .map(|column| folded(&column.name))
+        };
         let amount = used("amount").unwrap_or_default();
         let has_balance = self.findings.amount_is_open
             && (self.findings.columns.get("amount"))
-                .is_some_and(|it| ColumnSign::of(it) == Some(ColumnSign::OpenAmount));
+                .is_some_and(|column| ColumnSign::of(column) == Some(ColumnSign::OpenAmount));
         let is_gross = has_balance || contains_any(&amount, "total gross due");
         let as_number = ColumnSign::of(&Column {
             name: column.name.clone(),
@@ -242,7 +247,7 @@ impl<'a> Drafter<'a> {
             .findings
             .columns
             .get("amount")
-            .filter(|it| it.is_number());
+            .filter(|column| column.is_number());
         let condition = match (sign, amount) {
             (ColumnSign::PaidAmount | ColumnSign::Credit, _) if column.is_number() => {
                 Some(format!("coalesce({number}, 0) = 0"))
@@ -270,7 +275,8 @@ impl<'a> Drafter<'a> {
             }
             None => values.0.len() <= 1,
         };
-        let (name, meaning) = (&column.name, sign.meaning());
+        let name = &column.name;
+        let meaning = sign.meaning();
         if !is_harmless {
             self.ask(guess("ignore", name), format!(
                 "{name:?} may be {meaning}, which a version 1 file cannot take into account. It has {values}. Pass --file-version 2, or {} to charge every open row in full",
@@ -288,29 +294,34 @@ impl<'a> Drafter<'a> {
     /// may decide whether they are owed: an instalment of 60 is not owed while its invoice of 60 is
     /// a draft.
     pub(super) async fn examine_parents(&mut self) -> Result<(), Error> {
-        let Some(total) = self.findings.total.filter(|it| it.is_number()) else {
+        let Some(total) = self.findings.total.filter(|total| total.is_number()) else {
             return Ok(());
         };
-        let (inspector, mut questions) = (&self.inspector, Vec::new());
+        let inspector = &self.inspector;
+        let mut questions = Vec::new();
         let total = inspector.number(total);
         for from in inspector
             .table
             .columns
             .iter()
-            .filter(|it| it.readable && !it.unique)
+            .filter(|column| column.readable && !column.unique)
         {
             let same_name = inspector.other_tables().into_iter().find_map(|table| {
                 let key = table.column(&from.name).ok()?;
                 (key.unique && key.readable && key.sql_type == from.sql_type && key.is_integer())
                     .then_some((table, key))
             });
-            let link = inspector.link(from).map(|it| (it.table, it.key));
-            let Some((table, key)) = link.or(same_name) else {
+            let Some((table, key)) = inspector
+                .link(from)
+                .map(|link| (link.table, link.key))
+                .or(same_name)
+            else {
                 continue;
             };
-            let amounts = inspector.amount_columns(table).filter(|it| it.readable);
-            let amounts: Vec<_> = amounts
-                .map(|it| inspector.subquery(&inspector.number(it), table, key, from, None))
+            let amounts: Vec<_> = inspector
+                .amount_columns(table)
+                .filter(|column| column.readable)
+                .map(|column| inspector.subquery(&inspector.number(column), table, key, from, None))
                 .collect();
             let is_answered = self.is_ignored(&table.name)
                 || (self.choices.conditions.iter())
@@ -329,7 +340,8 @@ impl<'a> Drafter<'a> {
                     "EXISTS {}",
                     inspector.subquery("1", table, key, from, Some("..."))
                 );
-                let (select, ignore) = (option("where", &condition), option("ignore", &table.name));
+                let select = option("where", &condition);
+                let ignore = option("ignore", &table.name);
                 questions.push(Question::missing_part(guess("where", &condition), format!("{rows} of the open rows belong to a row of {:?} with the same amount, which may be a draft or void. on_paid does not change it. Select by it with {select}, or pass {ignore}", table.name)));
             }
         }
@@ -352,8 +364,12 @@ impl<'a> Drafter<'a> {
                 Some(ColumnSign::OpenAmount | ColumnSign::PaidAmount)
             )
         };
-        let balances = customers.columns.iter().filter(is_balance);
-        let names: Vec<_> = balances.map(|column| &column.name).collect();
+        let names: Vec<_> = customers
+            .columns
+            .iter()
+            .filter(is_balance)
+            .map(|column| &column.name)
+            .collect();
         if !names.is_empty() && !self.is_ignored(&customers.name) {
             self.ask(guess("ignore", &customers.name), format!(
                 "must a payment change {names:?} in {:?}? The file neither reads nor writes that table's amounts. {edit}, or pass {}",

@@ -84,7 +84,8 @@ impl<'a> Drafter<'a> {
             if !is_rival || self.is_chosen("currency") || self.is_in_condition(&other.name) {
                 continue;
             }
-            let [ours, theirs] = [column, other].map(|it| self.inspector.name(&it.name));
+            let [ours, theirs] =
+                [column, other].map(|currency| self.inspector.name(&currency.name));
             if self.count_owed(&format!("{ours} <> {theirs}")).await? > 0 {
                 self.ask_for_column("currency", &[column, other]);
             }
@@ -118,7 +119,9 @@ impl<'a> Drafter<'a> {
         };
         for name in CURRENCY_CODE_NAMES.split(' ') {
             let mut columns = link.table.columns.iter();
-            if let Some(code) = columns.find(|it| it.readable && is_among(&it.name, name)) {
+            if let Some(code) =
+                columns.find(|column| column.readable && is_among(&column.name, name))
+            {
                 let values = self
                     .inspector
                     .values_where(link.table, code, "1 = 1")
@@ -160,7 +163,7 @@ impl<'a> Drafter<'a> {
                 let mut found = usual_columns(link.table, field);
                 if field == "provider_customer" {
                     let columns = link.table.columns.iter();
-                    found.extend(columns.filter(|it| is_among(&it.name, "stripe_id")));
+                    found.extend(columns.filter(|column| is_among(&column.name, "stripe_id")));
                 }
                 if let Some(column) = found.first().filter(|column| column.readable)
                     && self.has_ids(link.table, column, prefixes).await?
@@ -201,9 +204,13 @@ impl<'a> Drafter<'a> {
     /// Follows `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
     async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
         let own = self.inspector.table;
-        let chosen = self.choices.columns.get(field);
-        let chosen = chosen.filter(|name| own.column(name).is_err());
-        let Some((table, column)) = chosen.and_then(|name| name.rsplit_once('.')) else {
+        let Some((table, column)) = self
+            .choices
+            .columns
+            .get(field)
+            .filter(|name| own.column(name).is_err())
+            .and_then(|name| name.rsplit_once('.'))
+        else {
             return Ok(false);
         };
         if self.version == FileVersion::Columns {
@@ -211,11 +218,12 @@ impl<'a> Drafter<'a> {
                 "a column of another table needs a version 2 file: pass --file-version 2"
             ));
         }
-        let links = own
+        let links: Vec<_> = own
             .columns
             .iter()
-            .filter_map(|from| self.inspector.link(from));
-        let links: Vec<_> = links.filter(|link| link.table.name == table).collect();
+            .filter_map(|from| self.inspector.link(from))
+            .filter(|link| link.table.name == table)
+            .collect();
         // An invoice may refer to one table twice, as to its customer and to its author.
         let is_expected = |link: &&Link<'_>| {
             self.is_used_as("customer", link.from)
@@ -246,10 +254,8 @@ impl<'a> Drafter<'a> {
         self.inspector
             .learn_names(link.table, [link.key, column])
             .await?;
-        let (key, value) = (
-            self.inspector.name(&link.key.name),
-            self.inspector.name(&column.name),
-        );
+        let key = self.inspector.name(&link.key.name);
+        let value = self.inspector.name(&column.name);
         let subquery = self
             .inspector
             .subquery(&value, link.table, link.key, link.from, None);

@@ -147,9 +147,10 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
     let has_results = choices.add_columns
         || table.column("billing_fence").is_ok()
         || (RESULT_FIELDS.iter()).any(|field| choices.columns.contains_key(*field));
-    let version = choices.version.unwrap_or(match has_results && !is_mysql {
-        true => FileVersion::Columns,
-        false => FileVersion::Queries,
+    let version = choices.version.unwrap_or(if has_results && !is_mysql {
+        FileVersion::Columns
+    } else {
+        FileVersion::Queries
     });
     let needs_queries = !choices.conditions.is_empty()
         || !choices.deduct.is_empty()
@@ -234,9 +235,11 @@ impl<'a> Drafter<'a> {
 
     fn answers(&self) -> Vec<String> {
         let mut seen = BTreeSet::from([""]);
-        let answers = self.findings.questions.iter().map(|it| &*it.answer);
-        answers
-            .filter(|it| seen.insert(it))
+        self.findings
+            .questions
+            .iter()
+            .map(|question| &*question.answer)
+            .filter(|answer| seen.insert(answer))
             .map(str::to_owned)
             .collect()
     }
@@ -269,18 +272,22 @@ impl<'a> Drafter<'a> {
     /// Whether `field` is read from this column of the invoice.
     fn is_used_as(&self, field: &str, column: &Column) -> bool {
         let used = self.findings.columns.get(field);
-        used.is_some_and(|it| it.name == column.name)
+        used.is_some_and(|used| used.name == column.name)
     }
 
     /// Whether a payment writes this column.
     fn is_changed(&self, column: &Column) -> bool {
-        let mut changes = self.findings.changes.iter();
-        changes.any(|it| it.column.name == column.name)
+        self.findings
+            .changes
+            .iter()
+            .any(|change| change.column.name == column.name)
     }
 
     fn is_in_condition(&self, name: &str) -> bool {
-        let mut conditions = self.choices.conditions.iter();
-        conditions.any(|sql| self.inspector.reads_column(sql, name))
+        self.choices
+            .conditions
+            .iter()
+            .any(|sql| self.inspector.reads_column(sql, name))
     }
 
     /// The columns that neither a step nor `--ignore` has dealt with.
@@ -299,7 +306,7 @@ impl<'a> Drafter<'a> {
             .findings
             .status
             .as_ref()
-            .and_then(|it| it.is_open.clone());
+            .and_then(|status| status.is_open.clone());
         let others = self
             .findings
             .is_invoice
@@ -351,12 +358,10 @@ impl<'a> Drafter<'a> {
 
 /// The condition `sql` in a form that can stand beside an AND.
 fn parenthesized(sql: &str) -> String {
-    match sql.contains("||")
-        || constraints::mentions(sql, "or")
-        || constraints::mentions(sql, "xor")
-    {
-        true => format!("({sql})"),
-        false => sql.to_owned(),
+    if sql.contains("||") || constraints::mentions(sql, "or") || constraints::mentions(sql, "xor") {
+        format!("({sql})")
+    } else {
+        sql.to_owned()
     }
 }
 

@@ -43,21 +43,23 @@ impl<'a> Drafter<'a> {
             table, column, key, ..
         } = sum.reference;
         let reference = self.reference_column(sum, rows)?;
-        let (mut names, mut values, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut values = Vec::new();
+        let mut unknown = Vec::new();
         for (own, profile) in rows
             .columns
             .iter()
-            .filter(|(it, _)| it.name != sum.amount.name)
+            .filter(|(candidate, _)| candidate.name != sum.amount.name)
         {
             // Such as "Invoice" in `payable_type`.
             let names_table = profile
                 .texts()
-                .any(|it| points_at(it, &inspector.table.name));
+                .any(|text| points_at(text, &inspector.table.name));
             let is_serial = own.is_text()
                 && !profile.has_dates()
                 && profile
                     .texts()
-                    .all(|it| it.contains(char::is_numeric) && !it.contains(' '));
+                    .all(|text| text.contains(char::is_numeric) && !text.contains(' '));
             let is_state = sum.selects_by(own)
                 || names_table && profile.values.len() == 1
                 || ColumnSign::of(own) == Some(ColumnSign::Status);
@@ -68,7 +70,7 @@ impl<'a> Drafter<'a> {
                 || is_link && profile.set.rows > 0 && profile.unset.rows == 0;
             let value = if own.name == column.name {
                 Some(inspector.name(&key.name))
-            } else if reference.is_some_and(|it| it.name == own.name) {
+            } else if reference.is_some_and(|reference| reference.name == own.name) {
                 Some(":reference".to_owned())
             } else {
                 self.payment_value(own, profile, is_needed && !is_link)
@@ -79,10 +81,8 @@ impl<'a> Drafter<'a> {
                 values.push(value.unwrap_or("...".to_owned()));
             }
         }
-        let (name, amount) = (
-            inspector.table_name(table),
-            inspector.name(&sum.amount.name),
-        );
+        let name = inspector.table_name(table);
+        let amount = inspector.name(&sum.amount.name);
         let invoice = format!(
             "FROM {} WHERE {}",
             inspector.table_name(inspector.table),
@@ -102,12 +102,13 @@ impl<'a> Drafter<'a> {
             inspector.name(&key.name)
         );
         let counted = and(sum.condition.as_deref());
-        let reference = reference.map(|it| inspector.name(&it.name));
-        let obstacle = match has_triggers(inspector.database, table).await? {
+        let reference = reference.map(|column| inspector.name(&column.name));
+        let obstacle = if has_triggers(inspector.database, table).await? {
             // With a trigger that raises the paid amount, on_paid would book 50 as 100.
-            true => Some("a trigger on it may change the invoice, too".to_owned()),
-            false => (!unknown.is_empty())
-                .then(|| format!("its rows do not show what belongs into {unknown:?}")),
+            Some("a trigger on it may change the invoice, too".to_owned())
+        } else {
+            (!unknown.is_empty())
+                .then(|| format!("its rows do not show what belongs into {unknown:?}"))
         };
         notes.extend(obstacle.iter().map(|why| {
             format!("warning: on_paid adds no row to {:?}, because {why}. The file has the statements as comments", table.name)
@@ -117,12 +118,12 @@ impl<'a> Drafter<'a> {
         }
         Ok(PaymentStatements {
             table,
-            payments: reference.as_ref().map(|it| {
-                format!("SELECT coalesce({it}, 'unnamed') AS reference {own_rows}{counted}")
+            payments: reference.as_ref().map(|reference| {
+                format!("SELECT coalesce({reference}, 'unnamed') AS reference {own_rows}{counted}")
             }),
             on_paid: insert(sum.is_negative),
             on_returned: match reference {
-                Some(it) => format!("DELETE {own_rows} AND {it} = :reference"),
+                Some(reference) => format!("DELETE {own_rows} AND {reference} = :reference"),
                 None => insert(!sum.is_negative).replace(", :paid_at", ", current_timestamp"),
             },
             is_complete: obstacle.is_none(),
@@ -142,18 +143,18 @@ impl<'a> Drafter<'a> {
             return (!name.is_empty()).then(|| table.column(name)).transpose();
         }
         let mut texts: Vec<_> = rows.columns.iter().collect();
-        texts.retain(|(it, _)| {
-            let is_free = it.name != sum.reference.column.name
-                && self.inspector.foreign_key(table, it).is_none();
-            it.is_text() && is_free && can_hold(it, REFERENCE_CHARS)
+        texts.retain(|(column, _)| {
+            let is_free = column.name != sum.reference.column.name
+                && self.inspector.foreign_key(table, column).is_none();
+            column.is_text() && is_free && can_hold(column, REFERENCE_CHARS)
         });
         let usual = usual_columns(table, "payment_reference");
         let by_value = texts
             .iter()
-            .find(|(_, it)| it.texts().any(|text| text.starts_with("pi_")));
+            .find(|(_, profile)| profile.texts().any(|text| text.starts_with("pi_")));
         let by_name = texts
             .iter()
-            .find(|(it, _)| usual.iter().any(|own| own.name == it.name));
+            .find(|(column, _)| usual.iter().any(|own| own.name == column.name));
         Ok(by_value.or(by_name).map(|(column, _)| *column))
     }
 
@@ -164,7 +165,8 @@ impl<'a> Drafter<'a> {
         profile: &ColumnProfile,
         is_needed: bool,
     ) -> Option<String> {
-        let (inspector, name) = (&self.inspector, &column.name);
+        let inspector = &self.inspector;
+        let name = &column.name;
         let is_currency = folded(name).contains("currency");
         let is_always_set = profile.unset.rows == 0 && (is_needed || profile.set.rows > 0);
         if column.unique {
@@ -199,7 +201,7 @@ impl<'a> Drafter<'a> {
             let is_amount = inspector.may_be_amount(inspector.table, column)
                 && profile.largest > 1.0
                 && !column.is_integer();
-            match Vec::from_iter(profile.values.keys())[..] {
+            match profile.values.keys().collect::<Vec<_>>()[..] {
                 [Some(value)] if is_needed && !is_amount => Some(inspector.literal(column, value)),
                 [None] if is_needed => Some("NULL".to_owned()),
                 _ => None,
@@ -212,6 +214,6 @@ impl<'a> Drafter<'a> {
 fn can_hold(column: &Column, chars: u32) -> bool {
     let length = column.sql_type.split(['(', ')']).nth(1);
     length
-        .and_then(|it| it.parse().ok())
-        .is_none_or(|it: u32| it >= chars)
+        .and_then(|digits| digits.parse().ok())
+        .is_none_or(|length: u32| length >= chars)
 }

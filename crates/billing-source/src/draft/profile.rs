@@ -128,7 +128,8 @@ impl AmountComparison {
     /// Adds the invoice to each group that describes its `number`.
     pub fn add(&mut self, invoice: &SampledInvoice, number: f64) {
         const NOISE: f64 = 0.0005;
-        let (size, total) = (number.abs(), invoice.total.abs());
+        let size = number.abs();
+        let total = invoice.total.abs();
         if number != 1.0 {
             self.not_one.add(invoice, invoice.owed);
         }
@@ -160,7 +161,8 @@ impl AmountComparison {
     /// paid rows, and not in all open rows. For example, 300 in a paid row of 300, and 150 in an
     /// open row of 200.
     pub fn looks_paid(&self) -> bool {
-        let (all, equal) = (&self.all, &self.equals_total);
+        let all = &self.all;
+        let equal = &self.equals_total;
         equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
     }
 
@@ -207,7 +209,8 @@ impl ColumnProfile {
     /// Counts the column's `cell` for one invoice. `today` is a day such as 2026-12-31.
     pub fn add(&mut self, invoice: &SampledInvoice, cell: &Option<String>, today: &str) {
         let text = cell.as_deref().filter(|text| is_set(text));
-        let (number, day) = (text.and_then(number), text.and_then(day));
+        let number = text.and_then(number);
+        let day = text.and_then(day);
         self.numbers += u64::from(number.is_some());
         self.dates += u64::from(day.is_some());
         self.largest = self.largest.max(number.unwrap_or(0.0).abs());
@@ -265,22 +268,25 @@ impl ColumnProfile {
     /// Whether the set values repeat as codes do. False for serial numbers, even if two sellers
     /// share a few.
     pub fn has_repeats(&self) -> bool {
-        let set = self
+        let (values, rows) = self
             .values
             .iter()
-            .filter(|(it, _)| it.as_deref().is_some_and(is_set));
-        let (values, rows) = set.fold((0, 0), |(values, rows), (_, it)| {
-            (values + 1, rows + it.rows)
-        });
+            .filter(|(value, _)| value.as_deref().is_some_and(is_set))
+            .fold((0, 0), |(values, rows), (_, group)| {
+                (values + 1, rows + group.rows)
+            });
         rows > values && (values <= 6 || 2 * rows >= 3 * values)
     }
 
     /// Whether open invoices have a value that paid ones rarely have. Also true if there is no paid
     /// invoice to compare with.
     pub fn is_unusual(&self) -> bool {
-        let values = self.values.values().filter(|_| self.is_list());
-        let mut groups = values.chain([&self.set, &self.unset, &self.future]);
-        self.all.paid == 0 || groups.any(|it| it.is_rarely_paid(&self.all))
+        let mut groups = self.values.values().filter(|_| self.is_list()).chain([
+            &self.set,
+            &self.unset,
+            &self.future,
+        ]);
+        self.all.paid == 0 || groups.any(|group| group.is_rarely_paid(&self.all))
     }
 
     /// Whether the values are a short list, such as kinds or codes. False for serial numbers,
@@ -288,11 +294,11 @@ impl ColumnProfile {
     pub fn is_list(&self) -> bool {
         let is_word = |text: &String| !text.contains(|c: char| c.is_numeric() || c == ' ');
         let is_code = |text: &String| text.len() <= 3 || number(text).is_none();
-        let fits = match self.has_repeats() {
-            true => 2 * self.values.len() as u64 <= self.all.rows || self.texts().all(is_code),
-            false => self
-                .texts()
-                .all(|text| is_word(text) || text.len() == 1 && self.all.rows < 4),
+        let fits = if self.has_repeats() {
+            2 * self.values.len() as u64 <= self.all.rows || self.texts().all(is_code)
+        } else {
+            self.texts()
+                .all(|text| is_word(text) || text.len() == 1 && self.all.rows < 4)
         };
         fits && self.values.len() <= LIST_VALUES_MAX
             && !self.has_dates()
@@ -301,8 +307,8 @@ impl ColumnProfile {
 
     /// Whether the application seems to change the column when it books a payment.
     pub fn follows_payment(&self) -> bool {
-        let is_only_paid = |it: &InvoiceGroup| {
-            it.paid > 0 && it.paid == self.all.paid && 2 * it.open < self.all.open
+        let is_only_paid = |group: &InvoiceGroup| {
+            group.paid > 0 && group.paid == self.all.paid && 2 * group.open < self.all.open
         };
         self.amounts.looks_paid()
             || is_only_paid(&self.set)
@@ -312,7 +318,7 @@ impl ColumnProfile {
                 && self
                     .values
                     .values()
-                    .any(|it| is_only_paid(it) && it.open == 0)
+                    .any(|group| is_only_paid(group) && group.open == 0)
     }
 }
 
@@ -326,7 +332,10 @@ pub fn is_set(text: &str) -> bool {
 
 /// Parses a finite number.
 pub fn number(text: &str) -> Option<f64> {
-    text.trim().parse().ok().filter(|it: &f64| it.is_finite())
+    text.trim()
+        .parse()
+        .ok()
+        .filter(|number: &f64| number.is_finite())
 }
 
 /// The day of an ISO 8601 time, or of unix seconds or milliseconds between 2001 and 2128.

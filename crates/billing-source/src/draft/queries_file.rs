@@ -42,9 +42,10 @@ impl<'a> Drafter<'a> {
         self.find("reason")?;
         let mut parts = vec![HEADING.to_owned()];
         if !self.findings.questions.is_empty() {
-            let questions = self.questions().into_iter();
-            let lines: Vec<_> = questions
-                .map(|it| format!("  {},\n", string(&it)))
+            let lines: Vec<_> = self
+                .questions()
+                .into_iter()
+                .map(|question| format!("  {},\n", string(&question)))
                 .collect();
             parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
         }
@@ -58,10 +59,10 @@ impl<'a> Drafter<'a> {
             parts.push(format!("payers = {}", string(&payers.to_string_lossy())));
         }
         let zone = self.choices.time_zone.as_ref();
-        parts.extend(zone.map(|it| format!("time_zone = {}", string(it))));
+        parts.extend(zone.map(|zone| format!("time_zone = {}", string(zone))));
         // The notes have escaped every name and value, so none can end its comment.
         let notes: Vec<_> = (self.findings.notes.iter())
-            .map(|it| format!("# Note: {it}.\n"))
+            .map(|note| format!("# Note: {note}.\n"))
             .collect();
         parts.push(format!(
             "{OWED}\n{}owed = {}",
@@ -73,7 +74,7 @@ impl<'a> Drafter<'a> {
                 .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
         );
         let booking = self.findings.booking.as_ref();
-        match booking.and_then(|it| it.payments.as_ref()) {
+        match booking.and_then(|booking| booking.payments.as_ref()) {
             Some(sql) => parts.push(format!("{PAYMENTS}\npayments = {}", string(sql))),
             None if self.findings.amount_is_open => parts.push(format!(
                 "{PAYMENTS}\n# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\""
@@ -92,32 +93,38 @@ impl<'a> Drafter<'a> {
             self.findings.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
         }
         let changes = |value: for<'c> fn(&'c ColumnChange<'a>) -> &'c String| -> Vec<_> {
-            let changes = self.findings.changes.iter();
-            changes.map(|it| (it.column, value(it).clone())).collect()
+            self.findings
+                .changes
+                .iter()
+                .map(|change| (change.column, value(change).clone()))
+                .collect()
         };
         for (comment, key, values, guard, payment) in [
             (
                 ON_PAID,
                 "on_paid",
-                changes(|it| &it.on_paid),
+                changes(|change| &change.on_paid),
                 None,
-                booking.map(|it| &it.on_paid),
+                booking.map(|booking| &booking.on_paid),
             ),
             (ON_FAILED, "on_failed", self.failure_values(), None, None),
             // The application may have voided or refunded the invoice since.
             (
                 ON_RETURNED,
                 "on_returned",
-                changes(|it| &it.on_returned),
+                changes(|change| &change.on_returned),
                 self.has_paid_status(),
-                booking.map(|it| &it.on_returned),
+                booking.map(|booking| &booking.on_returned),
             ),
         ] {
-            let mut statements =
-                Vec::from_iter(self.update(&values, guard).map(|sql| string(&sql)));
+            let mut statements: Vec<_> = self
+                .update(&values, guard)
+                .map(|sql| string(&sql))
+                .into_iter()
+                .collect();
             let mut comment = comment.to_owned();
             match payment {
-                Some(sql) if booking.is_some_and(|it| it.is_complete) => {
+                Some(sql) if booking.is_some_and(|booking| booking.is_complete) => {
                     statements.push(string(sql))
                 }
                 Some(sql) => {
@@ -125,13 +132,15 @@ impl<'a> Drafter<'a> {
                 }
                 None => {}
             }
-            parts.push(match statements.is_empty() {
-                true => format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]"),
-                false => format!("{comment}\n{key} = [{}]", statements.join(", ")),
+            parts.push(if statements.is_empty() {
+                format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]")
+            } else {
+                format!("{comment}\n{key} = [{}]", statements.join(", "))
             });
         }
         // The search path may differ between roles, and must not lead to a second pair of tables.
-        let (dialect, schema) = (self.inspector.table.dialect, &self.inspector.table.schema);
+        let dialect = self.inspector.table.dialect;
+        let schema = &self.inspector.table.schema;
         let own_tables = match schema.as_deref().filter(|name| !name.contains('.')) {
             Some(schema) => {
                 let names = OwnTables::names_in(schema);
@@ -194,11 +203,16 @@ impl<'a> Drafter<'a> {
             .map(|field| (field, self.expression(field).unwrap_or("NULL".to_owned())));
         let optional = ["due", "provider_customer", "payment_method"]
             .map(|field| Some((field, self.expression(field)?)));
-        let results = required.into_iter().chain(optional.into_iter().flatten());
-        let results = results.map(|(field, sql)| match sql == field {
-            true => sql,
-            false => format!("{sql} AS {field}"),
-        });
+        let results = required
+            .into_iter()
+            .chain(optional.into_iter().flatten())
+            .map(|(field, sql)| {
+                if sql == field {
+                    sql
+                } else {
+                    format!("{sql} AS {field}")
+                }
+            });
         format!(
             "SELECT {}\nFROM {}\nWHERE {}",
             results.collect::<Vec<_>>().join(",\n       "),
@@ -227,8 +241,10 @@ impl<'a> Drafter<'a> {
         match &self.findings.status {
             Some(status) => {
                 cases.push((self.has_paid_status()?, "paid"));
-                let failed = status.failed.clone();
-                let failed = failed.map(|value| self.inspector.is_one_of(status.column, &[value]));
+                let failed = status
+                    .failed
+                    .clone()
+                    .map(|value| self.inspector.is_one_of(status.column, &[value]));
                 cases.extend(failed.map(|sql| (sql, "failed")));
             }
             // A void invoice may have a balance of 0, too.
@@ -261,16 +277,19 @@ impl<'a> Drafter<'a> {
                 .literal(status.column, status.failed.as_ref()?);
             Some((status.column, literal))
         });
-        let reason = self.findings.columns.get("reason");
-        let reason = reason.map(|column| (*column, ":reason".to_owned()));
+        let reason = self
+            .findings
+            .columns
+            .get("reason")
+            .map(|column| (*column, ":reason".to_owned()));
         failed.into_iter().chain(reason).collect()
     }
 
     fn update(&self, values: &[(&Column, String)], guard: Option<String>) -> Option<String> {
-        let assignments = values
+        let assignments: Vec<_> = values
             .iter()
-            .map(|(column, value)| format!("{} = {value}", self.inspector.name(&column.name)));
-        let assignments: Vec<_> = assignments.collect();
+            .map(|(column, value)| format!("{} = {value}", self.inspector.name(&column.name)))
+            .collect();
         let id = self.expression("id").filter(|_| !values.is_empty())?;
         Some(format!(
             "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
@@ -283,9 +302,14 @@ impl<'a> Drafter<'a> {
     fn grants(&self, own_tables: &OwnTables) -> Vec<String> {
         let table = self.inspector.table;
         let failure_values = self.failure_values();
-        let changed = self.findings.changes.iter().map(|change| change.column);
-        let written = changed.chain(failure_values.iter().map(|(column, _)| *column));
-        let mut written: BTreeSet<_> = written.map(|it| self.inspector.name(&it.name)).collect();
+        let mut written: BTreeSet<_> = self
+            .findings
+            .changes
+            .iter()
+            .map(|change| change.column)
+            .chain(failure_values.iter().map(|(column, _)| *column))
+            .map(|column| self.inspector.name(&column.name))
+            .collect();
         if written.is_empty() {
             // Locking a row takes the UPDATE privilege on some column.
             written.insert(self.inspector.name(&self.row_key().name));
@@ -293,28 +317,42 @@ impl<'a> Drafter<'a> {
         let update = match table.dialect {
             Dialect::Sqlite => return Vec::new(),
             Dialect::Postgres => {
-                format!("SELECT, UPDATE ({})", Vec::from_iter(written).join(", "))
+                format!(
+                    "SELECT, UPDATE ({})",
+                    written.into_iter().collect::<Vec<_>>().join(", ")
+                )
             }
             Dialect::MySql => "SELECT, UPDATE".to_owned(),
         };
         let privileges = [(table, update)]
             .into_iter()
             .chain(self.findings.reads.clone());
-        let booking = self.findings.booking.as_ref().filter(|it| it.is_complete);
-        let booked = booking.map(|it| (it.table, "INSERT, DELETE".to_owned()));
+        let booking = self
+            .findings
+            .booking
+            .as_ref()
+            .filter(|booking| booking.is_complete);
+        let booked = booking.map(|booking| (booking.table, "INSERT, DELETE".to_owned()));
         let privileges: Vec<_> = privileges.chain(booked).collect();
-        let sequences = booking.iter().flat_map(|it| &it.sequences);
-        let sequences = sequences.map(|name| format!("USAGE ON SEQUENCE {name}"));
-        let schemas: BTreeSet<_> = privileges.iter().flat_map(|(it, _)| &it.schema).collect();
+        let sequences = booking
+            .iter()
+            .flat_map(|booking| &booking.sequences)
+            .map(|name| format!("USAGE ON SEQUENCE {name}"));
+        let schemas: BTreeSet<_> = privileges
+            .iter()
+            .flat_map(|(table, _)| &table.schema)
+            .collect();
         let schemas = schemas
             .iter()
-            .map(|it| format!("USAGE ON SCHEMA {}", self.inspector.name(it)));
+            .map(|schema| format!("USAGE ON SCHEMA {}", self.inspector.name(schema)));
         let tables = (privileges.iter())
             .map(|(table, what)| format!("{what} ON {}", self.inspector.table_name(table)));
         let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
         let role = table.dialect.quoted(&self.choices.role);
-        let grants = schemas.chain(tables).chain(sequences).chain(own);
-        grants
+        schemas
+            .chain(tables)
+            .chain(sequences)
+            .chain(own)
             .map(|what| format!("GRANT {what} TO {role};"))
             .collect()
     }

@@ -50,9 +50,10 @@ impl Question {
 
     /// Returns the question as the operator reads it: the finding, then the advice.
     pub fn text(&self) -> String {
-        match self.finding.is_empty() {
-            true => self.advice.clone(),
-            false => format!("{}. {}", self.finding, self.advice),
+        if self.finding.is_empty() {
+            self.advice.clone()
+        } else {
+            format!("{}. {}", self.finding, self.advice)
         }
     }
 }

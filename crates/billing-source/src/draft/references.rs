@@ -72,13 +72,13 @@ impl<'a> TableInspector<'a> {
         let invoices = self.newest(self.table).await?;
         let mut keys = Vec::new();
         for (at, key) in self.table.columns.iter().enumerate() {
-            let values = BTreeSet::from_iter(set_values(&invoices, at));
+            let values: BTreeSet<_> = set_values(&invoices, at).collect();
             let is_serial = values.len() == set_values(&invoices, at).count()
                 && 2 * values.len() > invoices.len()
                 && (key.is_text() || is_key(&key.name))
                 && values
                     .iter()
-                    .all(|it| it.contains(char::is_numeric) && day(it).is_none());
+                    .all(|value| value.contains(char::is_numeric) && day(value).is_none());
             if key.readable && (key.name == id.name || key.unique || is_serial) {
                 keys.push((key, BTreeSet::new()));
             }
@@ -88,42 +88,56 @@ impl<'a> TableInspector<'a> {
         // Compare with the keys of all invoices, not only the newest: the only credit note may
         // belong to the oldest invoice.
         for (key, values) in &mut keys {
-            let (dialect, table) = (self.table.dialect, self.table.quoted());
-            let (value, id) = (cell(dialect, key), dialect.quoted(&id.name));
+            let dialect = self.table.dialect;
+            let table = self.table.quoted();
+            let value = cell(dialect, key);
+            let id = dialect.quoted(&id.name);
             let sql = format!(
                 "SELECT substr({value}, 1, {CELL_CHARS_MAX}) FROM {table} ORDER BY {table}.{id} DESC LIMIT {ROWS_MAX}"
             );
-            *values = BTreeSet::from_iter(self.database.values(&sql, &[]).await?);
+            *values = self
+                .database
+                .values(&sql, &[])
+                .await?
+                .into_iter()
+                .collect::<BTreeSet<_>>();
         }
         let mut references = Vec::new();
         for table in self.other_tables().into_iter().chain([self.table]) {
             // With a schema for each tenant, the table refers to the invoices beside it.
             let has_own =
-                |it: &TableSchema| it.name == self.table.name && it.schema == table.schema;
+                |other: &TableSchema| other.name == self.table.name && other.schema == table.schema;
             if table.schema != self.table.schema && self.tables.iter().any(has_own) {
                 continue;
             }
             let rows = self.newest(table).await?;
-            let found = table.columns.iter().enumerate().filter_map(|(at, column)| {
-                let values: Vec<_> = set_values(&rows, at).collect();
-                let reference = self.reference(table, column, &values, &keys)?;
-                // Most invoices refer to no other invoice.
-                let is_rare = !values.is_empty() && 2 * values.len() <= rows.len();
-                (table.name != self.table.name || is_rare && column.name != reference.key.name)
-                    .then_some(reference)
-            });
-            let (weak, mut strong): (Vec<_>, Vec<_>) = found.partition(|it| it.is_weak);
+            let (weak, mut strong): (Vec<_>, Vec<_>) = table
+                .columns
+                .iter()
+                .enumerate()
+                .filter_map(|(at, column)| {
+                    let values: Vec<_> = set_values(&rows, at).collect();
+                    let reference = self.reference(table, column, &values, &keys)?;
+                    // Most invoices refer to no other invoice.
+                    let is_rare = !values.is_empty() && 2 * values.len() <= rows.len();
+                    (table.name != self.table.name || is_rare && column.name != reference.key.name)
+                        .then_some(reference)
+                })
+                .partition(|reference| reference.is_weak);
             // Where each row has the invoice's id, the invoice's number beside it adds nothing.
-            let is_by_id = |it: &Reference<'_>| it.key.name == id.name;
-            let is_filled = |it: &Reference<'_>| {
-                set_values(&rows, position(table, it.column)).count() == rows.len()
+            let is_by_id = |reference: &Reference<'_>| reference.key.name == id.name;
+            let is_filled = |reference: &Reference<'_>| {
+                set_values(&rows, position(table, reference.column)).count() == rows.len()
             };
-            if strong.iter().any(|it| is_by_id(it) && is_filled(it)) {
+            if strong
+                .iter()
+                .any(|reference| is_by_id(reference) && is_filled(reference))
+            {
                 strong.retain(is_by_id);
             }
             references.extend(if strong.is_empty() { weak } else { strong });
         }
-        references.sort_by_key(|it| it.is_weak);
+        references.sort_by_key(|reference| reference.is_weak);
         Ok(references)
     }
 
@@ -142,7 +156,7 @@ impl<'a> TableInspector<'a> {
             is_weak,
         };
         let declared = self.foreign_key(table, column);
-        if declared.is_some_and(|it| it.ends_at(self.table)) {
+        if declared.is_some_and(|key| key.ends_at(self.table)) {
             return Some(to(self.referred_by(table, column)?, false));
         }
         let can_refer = column.is_integer()
@@ -154,33 +168,40 @@ impl<'a> TableInspector<'a> {
         let is_named = declared.is_none()
             && [&*self.table.name, "invoice", "payable"]
                 .iter()
-                .any(|it| points_at(&column.name, it));
-        let matches = keys.iter().filter_map(|(key, known)| {
-            // Invoices and payments may both refer to an order.
-            let is_shared = key.name == column.name && !column.unique;
-            let is_own = key.unique || key.is_text() || key.name == keys[0].0.name;
-            let found = values.iter().filter(|it| known.contains(**it)).count();
-            (found > 0 && (is_shared || is_own && declared.is_none())).then_some((found, *key))
-        });
-        let Some((found, key)) = matches.rev().max_by_key(|(found, _)| *found) else {
+                .any(|name| points_at(&column.name, name));
+        let Some((found, key)) = keys
+            .iter()
+            .filter_map(|(key, known)| {
+                // Invoices and payments may both refer to an order.
+                let is_shared = key.name == column.name && !column.unique;
+                let is_own = key.unique || key.is_text() || key.name == keys[0].0.name;
+                let found = values
+                    .iter()
+                    .filter(|value| known.contains(**value))
+                    .count();
+                (found > 0 && (is_shared || is_own && declared.is_none())).then_some((found, *key))
+            })
+            .rev()
+            .max_by_key(|(found, _)| *found)
+        else {
             return keys
                 .first()
                 .filter(|_| is_named)
                 .map(|(id, _)| to(*id, false));
         };
-        let has_small_numbers = values.iter().all(|it| it.parse::<i32>().is_ok());
+        let has_small_numbers = values.iter().all(|value| value.parse::<i32>().is_ok());
         if is_named || !has_small_numbers && (key.unique || !is_key(&key.name)) {
             return Some(to(key, false));
         }
         let is_primary = table
             .columns
             .iter()
-            .find(|it| it.unique)
-            .is_some_and(|it| it.name == column.name);
+            .find(|other| other.unique)
+            .is_some_and(|other| other.name == column.name);
         // Only small numbers match. That is a weak reference if at least a quarter of the values
         // are keys of invoices, unless the column is the table's own id or a code: on average, each
         // of its values occurs more than 20 times.
-        let is_code = 20 * BTreeSet::from_iter(values).len() < values.len();
+        let is_code = 20 * values.iter().collect::<BTreeSet<_>>().len() < values.len();
         (!is_primary && !is_code && 4 * found >= values.len()).then(|| to(key, true))
     }
 
@@ -194,7 +215,7 @@ impl<'a> TableInspector<'a> {
 
 fn set_values(rows: &[Cells], at: usize) -> impl Iterator<Item = &str> {
     rows.iter()
-        .filter_map(move |row| row[at].as_deref().filter(|it| is_set(it)))
+        .filter_map(move |row| row[at].as_deref().filter(|text| is_set(text)))
 }
 
 /// Whether the column's name suggests that it refers to `table`: their last words differ only in
@@ -206,10 +227,8 @@ pub fn points_at(column: &str, table: &str) -> bool {
     let (Some(own), Some(table)) = (own.pop(), words(table).pop()) else {
         return false;
     };
-    let (own, table) = (
-        own.trim_start_matches("id").trim_end_matches("id"),
-        table.trim_start_matches("tbl"),
-    );
+    let own = own.trim_start_matches("id").trim_end_matches("id");
+    let table = table.trim_start_matches("tbl");
     let shared = own
         .chars()
         .zip(table.chars())

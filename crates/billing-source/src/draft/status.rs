@@ -41,7 +41,8 @@ impl<'a> Drafter<'a> {
             return Ok(());
         };
         let (mut values, is_closed_list) = self.inspector.possible_values(column).await?;
-        let (mut open, mut paid) = (open_values(&values), values.among(PAID).into_iter().next());
+        let mut open = open_values(&values);
+        let mut paid = values.among(PAID).into_iter().next();
         let mut is_open = None;
         if ColumnSign::of(column) == Some(ColumnSign::Settled)
             && !column.is_text()
@@ -58,14 +59,16 @@ impl<'a> Drafter<'a> {
             } else {
                 ["0", "1"]
             };
-            (open, paid) = (vec![no.to_owned()], Some(yes.to_owned()));
+            open = vec![no.to_owned()];
+            paid = Some(yes.to_owned());
             if self.version == FileVersion::Queries {
                 is_open = self.inspector.is_unset(column, &values);
                 values.0.retain(Option::is_some);
             }
         }
         if !self.choices.open.is_empty() {
-            (open, is_open) = (self.choices.open.clone(), None);
+            open = self.choices.open.clone();
+            is_open = None;
         }
         let paid = self.choices.paid.clone().or(paid);
         if self.choices.open.is_empty() {
@@ -120,7 +123,8 @@ impl<'a> Drafter<'a> {
         let Some(mut status) = self.findings.status.take() else {
             return;
         };
-        let (column, name) = (status.column, &status.column.name);
+        let column = status.column;
+        let name = &status.column.name;
         let mut partly_paid = status.values.among(PARTLY_PAID);
         if self.choices.open.is_empty() && self.findings.amount_is_open && !partly_paid.is_empty() {
             status.open.extend(partly_paid.iter().cloned());
@@ -142,7 +146,7 @@ impl<'a> Drafter<'a> {
             others
                 .0
                 .iter()
-                .filter(|it| !is_clear(it))
+                .filter(|value| !is_clear(value))
                 .cloned()
                 .collect(),
         );
@@ -163,7 +167,7 @@ impl<'a> Drafter<'a> {
                 "{paid:?} cannot mean both open and paid: change --open or --paid"
             )),
             _ if status.is_closed_list
-                && chosen.any(|it| !values.texts().any(|text| text == it)) =>
+                && chosen.any(|value| !values.texts().any(|text| text == value)) =>
             {
                 Some(format!(
                     "{name:?} allows only {values}: change --open or --paid"
@@ -185,8 +189,8 @@ impl<'a> Drafter<'a> {
             let note = format!("rows whose {name:?} is {others} are not charged");
             self.findings.notes.push(note);
         }
-        let is_confirmed =
-            (self.findings.columns.get("amount")).is_some_and(|it| self.is_confirmed(&it.name));
+        let is_confirmed = (self.findings.columns.get("amount"))
+            .is_some_and(|column| self.is_confirmed(&column.name));
         if !partly_paid.is_empty() && !self.findings.amount_is_open && !is_confirmed {
             self.ask(String::new(), format!(
                 "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --deduct, --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"

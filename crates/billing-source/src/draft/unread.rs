@@ -37,16 +37,23 @@ impl Unread {
     /// that may change what is owed. `folder` is for a temporary file.
     pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
         let (unit, sql, lock) = match source.config() {
-            Config::Queries(it) => (it.amounts, it.owed.clone(), it.lock.as_deref()),
-            Config::Columns(it) => {
-                let names = it
+            Config::Queries(config) => {
+                (config.amounts, config.owed.clone(), config.lock.as_deref())
+            }
+            Config::Columns(config) => {
+                let names = config
                     .read_columns()
-                    .chain(it.written_columns())
-                    .chain([&it.table]);
-                (it.amounts, Vec::from_iter(names.cloned()).join(", "), None)
+                    .chain(config.written_columns())
+                    .chain([&config.table]);
+                (
+                    config.amounts,
+                    names.cloned().collect::<Vec<_>>().join(", "),
+                    None,
+                )
             }
         };
-        let (mut unread, mut invoices) = (Unread::default(), BTreeMap::new());
+        let mut unread = Unread::default();
+        let mut invoices = BTreeMap::new();
         let mut batches = source.owed_rows(folder).await?;
         while let Some(rows) = batches.next().await? {
             for row in rows {
@@ -88,24 +95,25 @@ impl Unread {
         lock: Option<&str>,
         invoices: BTreeMap<String, SampledInvoice>,
     ) -> Result<(), Error> {
-        let (database, origin) = (source.layout().database(), source.layout().origin());
+        let database = source.layout().database();
+        let origin = source.layout().origin();
         let tables = TableSchema::list_by_values(database).await?;
         // Behind a view, the text of `owed` does not show which columns it uses.
         let found = tables
             .iter()
-            .filter(|it| mentions(sql, &it.name))
+            .filter(|table| mentions(sql, &table.name))
             .find_map(|table| {
                 let is_id = |id: &&Column| match &origin {
-                    Some(it) => {
-                        it.table == table.name
-                            && it.column == id.name
-                            && (it.schema.as_ref().zip(table.schema.as_ref()))
+                    Some(origin) => {
+                        origin.table == table.name
+                            && origin.column == id.name
+                            && (origin.schema.as_ref().zip(table.schema.as_ref()))
                                 .map_or(table.on_search_path, |(a, b)| a == b)
                     }
                     None => {
                         id.is_binary()
-                            && lock.is_some_and(|it| {
-                                mentions(it, &table.name) && mentions(it, &id.name)
+                            && lock.is_some_and(|lock| {
+                                mentions(lock, &table.name) && mentions(lock, &id.name)
                             })
                     }
                 };
@@ -115,8 +123,10 @@ impl Unread {
             .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
         let inspector = TableInspector::new(database, &tables, table).await?;
         let is_read = |column: &Column| inspector.reads_column(sql, &column.name);
-        let amounts = inspector.amount_columns(table).filter(|it| is_read(it));
-        let first = amounts.min_by_key(|it| (it.is_integer(), sql.find(&it.name)));
+        let first = inspector
+            .amount_columns(table)
+            .filter(|column| is_read(column))
+            .min_by_key(|column| (column.is_integer(), sql.find(&column.name)));
         let total = usual_columns(table, "amount").first().copied().or(first);
         let references = inspector.references(id).await?;
         let reading = TableReading {
@@ -128,7 +138,7 @@ impl Unread {
         let evidence = Evidence::read(&inspector, &references, reading).await?;
         let mut questions = evidence
             .table_questions(
-                |it| !inspector.reads_rows(sql, it.table, it.column),
+                |reference| !inspector.reads_rows(sql, reference.table, reference.column),
                 |_| false,
                 false,
             )
@@ -136,20 +146,21 @@ impl Unread {
         let columns: Vec<_> = evidence
             .columns
             .iter()
-            .filter(|(it, profile)| !is_read(it) || profile.amounts.shows_overcharge())
+            .filter(|(column, profile)| !is_read(column) || profile.amounts.shows_overcharge())
             .collect();
-        questions.extend(
-            columns.iter().filter_map(|(it, profile)| {
-                evidence.column_question(it, profile, ColumnSign::of(it))
-            }),
-        );
+        questions.extend(columns.iter().filter_map(|(column, profile)| {
+            evidence.column_question(column, profile, ColumnSign::of(column))
+        }));
         questions.extend(
             evidence
                 .due_question(&columns)
                 .filter(|_| !source.has_due_dates()),
         );
         sort(&mut questions);
-        self.candidates = questions.into_iter().map(|it| it.finding).collect();
+        self.candidates = questions
+            .into_iter()
+            .map(|question| question.finding)
+            .collect();
         self.notes.extend(inspector.skipped());
         Ok(())
     }

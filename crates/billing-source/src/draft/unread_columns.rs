@@ -62,8 +62,11 @@ impl Evidence<'_, '_> {
         profile: &ColumnProfile,
         sign: Option<ColumnSign>,
     ) -> Option<Question> {
-        let (name, amounts, paid) = (&column.name, &profile.amounts, self.paid_word);
-        let (deduct, ignore) = (option("deduct", name), option("ignore", name));
+        let name = &column.name;
+        let amounts = &profile.amounts;
+        let paid = self.paid_word;
+        let deduct = option("deduct", name);
+        let ignore = option("ignore", name);
         let unset = self.is_unset(column, profile);
         let mut question = Question {
             rank: QuestionRank::Payments,
@@ -154,10 +157,10 @@ impl Evidence<'_, '_> {
         let mut values: Vec<_> = profile
             .values
             .iter()
-            .filter(|(_, it)| it.open > 0)
+            .filter(|(_, group)| group.open > 0)
             .collect();
-        values.sort_by_key(|(_, it)| std::cmp::Reverse((it.paid, it.open)));
-        let differs = values.first().map_or(0, |(_, it)| it.open) < all.open;
+        values.sort_by_key(|(_, group)| std::cmp::Reverse((group.paid, group.open)));
+        let differs = values.first().map_or(0, |(_, group)| group.open) < all.open;
         let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
         let is_shown_by_value = is_list
             || matches!(
@@ -167,8 +170,10 @@ impl Evidence<'_, '_> {
         // The rows in doubt, what sets them apart, and the condition that leaves them out.
         let (doubted, finding, condition) = match &values[..] {
             [(usual, first), rest @ ..] if is_shown_by_value => {
-                let others = rest.iter().map(|(_, it)| *it);
-                let doubted = others.max_by_key(|it| (it.is_rarely_paid(all), it.weight() as u64));
+                let doubted = rest
+                    .iter()
+                    .map(|(_, group)| *group)
+                    .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
                 let condition = match usual {
                     Some(value) => self
                         .inspector
@@ -210,7 +215,8 @@ impl Evidence<'_, '_> {
                 (false, false) => QuestionRank::Minor,
             }
         };
-        let (select, ignore) = (option("where", &condition), option("ignore", &column.name));
+        let select = option("where", &condition);
+        let ignore = option("ignore", &column.name);
         Some(Question {
             rank,
             weight: doubted.weight(),
@@ -232,31 +238,35 @@ impl Evidence<'_, '_> {
     /// Returns the question about which column is the due date, for a file that has none. Returns
     /// `None` if no column in `unread` could be one.
     pub fn due_question(&self, unread: &[&(&Column, ColumnProfile)]) -> Option<Question> {
-        let is_date = |(column, it): &&&(&Column, ColumnProfile)| {
+        let is_date = |(column, profile): &&&(&Column, ColumnProfile)| {
             let is_named = column.is_time() && folded(&column.name).contains("due");
-            is_named || it.has_dates() && (2 * it.set.open > it.all.open || it.future.open > 0)
+            is_named
+                || profile.has_dates()
+                    && (2 * profile.set.open > profile.all.open || profile.future.open > 0)
         };
         let mut dates: Vec<_> = unread.iter().filter(is_date).collect();
-        dates.sort_by_key(|(_, it)| std::cmp::Reverse(it.future.open));
-        let days = unread.iter().filter(|(column, it)| {
+        dates.sort_by_key(|(_, profile)| std::cmp::Reverse(profile.future.open));
+        let days = unread.iter().filter(|(column, profile)| {
             column.is_integer()
                 && self.inspector.may_be_amount(self.inspector.table, column)
-                && (5.0..=366.0).contains(&it.largest)
+                && (5.0..=366.0).contains(&profile.largest)
         });
         let start = &dates.first()?.0.name;
-        let mut choices: Vec<_> = days.map(|(it, _)| format!("{start}+{}", it.name)).collect();
+        let mut choices: Vec<_> = days
+            .map(|(column, _)| format!("{start}+{}", column.name))
+            .collect();
         let future = &dates[0].1.future;
         // A framework's time stamp gives a due date only together with a number of days.
         let is_stamp = |name: &str| {
             words(name)
                 .iter()
-                .any(|it| ["created", "inserted", "modified", "updated"].contains(&&**it))
+                .any(|word| ["created", "inserted", "modified", "updated"].contains(&&**word))
         };
         let alone = dates
             .iter()
-            .filter(|(column, it)| it.future.open > 0 || !is_stamp(&column.name));
+            .filter(|(column, profile)| profile.future.open > 0 || !is_stamp(&column.name));
         let at = if future.open > 0 { 0 } else { choices.len() };
-        choices.splice(at..at, alone.map(|(it, _)| it.name.clone()));
+        choices.splice(at..at, alone.map(|(column, _)| column.name.clone()));
         let effect = match future.open {
             0 => format!("the file charges {} at once", dates[0].1.all),
             _ => format!("{start:?} is in the future in {future}"),
@@ -273,14 +283,15 @@ impl Evidence<'_, '_> {
     /// SQL: the column has NULL, or one of its other spellings of "not set".
     fn is_unset(&self, column: &Column, profile: &ColumnProfile) -> String {
         let name = self.inspector.name(&column.name);
-        let spellings = profile.texts().filter(|it| !is_set(it));
-        let spellings: Vec<_> = spellings
-            .map(|it| self.inspector.text_literal(it))
+        let spellings: Vec<_> = profile
+            .texts()
+            .filter(|text| !is_set(text))
+            .map(|text| self.inspector.text_literal(text))
             .collect();
         if column.is_boolean() && self.inspector.has_booleans() {
             format!("{name} IS NOT TRUE")
         } else if (column.is_number() || column.is_boolean())
-            && profile.texts().all(|it| it.parse::<f64>().is_ok())
+            && profile.texts().all(|text| text.parse::<f64>().is_ok())
         {
             format!("coalesce({}, 0) = 0", self.inspector.number(column))
         } else if spellings.is_empty() {
@@ -293,10 +304,8 @@ impl Evidence<'_, '_> {
 
     /// SQL: the time in the column is not in the future.
     pub fn is_not_in_future(&self, column: &Column, profile: &ColumnProfile) -> String {
-        let (name, dialect) = (
-            self.inspector.name(&column.name),
-            self.inspector.table.dialect,
-        );
+        let name = self.inspector.name(&column.name);
+        let dialect = self.inspector.table.dialect;
         let time = match profile.largest {
             1e12.. => dialect.time(&format!("{name} / 1000")),
             1.0.. => dialect.time(&name),
@@ -315,5 +324,5 @@ fn listed(values: &[(&Option<String>, &InvoiceGroup)]) -> String {
             None => format!("NULL in {group}"),
         });
     let more = (values.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
-    Vec::from_iter(shown.chain(more)).join("; ")
+    shown.chain(more).collect::<Vec<_>>().join("; ")
 }

@@ -25,14 +25,13 @@ impl<'a> Evidence<'_, 'a> {
         is_in_condition: impl Fn(&Reference<'a>) -> bool,
         is_open: bool,
     ) -> Result<Vec<Question>, Error> {
-        let has_amounts = |it: &Reference<'_>| {
-            let mut amounts = self.inspector.amount_columns(it.table);
-            amounts.any(|own| own.name != it.column.name)
+        let has_amounts = |reference: &Reference<'_>| {
+            let mut amounts = self.inspector.amount_columns(reference.table);
+            amounts.any(|own| own.name != reference.column.name)
         };
-        let mut unread = self
-            .references
-            .iter()
-            .filter(|it| is_unread(it) && (!it.is_weak || has_amounts(it)));
+        let mut unread = self.references.iter().filter(|reference| {
+            is_unread(reference) && (!reference.is_weak || has_amounts(reference))
+        });
         let mut questions = Vec::new();
         for reference in unread.by_ref().take(REFERENCES_MAX) {
             let rows = self.follow(*reference, "1 = 1").await?;
@@ -42,7 +41,7 @@ impl<'a> Evidence<'_, 'a> {
             let is_uncounted = rows
                 .sums
                 .first()
-                .is_some_and(|(_, it)| it.uncounted.open > 0);
+                .is_some_and(|(_, comparison)| comparison.uncounted.open > 0);
             if let Some(mut question) = self.instalment_question(*reference, &rows) {
                 question.advice += &format!(
                     ". If that date is no due date, pass {}",
@@ -55,7 +54,7 @@ impl<'a> Evidence<'_, 'a> {
                 questions.push(self.table_question(*reference, &rows, is_open));
             }
         }
-        unread.for_each(|it| self.inspector.note_skipped(it.table));
+        unread.for_each(|reference| self.inspector.note_skipped(reference.table));
         Ok(questions)
     }
 
@@ -67,12 +66,16 @@ impl<'a> Evidence<'_, 'a> {
         reference: Reference<'a>,
         rows: &ReferringRows<'a>,
     ) -> Option<Question> {
-        let (date, values) = rows.columns.iter().find(|(_, it)| it.future.open > 0)?;
-        let (_, sums) = rows.sums.iter().find(|(_, it)| it.equals_total.open > 0)?;
-        let (table, later) = (
-            &reference.table.name,
-            format!("NOT ({})", self.is_not_in_future(date, values)),
-        );
+        let (date, values) = rows
+            .columns
+            .iter()
+            .find(|(_, profile)| profile.future.open > 0)?;
+        let (_, sums) = rows
+            .sums
+            .iter()
+            .find(|(_, comparison)| comparison.equals_total.open > 0)?;
+        let table = &reference.table.name;
+        let later = format!("NOT ({})", self.is_not_in_future(date, values));
         let none = self.not_exists(reference, Some(&later));
         Some(Question {
             rank: QuestionRank::MissingPart,
@@ -131,7 +134,7 @@ impl<'a> Evidence<'_, 'a> {
             && !self
                 .state_columns(reference, rows)
                 .iter()
-                .any(|(_, it)| it.is_unusual())
+                .any(|(_, profile)| profile.is_unusual())
     }
 
     /// Returns the question about one referring table. It offers to leave out the invoices that
@@ -143,10 +146,8 @@ impl<'a> Evidence<'_, 'a> {
         is_open: bool,
     ) -> Question {
         let Reference { table, column, .. } = reference;
-        let (state_columns, ignore) = (
-            self.state_columns(reference, rows),
-            option("ignore", &table.name),
-        );
+        let state_columns = self.state_columns(reference, rows);
+        let ignore = option("ignore", &table.name);
         let none = self.not_exists(
             reference,
             (rows.without.open == 0 && !state_columns.is_empty()).then_some("..."),
@@ -194,7 +195,7 @@ impl<'a> Evidence<'_, 'a> {
         if self
             .references
             .iter()
-            .filter(|it| it.table.name == table.name)
+            .filter(|other| other.table.name == table.name)
             .count()
             > 1
         {
@@ -203,12 +204,13 @@ impl<'a> Evidence<'_, 'a> {
         if !state_columns.is_empty() {
             sum += " WHERE ...";
         }
-        let counted = match is_open && is_payments {
-            true => format!(
+        let counted = if is_open && is_payments {
+            format!(
                 "{} if the amount counts these payments already, ",
                 option("payments", &sum)
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         let deduct = option("deduct", &sum);
         question.advice = format!(
@@ -236,10 +238,12 @@ impl<'a> Evidence<'_, 'a> {
         reference: Reference<'a>,
         rows: &'r ReferringRows<'a>,
     ) -> Vec<&'r (&'a Column, ColumnProfile)> {
-        let is_state_column = |(column, it): &&(&Column, ColumnProfile)| {
-            let is_mark = (it.is_flag() || it.has_dates()) && it.set.rows > 0 && it.unset.rows > 0;
-            let is_list = it.is_list()
-                && it.values.len() > 1
+        let is_state_column = |(column, profile): &&(&Column, ColumnProfile)| {
+            let is_mark = (profile.is_flag() || profile.has_dates())
+                && profile.set.rows > 0
+                && profile.unset.rows > 0;
+            let is_list = profile.is_list()
+                && profile.values.len() > 1
                 && !self.inspector.is_key(reference.table, column);
             let is_named = matches!(
                 ColumnSign::of(column),
@@ -249,7 +253,7 @@ impl<'a> Evidence<'_, 'a> {
                 .sums
                 .first()
                 .is_some_and(|(own, _)| own.name == column.name);
-            (is_mark || is_list || is_named || it.future.rows > 0)
+            (is_mark || is_list || is_named || profile.future.rows > 0)
                 && !is_amount
                 && column.name != reference.column.name
         };
@@ -272,12 +276,14 @@ pub fn is_payments_table(reference: Reference<'_>) -> bool {
 
 /// Returns a sentence for each column that lists its values, to be appended to a question.
 pub fn describe_values(state_columns: &[&(&Column, ColumnProfile)]) -> String {
-    let state_columns = state_columns.iter().map(|(column, it)| {
-        format!(
-            ". {:?} has {}",
-            column.name,
-            DistinctValues(it.values.keys().cloned().collect())
-        )
-    });
-    state_columns.collect()
+    state_columns
+        .iter()
+        .map(|(column, profile)| {
+            format!(
+                ". {:?} has {}",
+                column.name,
+                DistinctValues(profile.values.keys().cloned().collect())
+            )
+        })
+        .collect()
 }

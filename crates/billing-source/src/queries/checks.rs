@@ -49,7 +49,7 @@ pub fn reads(statements: &Statements) -> NamedStatements {
 pub fn writes(statements: &Statements, unit: Unit) -> NamedStatements {
     let lock = statements.lock(None, LOCK_CLAUSE);
     let name = "the statement that locks an invoice's row (`lock` in billing.toml)";
-    let mut named = NamedStatements::from_iter(lock.map(|sql| (name.to_owned(), sql)));
+    let mut named: NamedStatements = lock.map(|sql| (name.to_owned(), sql)).into_iter().collect();
     for kind in EventKind::ALL {
         for statement in statements.on(kind) {
             let mut sql = statement.bind(&values("", &any_event(), unit, None, None));
@@ -108,7 +108,7 @@ pub async fn validate(
     if is_postgres {
         session.begin().await?;
     }
-    let validated = async {
+    let validation = async {
         for (name, sql) in statements {
             session
                 .validate(sql)
@@ -130,10 +130,11 @@ pub async fn validate(
         }
         Ok(())
     };
-    let validated = validated.await;
-    match is_postgres {
-        true => session.end(validated).await,
-        false => validated,
+    let validated = validation.await;
+    if is_postgres {
+        session.end(validated).await
+    } else {
+        validated
     }
 }
 
@@ -149,14 +150,17 @@ pub async fn refuse_tables_without_transactions(
     }
     let writes = EventKind::ALL.iter().flat_map(|kind| statements.on(*kind));
     let locks = statements.lock(None, LOCK_CLAUSE).is_some();
-    let templates = writes.chain(statements.find_row.iter().filter(|_| locks));
-    let mut words: BTreeSet<_> = templates
+    let mut words: BTreeSet<_> = writes
+        .chain(statements.find_row.iter().filter(|_| locks))
         .flat_map(|template| template.words.clone())
         .collect();
     words.extend(tables.quoted().into_iter().flat_map(names_in));
-    let definitions = database.query(DEFINITIONS, &[]).await?.into_iter();
-    let mut definitions: Vec<[String; 2]> =
-        definitions.map(|row| take(&mut row.into_iter())).collect();
+    let mut definitions: Vec<[String; 2]> = database
+        .query(DEFINITIONS, &[])
+        .await?
+        .into_iter()
+        .map(|row| take(&mut row.into_iter()))
+        .collect();
     while let Some(at) = definitions
         .iter()
         .position(|[name, _]| words.contains(name))
@@ -182,6 +186,8 @@ pub async fn refuse_tables_without_transactions(
 
 /// All that may be a name in a text of MySQL, in lower case.
 fn names_in(sql: &str) -> Vec<String> {
-    let bare = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-    bare.chain(sql.split('`')).map(str::to_lowercase).collect()
+    sql.split(|c: char| !c.is_alphanumeric() && c != '_')
+        .chain(sql.split('`'))
+        .map(str::to_lowercase)
+        .collect()
 }

@@ -111,9 +111,10 @@ impl Queries {
     /// Adds billingd's result to each row, and the application's status where that matters.
     async fn complete(&self, session: &mut Session<'_>, rows: &mut [Row]) -> Result<(), Error> {
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let mut results = match self.has_tables() {
-            true => self.tables.results(session, &ids).await?,
-            false => BTreeMap::new(),
+        let mut results = if self.has_tables() {
+            self.tables.results(session, &ids).await?
+        } else {
+            BTreeMap::new()
         };
         for row in rows {
             let stored = results.remove(&row.id);
@@ -166,8 +167,9 @@ async fn doubt_columns(
         return Ok(None);
     };
     let tables = TableSchema::list(database, &origin.table).await?;
-    let mut tables = tables.iter();
-    let Some(table) = tables.find(|table| table.schema.is_none() || table.schema == origin.schema)
+    let Some(table) = tables
+        .iter()
+        .find(|table| table.schema.is_none() || table.schema == origin.schema)
     else {
         return Ok(None);
     };
@@ -178,11 +180,11 @@ async fn doubt_columns(
     }
     let is_mentioned = |name: &str| words.contains(&name.to_lowercase());
     let is_balance = |sign| matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount);
-    let mut mentioned = table
+    let counts_payments = table
         .columns
         .iter()
-        .filter(|column| is_mentioned(&column.name));
-    let counts_payments = mentioned.any(|column| ColumnSign::of(column).is_some_and(is_balance));
+        .filter(|column| is_mentioned(&column.name))
+        .any(|column| ColumnSign::of(column).is_some_and(is_balance));
     let is_ignored =
         |name: &str, sign| !(is_mentioned(name) || counts_payments && is_balance(sign));
     let id = (&*origin.column, statements.id_type);
@@ -241,9 +243,10 @@ impl Layout for Queries {
     }
 
     fn paid_query(&self) -> Sql {
-        match self.has_tables() {
-            true => self.tables.paid_ids(),
-            false => Sql::plain("SELECT '' WHERE false"),
+        if self.has_tables() {
+            self.tables.paid_ids()
+        } else {
+            Sql::plain("SELECT '' WHERE false")
         }
     }
 
@@ -279,10 +282,8 @@ impl Layout for Queries {
         if self.has_tables() {
             return self.add_source_column().await;
         }
-        let (statements, mut why) = (
-            self.tables.create(),
-            "the role may not read them".to_owned(),
-        );
+        let statements = self.tables.create();
+        let mut why = "the role may not read them".to_owned();
         for statement in &statements {
             // Another worker may be creating the table at this moment.
             if let Err(error) = self.database.session().await?.script(statement).await {
@@ -310,7 +311,8 @@ impl Layout for Queries {
     }
 
     async fn check_statements(&self) -> Result<(), Error> {
-        let (database, statements) = (&self.database, &self.statements);
+        let database = &self.database;
+        let statements = &self.statements;
         checks::refuse_tables_without_transactions(database, statements, &self.tables).await?;
         let mut all = checks::reads(statements);
         all.extend(checks::writes(statements, self.config.amounts));
@@ -375,28 +377,35 @@ impl Layout for Queries {
             return Ok(());
         }
         let events = self.tables.events(&mut session, &row.id).await?;
-        let booked = standing_payments(&events).filter(|paid| paid.applied);
-        row.booked = booked.map(|paid| paid.reference.clone()).collect();
+        row.booked = standing_payments(&events)
+            .filter(|paid| paid.applied)
+            .map(|paid| paid.reference.clone())
+            .collect();
         row.counted.extend(row.booked.clone());
         let was_never_booked = |id: &String| {
-            let mut paid = events.iter().filter(|it| it.kind == EventKind::Paid);
-            paid.any(|it| it.reference == *id && !it.applied)
+            events
+                .iter()
+                .filter(|event| event.kind == EventKind::Paid)
+                .any(|event| event.reference == *id && !event.applied)
         };
-        let returns = events.iter().filter(|it| it.kind == EventKind::Returned);
-        let returns = returns.filter(|it| !was_never_booked(&it.reference));
-        let returns: Vec<_> = returns.collect();
+        let returns: Vec<_> = events
+            .iter()
+            .filter(|event| event.kind == EventKind::Returned)
+            .filter(|event| !was_never_booked(&event.reference))
+            .collect();
         if !returns.is_empty() {
             // Statements that have run may have left the row closed.
             let stored = self.tables.results(&mut session, &[&row.id]).await?;
-            let has_opened =
-                row.owed || (stored.values()).any(|it| it.state == RowState::Failed && !it.closed);
-            let undone = |it: &&Event| (it.reference.clone(), it.applied && has_opened);
+            let has_opened = row.owed
+                || (stored.values())
+                    .any(|result| result.state == RowState::Failed && !result.closed);
+            let undone = |event: &&Event| (event.reference.clone(), event.applied && has_opened);
             row.returns = returns.iter().map(undone).collect();
         }
         // A payment has come after `on_failed`, and no `state` says who has closed the row.
         let has_failed = events
             .iter()
-            .any(|it| it.kind == EventKind::Failed && it.applied);
+            .any(|event| event.kind == EventKind::Failed && event.applied);
         let may_hide = has_failed && !self.config.on_failed.is_empty();
         if may_hide && !row.is_recognised && row.state == RowState::Other && row.status.is_none() {
             row.state = RowState::Failed;
@@ -419,7 +428,8 @@ impl Layout for Queries {
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
         // One connection for all, or each result would queue behind the checks of all charges.
-        let (mut session, mut answers) = (self.database.session().await?, Vec::new());
+        let mut session = self.database.session().await?;
+        let mut answers = Vec::new();
         for (row, result) in results {
             answers.push(self.write_one(&mut session, token, &row.id, result).await?);
         }

@@ -210,48 +210,55 @@ impl OwnTables {
             FROM {} WHERE invoice_id IN {list}",
             self.results
         );
-        let rows = session.rows(&sql).await?.into_iter().map(|cells| {
-            let [id, fence, status, reference, reason, booked, closed, source] =
-                take(&mut cells.into_iter());
-            let stored = StoredResult {
-                fence: FencingToken(fence.parse().unwrap_or_default()),
-                state: match status.as_str() {
-                    "paid" => RowState::Paid,
-                    "failed" => RowState::Failed,
-                    _ => RowState::Open,
-                },
-                reference: filled(reference),
-                reason: filled(reason),
-                source: filled(source),
-                booked: booked == "1",
-                closed: closed == "1",
-            };
-            (id, stored)
-        });
-        Ok(rows.collect())
+        Ok(session
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|cells| {
+                let [id, fence, status, reference, reason, booked, closed, source] =
+                    take(&mut cells.into_iter());
+                let stored = StoredResult {
+                    fence: FencingToken(fence.parse().unwrap_or_default()),
+                    state: match status.as_str() {
+                        "paid" => RowState::Paid,
+                        "failed" => RowState::Failed,
+                        _ => RowState::Open,
+                    },
+                    reference: filled(reference),
+                    reason: filled(reason),
+                    source: filled(source),
+                    booked: booked == "1",
+                    closed: closed == "1",
+                };
+                (id, stored)
+            })
+            .collect())
     }
 
     /// Reads the events that workers have handled for one invoice.
     pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
         let rows = session.rows(&self.select_events(id)).await?;
-        let events = rows.into_iter().filter_map(|cells| {
-            let [kind, reference, applied, customer, amount, currency] =
-                take(&mut cells.into_iter());
-            Some(Event {
-                kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
-                reference,
-                applied: applied == "1",
-                customer,
-                amount,
-                currency,
+        Ok(rows
+            .into_iter()
+            .filter_map(|cells| {
+                let [kind, reference, applied, customer, amount, currency] =
+                    take(&mut cells.into_iter());
+                Some(Event {
+                    kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
+                    reference,
+                    applied: applied == "1",
+                    customer,
+                    amount,
+                    currency,
+                })
             })
-        });
-        Ok(events.collect())
+            .collect())
     }
 
     /// Returns the query for the events of one invoice.
     pub fn select_events(&self, id: &str) -> Sql {
-        let (applied, events) = (self.dialect.text("applied"), &self.events);
+        let applied = self.dialect.text("applied");
+        let events = &self.events;
         let text = format!(
             "SELECT kind, reference, {applied}, customer, amount, currency FROM {events}
             WHERE invoice_id = :id"
@@ -272,7 +279,8 @@ impl OwnTables {
     /// Two statements that lock the invoice's result and raise its fence. The second one matches no
     /// row if the fence has this token or a higher one.
     pub fn raise_fence(&self, id: &str, token: FencingToken) -> [Sql; 2] {
-        let (results, token) = (&self.results, token.0.to_string());
+        let results = &self.results;
+        let token = token.0.to_string();
         let keep_existing = match self.dialect {
             Dialect::Postgres | Dialect::Sqlite => "ON CONFLICT (invoice_id) DO NOTHING",
             Dialect::MySql => "ON DUPLICATE KEY UPDATE fence = fence",
@@ -314,7 +322,8 @@ impl OwnTables {
             RowState::Failed => ("failed", "NULL"),
             RowState::Open | RowState::Other | RowState::Missing => ("open", "NULL"),
         };
-        let (booked, closed) = (u8::from(result.booked), u8::from(result.closed));
+        let booked = u8::from(result.booked);
+        let closed = u8::from(result.closed);
         let text = format!(
             "UPDATE {} SET status = '{status}', reference = :reference, reason = :reason,
                 paid_at = {paid_at}, next_attempt = :next_attempt, booked = {booked},
@@ -337,7 +346,8 @@ impl OwnTables {
     /// Returns the INSERT that records an event. It violates the primary key if the event was
     /// handled before.
     pub fn insert_event(&self, id: &str, event: &Event) -> Sql {
-        let (kind, applied) = (event.kind.name(), u8::from(event.applied));
+        let kind = event.kind.name();
+        let applied = u8::from(event.applied);
         let text = format!(
             "INSERT INTO {} (invoice_id, reference, kind, applied, customer, amount, currency,
                 handled_at)
@@ -359,8 +369,8 @@ impl OwnTables {
     }
 
     fn bind(&self, text: &str, values: &[(&str, Value<'_>)]) -> Sql {
-        let template = Template::parse(text, self.dialect);
-        let template = template.expect("our statements close each quote, also around a name");
+        let template = Template::parse(text, self.dialect)
+            .expect("our statements close each quote, also around a name");
         template.bind(values)
     }
 }

@@ -21,17 +21,19 @@ pub struct Reader<'a> {
 impl Reader<'_> {
     /// The rows in a result of `owed`, one for each id.
     pub fn owed_rows(&self, rows: Vec<Cells>) -> Vec<Row> {
-        let rows = rows.into_iter().map(|cells| {
-            let mut cells = cells.into_iter();
-            let mut row = Row::read(&mut cells, self.unit);
-            let [count] = take(&mut cells);
-            if count != "1" && !row.id.is_empty() {
-                row.debt = Err(format!("the query `owed` returns this id {count} times"));
-                row.due_later = false;
-            }
-            row
-        });
-        let mut rows: Vec<_> = rows.collect();
+        let mut rows: Vec<_> = rows
+            .into_iter()
+            .map(|cells| {
+                let mut cells = cells.into_iter();
+                let mut row = Row::read(&mut cells, self.unit);
+                let [count] = take(&mut cells);
+                if count != "1" && !row.id.is_empty() {
+                    row.debt = Err(format!("the query `owed` returns this id {count} times"));
+                    row.due_later = false;
+                }
+                row
+            })
+            .collect();
         rows.dedup_by(|a, b| a.id == b.id);
         rows
     }
@@ -42,8 +44,11 @@ impl Reader<'_> {
             Some(sql) => session.rows(&sql).await.map_err(|error| error.of("owed"))?,
             None => Vec::new(),
         };
-        let owed = self.owed_rows(cells).into_iter();
-        let mut owed: BTreeMap<_, _> = owed.map(|row| (row.id.clone(), row)).collect();
+        let mut owed: BTreeMap<_, _> = self
+            .owed_rows(cells)
+            .into_iter()
+            .map(|row| (row.id.clone(), row))
+            .collect();
         // The database takes 007 for 7. In the ledger they are two invoices.
         let row = |id: &&str| {
             owed.remove(*id)
@@ -66,8 +71,10 @@ impl Reader<'_> {
         else {
             return Ok(Vec::new());
         };
-        let rows = session.rows(&query.bind_id(Some(id))).await;
-        let rows = rows.map_err(|error| error.of("payments"))?;
+        let rows = session
+            .rows(&query.bind_id(Some(id)))
+            .await
+            .map_err(|error| error.of("payments"))?;
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
@@ -96,8 +103,13 @@ impl Reader<'_> {
                 .map_err(|error| error.of("payments"))?;
             for (nth, row) in rows.iter_mut().enumerate() {
                 let nth = Some(nth.to_string());
-                let own = listed.iter().filter(|cells| cells[0] == nth);
-                row.raw.payments = Some(own.filter_map(|cells| cells[1].clone()).collect());
+                row.raw.payments = Some(
+                    listed
+                        .iter()
+                        .filter(|cells| cells[0] == nth)
+                        .filter_map(|cells| cells[1].clone())
+                        .collect(),
+                );
             }
         }
         Ok(())
@@ -105,8 +117,11 @@ impl Reader<'_> {
 
     /// One row with its status.
     pub async fn row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
-        let row = self.rows(session, &[id]).await?.pop();
-        let mut row = row.unwrap_or_else(|| Row::not_owed(id.to_owned()));
+        let mut row = self
+            .rows(session, &[id])
+            .await?
+            .pop()
+            .unwrap_or_else(|| Row::not_owed(id.to_owned()));
         self.add_status(session, &mut row).await?;
         Ok(row)
     }
@@ -123,8 +138,10 @@ impl Reader<'_> {
         let exists = match (state, find_row) {
             _ if !id_type.accepts(&row.id) => false,
             (Some(state), _) => {
-                let found = session.rows(&state.bind_id(Some(&row.id))).await;
-                let found = found.map_err(|error| error.of("state"))?;
+                let found = session
+                    .rows(&state.bind_id(Some(&row.id)))
+                    .await
+                    .map_err(|error| error.of("state"))?;
                 let exists = !found.is_empty();
                 let [status, reference] = take(&mut found.into_iter().flatten()).map(filled);
                 row.status = status.map(|status| status.to_lowercase());

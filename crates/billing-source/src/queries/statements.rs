@@ -75,7 +75,8 @@ impl Statements {
         let id_type = IdType::named(dialect, &id.sql_type).ok_or_else(|| {
             setup_error!("owed: id must be an integer, a uuid or text; convert it with CAST")
         })?;
-        let (state, payments) = (config.state.as_deref(), config.payments.as_deref());
+        let state = config.state.as_deref();
+        let payments = config.payments.as_deref();
         let state = text_query("state", state, &STATE_COLUMNS, session).await?;
         let payments = text_query("payments", payments, &["reference"], session).await?;
         let find_in_origin = match &id.origin {
@@ -118,9 +119,10 @@ impl Statements {
         }
         let changes_all = |statement: &&Template| {
             let names = |name: &str| statement.parameters().any(|own| own == name);
-            match statements.changes_origin(statement) {
-                true => !names("id"),
-                false => !statement.targets.is_empty() && !statement.words.contains("where"),
+            if statements.changes_origin(statement) {
+                !names("id")
+            } else {
+                !statement.targets.is_empty() && !statement.words.contains("where")
             }
         };
         match statements.on_event.iter().flatten().find(changes_all) {
@@ -153,8 +155,11 @@ impl Statements {
     /// Returns the query for the rows that the statements may change by this id. `None`: they
     /// change none in the table from which `owed` takes its ids.
     pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
-        let mut statements = self.on_event.iter().flatten();
-        let is_changed = statements.any(|statement| self.changes_origin(statement));
+        let is_changed = self
+            .on_event
+            .iter()
+            .flatten()
+            .any(|statement| self.changes_origin(statement));
         Some(
             self.find_in_origin
                 .as_ref()
@@ -190,11 +195,13 @@ impl Statements {
     /// Returns the query for all owed rows, in the order of their ids. With `only_due`, it leaves
     /// out a row that is due later, unless another row has the same id.
     pub fn all_owed(&self, only_due: bool) -> Sql {
-        let (select, id) = (self.select("true"), &self.invoice.id);
+        let select = self.select("true");
+        let id = &self.invoice.id;
         let is_due = self.invoice.is_due(self.dialect);
-        Sql::plain(match only_due {
-            true => format!("{select} WHERE {is_due} OR o.copies > 1 ORDER BY {id}"),
-            false => format!("{select} ORDER BY {id}"),
+        Sql::plain(if only_due {
+            format!("{select} WHERE {is_due} OR o.copies > 1 ORDER BY {id}")
+        } else {
+            format!("{select} ORDER BY {id}")
         })
     }
 
@@ -265,8 +272,10 @@ async fn result_columns(
     known: &[&str],
     session: &mut Session<'_>,
 ) -> Result<Vec<ResultColumn>, Error> {
-    let columns = session.describe(&query.bind_id(None)).await;
-    let columns = columns.map_err(|error| error.of(name))?;
+    let columns = session
+        .describe(&query.bind_id(None))
+        .await
+        .map_err(|error| error.of(name))?;
     for (position, column) in columns.iter().enumerate() {
         let own = column.name.to_lowercase();
         if !known.contains(&&*own) {
@@ -283,8 +292,9 @@ async fn result_columns(
 }
 
 fn find<'a>(columns: &'a [ResultColumn], name: &str) -> Option<&'a ResultColumn> {
-    let mut columns = columns.iter();
-    columns.find(|column| column.name.eq_ignore_ascii_case(name))
+    columns
+        .iter()
+        .find(|column| column.name.eq_ignore_ascii_case(name))
 }
 
 fn required<'a>(
@@ -298,7 +308,8 @@ fn required<'a>(
 fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<InvoiceColumns, Error> {
     let cell = |column: &ResultColumn| format!("o.{}", dialect.quoted(&column.name));
     let required = |name| required("owed", columns, name);
-    let (amount, due) = (required("amount")?, find(columns, "due"));
+    let amount = required("amount")?;
+    let due = find(columns, "due");
     if amount.sql_type == "real" {
         return Err(setup_error!(
             "owed: amount is a float with only six exact digits; convert it with CAST(... AS decimal(15, 2))"
@@ -338,11 +349,14 @@ async fn text_query(
     let query = by_id(name, text, dialect)?;
     let columns = result_columns(name, &query, names, session).await?;
     required(name, &columns, names[0])?;
-    let cells = names.iter().map(|name| match find(&columns, name) {
-        Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
-        None => dialect.text("NULL"),
-    });
-    let cells = Vec::from_iter(cells).join(", ");
+    let cells = names
+        .iter()
+        .map(|name| match find(&columns, name) {
+            Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
+            None => dialect.text("NULL"),
+        })
+        .collect::<Vec<_>>()
+        .join(", ");
     Ok(Some(
         query.wrapped(&format!("SELECT {cells} FROM ("), ") AS s"),
     ))

@@ -44,7 +44,8 @@ impl Template {
             targets: BTreeSet::new(),
             binary: Vec::new(),
         };
-        let (mut rest, mut ended) = (text, false);
+        let mut rest = text;
+        let mut ended = false;
         while !rest.is_empty() {
             let (kind, length) =
                 next_token(rest, dialect).ok_or("a quote or comment has no end")?;
@@ -85,8 +86,11 @@ impl Template {
 
     /// Returns the statement with the SQL `before` and `after` around it.
     pub fn wrapped(mut self, before: &str, after: &str) -> Template {
-        let first = self.pieces.first_mut().map(|(text, _)| text);
-        first.unwrap_or(&mut self.tail).insert_str(0, before);
+        self.pieces
+            .first_mut()
+            .map(|(text, _)| text)
+            .unwrap_or(&mut self.tail)
+            .insert_str(0, before);
         self.tail.push_str(after);
         self
     }
@@ -142,7 +146,8 @@ enum Token {
 
 /// The kind and the length of the first token. `None`: it has no end.
 fn next_token(text: &str, dialect: Dialect) -> Option<(Token, usize)> {
-    let (postgres, mysql) = (dialect == Dialect::Postgres, dialect == Dialect::MySql);
+    let postgres = dialect == Dialect::Postgres;
+    let mysql = dialect == Dialect::MySql;
     let word_end = |from: usize| {
         let end = text[from..].find(|c: char| !c.is_alphanumeric() && c != '_');
         end.map_or(text.len(), |end| from + end)
@@ -181,7 +186,8 @@ fn next_token(text: &str, dialect: Dialect) -> Option<(Token, usize)> {
 
 /// The end of the string or name whose quote is at `start`. A doubled quote stands for itself.
 fn quoted_end(text: &str, start: usize, backslash_escapes: bool) -> Option<usize> {
-    let (bytes, mut at) = (text.as_bytes(), start + 1);
+    let bytes = text.as_bytes();
+    let mut at = start + 1;
     loop {
         match *bytes.get(at)? {
             b'\\' if backslash_escapes => at += 2,

@@ -38,7 +38,8 @@ impl ResultTransaction<'_, '_> {
     /// result. Returns [`Written::Later`] if the fence is already that high. The caller has begun
     /// the transaction, and commits it after a success.
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
-        let (id, result) = (self.id, self.result);
+        let id = self.id;
+        let result = self.result;
         let [insert, raise] = self.tables.raise_fence(id, token);
         if self.session.execute(&raise).await? == 0 {
             self.session.execute(&insert).await?;
@@ -46,10 +47,14 @@ impl ResultTransaction<'_, '_> {
                 return Ok(Written::Later);
             }
         }
-        let stored = self.tables.results(self.session, &[id]).await?.remove(id);
-        let stored = stored.ok_or_else(|| {
-            Error::Refused("a policy hides its row in the table of results".to_owned())
-        })?;
+        let stored = self
+            .tables
+            .results(self.session, &[id])
+            .await?
+            .remove(id)
+            .ok_or_else(|| {
+                Error::Refused("a policy hides its row in the table of results".to_owned())
+            })?;
         let has = |kind| !self.reader.statements.on(kind).is_empty();
         let mut planner = EventPlanner {
             result,
@@ -77,7 +82,7 @@ impl ResultTransaction<'_, '_> {
         if next.state != RowState::Open && planner.events.len() > known_events {
             next.closed = is_closed(&self.read_row().await?);
         }
-        let paid_at_s = result.payment().and_then(|it| it.paid_at_s);
+        let paid_at_s = result.payment().and_then(|payment| payment.paid_at_s);
         let store = self
             .tables
             .store(id, &next, paid_at_s, result.next_attempt_s);
@@ -91,10 +96,13 @@ impl ResultTransaction<'_, '_> {
             StatementRule::No => Ok(false),
             StatementRule::Yes => self.run_statements(event, row).await.map(|_| true),
             StatementRule::MayChange => self.run_statements(event, row).await,
-            StatementRule::MustChange => match self.run_statements(event, row).await? {
-                true => Ok(true),
-                false => Err(Error::Refused("on_paid has found no row to change".into())),
-            },
+            StatementRule::MustChange => {
+                if self.run_statements(event, row).await? {
+                    Ok(true)
+                } else {
+                    Err(Error::Refused("on_paid has found no row to change".into()))
+                }
+            }
             StatementRule::MustRaise(amount) => {
                 let open = |row: Row| row.debt.map_or(0, |debt| debt.amount.get());
                 let wanted = open(self.read_row().await?) + amount;
@@ -114,9 +122,12 @@ impl ResultTransaction<'_, '_> {
     /// invoice.
     async fn run_statements(&mut self, event: &Event, before: &Row) -> Result<bool, Error> {
         let statements = self.reader.statements.on(event.kind);
-        let mut payments = self.result.payments.iter();
-        let payment = payments.find(|it| it.reference == event.reference);
-        let paid_at_s = payment.and_then(|it| Some(it.paid_at_s?.to_string()));
+        let payment = self
+            .result
+            .payments
+            .iter()
+            .find(|payment| payment.reference == event.reference);
+        let paid_at_s = payment.and_then(|payment| Some(payment.paid_at_s?.to_string()));
         let values = values(
             self.id,
             event,
@@ -124,10 +135,14 @@ impl ResultTransaction<'_, '_> {
             self.result.reason.as_deref(),
             paid_at_s.as_deref(),
         );
-        let (mut changed, mut missed) = (statements.is_empty(), false);
+        let mut changed = statements.is_empty();
+        let mut missed = false;
         for statement in statements {
-            let rows = self.session.execute(&statement.bind(&values)).await;
-            let rows = rows.map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
+            let rows = self
+                .session
+                .execute(&statement.bind(&values))
+                .await
+                .map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
             changed |= rows > 0 || VERBS_WITHOUT_COUNT.contains(&statement.verb.as_str());
             missed |= rows == 0 && statement.verb == "update";
         }
@@ -147,7 +162,7 @@ impl ResultTransaction<'_, '_> {
                 self.session
                     .count(&lock)
                     .await
-                    .map_err(|it| it.of("lock"))?
+                    .map_err(|error| error.of("lock"))?
                     == 0
             }
             None => false,

@@ -68,11 +68,13 @@ impl CheckedBlocks {
     }
 
     fn read_from(&self, file: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        file.read(offset, out)
-            .map_err(|error| match is_lost(&error) {
-                true => self.damaged(format!("a block cannot be read: {error}")),
-                false => error,
-            })
+        file.read(offset, out).map_err(|error| {
+            if is_lost(&error) {
+                self.damaged(format!("a block cannot be read: {error}"))
+            } else {
+                error
+            }
+        })
     }
 
     fn sum(&self, bytes: &[u8]) -> [u8; SUM_BYTES] {
@@ -81,7 +83,7 @@ impl CheckedBlocks {
 
     fn write_sums(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
         let sums = blocks.chunks(BLOCK_BYTES).flat_map(|block| self.sum(block));
-        (self.0.sums).write(checksum_offset(offset), &Vec::from_iter(sums))
+        (self.0.sums).write(checksum_offset(offset), &sums.collect::<Vec<_>>())
     }
 
     fn header_sum(&self) -> io::Result<[u8; SUM_BYTES]> {

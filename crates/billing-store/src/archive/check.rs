@@ -1,6 +1,6 @@
 //! Reads the whole archive in small steps, so that damage is found before a client needs the data.
 
-use redb::{ReadTransaction, ReadableTable, TableDefinition};
+use redb::{ReadTransaction, TableDefinition};
 
 use super::health::ArchiveStage;
 use super::{
@@ -26,9 +26,10 @@ impl Archive {
     /// exit after an error.
     pub fn forget_cached(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
-        match self.has_space_to_index() {
-            true => self.database.reopen(),
-            false => Ok(()),
+        if self.has_space_to_index() {
+            self.database.reopen()
+        } else {
+            Ok(())
         }
     }
 

@@ -236,8 +236,9 @@ impl ArchiveDatabase {
         let mut opened = self.opened.write();
         let before = std::mem::replace(&mut *opened, Err(StoreError::Closed));
         *opened = before.and_then(|OpenDatabase { database, blocks }| {
-            let closed = database.close();
-            let closed = closed.map_err(|error| self.failed("closing", error));
+            let closed = database
+                .close()
+                .map_err(|error| self.failed("closing", error));
             match self.or_damage(&blocks, closed) {
                 Ok(()) => {}
                 Err(StoreError::Damaged { what, .. }) => return self.replace(&what),

@@ -49,10 +49,13 @@ impl ArchiveFolder {
 
 impl ArchiveFiles for ArchiveFolder {
     fn open(&self, name: &str) -> io::Result<Box<dyn StorageBackend>> {
-        let mut options = File::options();
-        let options = options.read(true).write(true).create(true).truncate(false);
-        let file = FileBackend::new(options.open(self.path.join(name))?);
-        Ok(Box::new(file.map_err(io::Error::other)?))
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.path.join(name))?;
+        Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {

@@ -160,8 +160,9 @@ pub struct Derived {
 impl Derived {
     /// The entries of the row with this number in [`NAMES_BY_KEY`].
     fn names(&self, number: u64) -> impl Iterator<Item = (Vec<u8>, u8)> {
-        let keys = self.keys.iter();
-        keys.map(move |key| (name_key(Some(key), &self.name, number), self.tag))
+        self.keys
+            .iter()
+            .map(move |key| (name_key(Some(key), &self.name, number), self.tag))
     }
 }
 
@@ -277,9 +278,10 @@ impl Archive {
         retry_after_damage(|| {
             self.write(|transaction| {
                 self.insert(transaction, rows)?;
-                match advance(transaction, ArchivePosition::default())?.reaches(after) {
-                    true => advance(transaction, position).map(drop),
-                    false => Ok(()),
+                if advance(transaction, ArchivePosition::default())?.reaches(after) {
+                    advance(transaction, position).map(drop)
+                } else {
+                    Ok(())
                 }
             })
         })
@@ -372,8 +374,8 @@ impl Archive {
         }
         let named = rows
             .iter()
-            .filter(|row| row.table == ArchiveTable::Invoices);
-        let named = named.map(|row| (name_key(None, &row.name, row.number), row.tag));
+            .filter(|row| row.table == ArchiveTable::Invoices)
+            .map(|row| (name_key(None, &row.name, row.number), row.tag));
         insert_names(transaction, NAMES, named.collect())
     }
 
@@ -417,7 +419,8 @@ impl Archive {
     ) -> Result<usize, redb::Error> {
         let mut indexed = transaction.open_table(INDEXED)?;
         let mut last = indexed.get(table as u8)?.map_or(0, |last| last.value());
-        let (mut count, mut names) = (0, Vec::new());
+        let mut count = 0;
+        let mut names = Vec::new();
         let mut sums: BTreeMap<Vec<u8>, ArchiveSum> = BTreeMap::new();
         let stored = transaction.open_table(table.rows())?;
         for row in stored.range(last + 1..)?.take(max) {
@@ -436,7 +439,8 @@ impl Archive {
                 sum.count += 1;
                 sum.amount += u128::from(amount);
             }
-            (last, count) = (number, count + 1);
+            last = number;
+            count += 1;
         }
         // A backup leaves out the invoices that were replaced, so the last numbers may have no row.
         if table == ArchiveTable::Invoices && stored.range(last + 1..)?.next().is_none() {
@@ -446,10 +450,13 @@ impl Archive {
         insert_names(transaction, NAMES_BY_KEY, names)?;
         let mut stored = transaction.open_table(SUMS)?;
         for (name, added) in sums {
-            let before = stored.get(name.as_slice())?;
-            let before = before.map(|record| self.open_sum(&name, record.value()));
-            let before = before.transpose()?.unwrap_or_default();
-            let (count, amount) = (before.count + added.count, before.amount + added.amount);
+            let before = stored
+                .get(name.as_slice())?
+                .map(|record| self.open_sum(&name, record.value()))
+                .transpose()?
+                .unwrap_or_default();
+            let count = before.count + added.count;
+            let amount = before.amount + added.amount;
             let body = [count.to_be_bytes().as_slice(), &amount.to_be_bytes()].concat();
             let record = codec::seal_body(self.seed, &name, KIND_ARCHIVED, &body);
             stored.insert(name.as_slice(), record.as_slice())?;
@@ -544,7 +551,8 @@ impl Archive {
             let Some(stored) = open(transaction, table.rows())? else {
                 return Ok(Vec::new());
             };
-            let (mut records, mut bytes) = (Vec::new(), 0);
+            let mut records = Vec::new();
+            let mut bytes = 0;
             for found in stored.range(first..=last)? {
                 let (number, record) = found?;
                 bytes += record.value().len();
@@ -573,7 +581,8 @@ impl Archive {
             else {
                 return Ok((Vec::new(), None));
             };
-            let (mut found, mut examined) = (Vec::new(), range.end);
+            let mut found = Vec::new();
+            let mut examined = range.end;
             for (nth, row) in stored.range(range)?.rev().enumerate() {
                 let (number, record) = row?;
                 if nth == ROWS_SEARCHED_MAX || found.len() == max {
@@ -615,7 +624,8 @@ impl Archive {
             let Some(stored) = open(transaction, NAMES_BY_KEY)? else {
                 return Ok(Vec::new());
             };
-            let (mut keys, mut from) = (Vec::new(), prefix.to_vec());
+            let mut keys = Vec::new();
+            let mut from = prefix.to_vec();
             while keys.len() < max
                 && let Some((entry, _)) = stored.range(from.as_slice()..)?.next().transpose()?
                 && let Some(key) = entry.value().split(|byte| *byte == 0).next()

@@ -55,9 +55,10 @@ impl Archive {
 
     /// Fails with [`StoreError::ArchiveDamaged`] while a repair has not yet stored all rows.
     pub fn check_has_all_rows(&self) -> Result<(), StoreError> {
-        match self.stage() < ArchiveStage::Indexing {
-            true => Err(self.database.incomplete()),
-            false => Ok(()),
+        if self.stage() < ArchiveStage::Indexing {
+            Err(self.database.incomplete())
+        } else {
+            Ok(())
         }
     }
 
@@ -70,8 +71,10 @@ impl Archive {
     }
 
     fn set_stage(&self, stage: ArchiveStage) {
-        (self.database.health)
-            .send_modify(|health| (health.stage, health.obstacle) = (stage, None));
+        (self.database.health).send_modify(|health| {
+            health.stage = stage;
+            health.obstacle = None;
+        });
     }
 
     /// Begins a repair if the archive does not reach `position`. A repair does not end before it does.
@@ -101,7 +104,7 @@ impl Archive {
     pub fn has_room_to_repair(&self) -> bool {
         let space = DiskSpace::of(Path::new(&*self.location));
         self.has_space_to_index()
-            && space.is_none_or(|it| it.free >= it.new_work_needs() + FREE_BYTES_MIN)
+            && space.is_none_or(|space| space.free >= space.new_work_needs() + FREE_BYTES_MIN)
     }
 
     /// Copies the intact rows of the next part of the damaged files.
@@ -120,7 +123,8 @@ impl Archive {
                     return Ok(());
                 }
             };
-            let (length, end) = (file.len()?, from + SALVAGED_BYTES);
+            let length = file.len()?;
+            let end = from + SALVAGED_BYTES;
             let mut rows = Vec::new();
             for offset in (from..end.min(length)).step_by(BLOCK_BYTES) {
                 for (number, record) in salvage::rows_at(&*file, offset)? {
@@ -133,9 +137,10 @@ impl Archive {
             if !rows.is_empty() {
                 commit(database, |transaction| self.insert(transaction, &rows))?;
             }
-            self.repair.lock().salvaged = match end < length {
-                true => (found, nth, end),
-                false => (found, nth + 1, 0),
+            self.repair.lock().salvaged = if end < length {
+                (found, nth, end)
+            } else {
+                (found, nth + 1, 0)
             };
             Ok(())
         })
@@ -150,7 +155,8 @@ impl Archive {
         bytes_max: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let read = |transaction: &ReadTransaction| {
-            let (mut rows, mut bytes) = (Vec::new(), 0);
+            let mut rows = Vec::new();
+            let mut bytes = 0;
             let Some(stored) = open(transaction, table.rows())? else {
                 return Ok(rows);
             };
@@ -188,9 +194,10 @@ impl Archive {
         rows: Vec<(u64, Vec<u8>)>,
         derive: Derive,
     ) -> Result<(), StoreError> {
-        let rows = rows.into_iter();
-        let rows = rows.filter_map(|(number, value)| row_of(table, number, value, derive));
-        self.write(|transaction| self.insert(transaction, &Vec::from_iter(rows)))
+        let rows = rows
+            .into_iter()
+            .filter_map(|(number, value)| row_of(table, number, value, derive));
+        self.write(|transaction| self.insert(transaction, &rows.collect::<Vec<_>>()))
     }
 
     /// Ends the stage [`ArchiveStage::Fetching`] and removes the damaged files. With
@@ -253,7 +260,8 @@ impl Archive {
         if !self.index_lags()? {
             self.database.health.send_modify(|health| {
                 if (health.found, health.stage) == (found, ArchiveStage::Indexing) {
-                    (health.stage, health.obstacle) = (ArchiveStage::Whole, None);
+                    health.stage = ArchiveStage::Whole;
+                    health.obstacle = None;
                 }
             });
         }

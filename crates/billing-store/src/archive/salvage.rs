@@ -49,7 +49,8 @@ fn value_ranges(block: &[u8]) -> Option<Vec<(u64, usize, usize)>> {
     };
     let count = usize::from(u16::from_le_bytes([low, high]));
     let (ends, keys) = rest.split_at_checked(4 * count)?;
-    let (mut ends, mut keys) = (FieldReader(ends), FieldReader(keys));
+    let mut ends = FieldReader(ends);
+    let mut keys = FieldReader(keys);
     let mut from = 4 + 12 * count;
     let place = |_| {
         let end = ends.u32()? as usize;

@@ -46,8 +46,8 @@ fn records_are_found_by_number_and_by_name_after_a_restart() -> Result<(), Store
     );
     assert_eq!(archive.get(ArchiveTable::Invoices, 4)?, None);
     let names = archive.names(None, b"", None, 9)?;
-    let wanted = [("inv-10", 2), ("inv-7", 1), ("inv-7", 3)];
-    let wanted = wanted.map(|(name, number)| (name.as_bytes().to_vec(), number));
+    let wanted = [("inv-10", 2), ("inv-7", 1), ("inv-7", 3)]
+        .map(|(name, number)| (name.as_bytes().to_vec(), number));
     assert_eq!(names.found, wanted);
     assert_eq!(names.read_to, None);
     let page = archive.names(None, b"", None, 1)?;
@@ -198,7 +198,7 @@ const ALL_ROWS: ArchivePosition = ArchivePosition {
 /// A closed archive of [`ROWS`] invoices.
 fn filled() -> Result<tempfile::TempDir, StoreError> {
     let folder = tempfile::tempdir().expect("a folder");
-    let rows = Vec::from_iter((1..=ROWS).map(|nth| invoice(nth, "ana")));
+    let rows: Vec<_> = (1..=ROWS).map(|nth| invoice(nth, "ana")).collect();
     open_in(folder.path(), 7)?.append_and_index(&rows, ALL_ROWS, derive)?;
     Ok(folder)
 }
@@ -212,10 +212,11 @@ fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 /// Flips a bit wherever the archive has `text`.
 fn flip(folder: &Path, text: &[u8]) {
     change(&folder.join(ARCHIVE), |bytes| {
-        let value_ranges = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text));
-        let value_ranges = Vec::from_iter(value_ranges);
-        assert!(!value_ranges.is_empty());
-        value_ranges.into_iter().for_each(|at| bytes[at + 4] ^= 1);
+        let offsets: Vec<_> = (0..bytes.len())
+            .filter(|at| bytes[*at..].starts_with(text))
+            .collect();
+        assert!(!offsets.is_empty());
+        offsets.into_iter().for_each(|at| bytes[at + 4] ^= 1);
     });
 }
 
@@ -232,7 +233,7 @@ fn salvage(archive: &Archive) -> Result<Vec<u64>, StoreError> {
     while archive.stage() == ArchiveStage::Salvaging {
         archive.salvage(derive)?;
     }
-    archive.absent(ArchiveTable::Invoices, &Vec::from_iter(1..=ROWS))
+    archive.absent(ArchiveTable::Invoices, &(1..=ROWS).collect::<Vec<_>>())
 }
 
 /// Does what a node does, and checks the result. Returns the rows that it had to fetch.
@@ -247,7 +248,7 @@ fn repair(archive: &Archive) -> Result<Vec<u64>, StoreError> {
     while archive.append_and_index(&[], NOWHERE, derive)? {}
     archive.finish_indexing()?;
     check_all(archive)?;
-    assert_eq!(numbers(archive, "ana")?, Vec::from_iter(1..=ROWS));
+    assert_eq!(numbers(archive, "ana")?, (1..=ROWS).collect::<Vec<_>>());
     let names = archive.names(None, b"", None, usize::MAX)?;
     assert_eq!(names.found.len() as u64, ROWS);
     Ok(absent)

@@ -130,7 +130,8 @@ mod tests {
 
     /// The forecast after these minutes, each with its free bytes.
     fn forecast(minutes: impl IntoIterator<Item = (u32, u64)>) -> Option<Duration> {
-        let (mut samples, begin) = (FreeSpaceSamples::default(), Instant::now());
+        let mut samples = FreeSpaceSamples::default();
+        let begin = Instant::now();
         let mut forecast = None;
         for (minute, free) in minutes {
             let now = begin + minute * MINUTE;

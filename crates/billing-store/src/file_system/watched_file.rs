@@ -90,9 +90,10 @@ impl WatchedFile {
     }
 
     fn check_same(&self, found: io::Result<Metadata>) -> Result<(), StoreError> {
-        match id_of(&found.map_err(missing_is_damage(&self.path))?) == self.id {
-            true => Ok(()),
-            false => Err(self.damaged("another file has taken its place")),
+        if id_of(&found.map_err(missing_is_damage(&self.path))?) == self.id {
+            Ok(())
+        } else {
+            Err(self.damaged("another file has taken its place"))
         }
     }
 
@@ -118,8 +119,10 @@ impl WatchedFile {
         let unrepaired =
             |error| self.damaged(format!("it has changed, and a repair fails: {error}"));
         // Linux reports a failed sync once to each open file, so this one hides none from the writer.
-        let file = File::options().write(true).open(&self.path);
-        let file = file.map_err(unrepaired)?;
+        let file = File::options()
+            .write(true)
+            .open(&self.path)
+            .map_err(unrepaired)?;
         self.check_same(file.metadata())?;
         for (offset, page) in wrong {
             file.write_all_at(page, offset).map_err(unrepaired)?;
@@ -137,7 +140,8 @@ impl WatchedFile {
 
 /// The pages of `contents` that the file does not have, with their offsets.
 fn wrong_pages<'a>(file: &File, contents: &'a [u8]) -> io::Result<Vec<(u64, &'a [u8])>> {
-    let (mut wrong, mut buffer) = (Vec::new(), [0; PAGE_BYTES]);
+    let mut wrong = Vec::new();
+    let mut buffer = [0; PAGE_BYTES];
     for (offset, page) in (0..).step_by(PAGE_BYTES).zip(contents.chunks(PAGE_BYTES)) {
         let found = &mut buffer[..page.len()];
         match file.read_exact_at(found, offset) {

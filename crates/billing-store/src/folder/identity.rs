@@ -89,7 +89,8 @@ pub(crate) fn decode(path: &Path, file: &[u8]) -> Result<(Identity, u32), StoreE
         &location,
     )?);
     let parsed = (|| {
-        let (node, created_unix_ms) = (fields.u64()?, fields.u64()?);
+        let node = fields.u64()?;
+        let created_unix_ms = fields.u64()?;
         Some(Identity {
             node,
             created_unix_ms,

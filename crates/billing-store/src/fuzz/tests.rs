@@ -122,8 +122,10 @@ impl Written {
             let zeros = slot.iter().rev().take_while(|byte| **byte == 0).count();
             slot[..slot.len() - zeros].to_vec()
         };
-        let high = HIGH.iter().zip(&self.high);
-        let high = high.map(|(key, slot)| record(key, &used(slot)));
+        let high = HIGH
+            .iter()
+            .zip(&self.high)
+            .map(|(key, slot)| record(key, &used(slot)));
         let records = self.records.iter().map(|(key, value)| record(key, value));
         high.chain(records).collect::<Vec<_>>().concat()
     }
@@ -250,22 +252,23 @@ fn a_high_file_is_read_as_one_of_its_slots_or_refused() {
     let decoder = |name| decoder_of(name, &seeds);
     decoder("store_high").check(|bytes| {
         if let Some((found, slot)) = high(bytes, Checksums::AsGiven) {
-            let (at, seal) = (slot * SLOT_BYTES, found.encode(SEED, slot));
+            let at = slot * SLOT_BYTES;
+            let seal = found.encode(SEED, slot);
             let known = seeds.iter().any(|seed| seed[at..][..SLOT_BYTES] == seal);
             assert!(known, "silently different: {found:?}");
         }
     });
     decoder("store_high_right").check(|bytes| drop(high(bytes, Checksums::Corrected)));
     let vote = option::of(vec(any::<u8>(), 0..crate::VOTE_BYTES_MAX).prop_map(Bytes::from));
-    let reach = option::of((0..u64::MAX, any::<u32>().prop_map(ChainCrc)));
-    let values = (0..u64::MAX, reach, 0..u64::MAX, vote, 0..SLOTS);
+    let durable_end = option::of((0..u64::MAX, any::<u32>().prop_map(ChainCrc)));
+    let values = (0..u64::MAX, durable_end, 0..u64::MAX, vote, 0..SLOTS);
     holds(
         "store_highs",
         values,
-        |(sequence, reach, vote_sequence, vote, slot)| {
+        |(sequence, durable_end, vote_sequence, vote, slot)| {
             let written = HighWaterMark {
                 sequence,
-                reach,
+                durable_end,
                 vote_sequence,
                 vote,
             };

@@ -141,7 +141,9 @@ fn record_at<'a>(
     let found = (|| {
         let rest = contents.get(offset as usize..)?;
         let mut fields = FieldReader(rest.get(ENVELOPE_BYTES..)?);
-        let (epoch, sequence, length) = (fields.u64()?, fields.u64()?, fields.u32()?);
+        let epoch = fields.u64()?;
+        let sequence = fields.u64()?;
+        let length = fields.u32()?;
         // Checked before the checksum, which takes longer. Most sectors hold no record, or an old
         // one.
         if epoch < epoch_min || rest.get(5) != Some(&KIND_JOURNAL_RECORD) {
@@ -331,7 +333,8 @@ impl Journal {
         seed: FolderSeed,
     ) -> Result<(Self, Vec<RecordBatch>), StoreError> {
         let file = Arc::new(WatchedFile::open_writable(path)?);
-        let (location, contents) = (file.location(), file.contents());
+        let location = file.location();
+        let contents = file.contents();
         let bytes = contents.len() as u64;
         if bytes <= RECORDS_OFFSET {
             return Err(StoreError::damaged(location, "the file is cut short"));
@@ -504,9 +507,11 @@ mod tests {
         // Leave bytes of an older epoch where the torn record will be.
         drop(scene.epoch_of(1..12));
         drop(scene.epoch(7));
-        let (without, mut journal) = (scene.bytes(), scene.epoch(7));
+        let without = scene.bytes();
+        let mut journal = scene.epoch(7);
         journal.append(&batch(7)).expect("appends");
-        let (with, last) = (scene.bytes(), places(8)[7].clone());
+        let with = scene.bytes();
+        let last = places(8)[7].clone();
         assert!(last.len() as u64 > 2 * SECTOR_BYTES, "a few sectors");
         assert_eq!(scene.found(), Ok(8));
         let check = |torn: &[u8], how: &str| {
@@ -578,7 +583,8 @@ mod tests {
         // A record of an older epoch stays invalid even with the newer epoch's number, because the
         // checksum covers that number.
         let mut bytes = scene.bytes();
-        let (newer, older) = (places(12)[0].start, places(12)[3].start);
+        let newer = places(12)[0].start;
+        let older = places(12)[3].start;
         let epoch = bytes[newer + ENVELOPE_BYTES..newer + ENVELOPE_BYTES + 8].to_vec();
         let field = older + ENVELOPE_BYTES..older + ENVELOPE_BYTES + 8;
         assert_ne!(bytes[field.clone()], epoch, "records follow each other");

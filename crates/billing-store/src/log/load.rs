@@ -58,7 +58,8 @@ fn read_purged(records: &LogRecords) -> Result<Option<(Purged, ChainCrc)>, Store
     };
     let mut fields = FieldReader(&body);
     let parsed = (|| {
-        let (index, chain) = (fields.u64_below_max()?, ChainCrc(fields.u32()?));
+        let index = fields.u64_below_max()?;
+        let chain = ChainCrc(fields.u32()?);
         let marker = Bytes::copy_from_slice(fields.sized_rest()?);
         Some((Purged { index, marker }, chain))
     })();
@@ -239,7 +240,8 @@ fn check_durable_end(
 }
 
 fn check_vote(records: &LogRecords, loaded: &LoadedLog) -> Result<(), StoreError> {
-    let (found, high) = (loaded.vote_sequence, loaded.high.vote_sequence);
+    let found = loaded.vote_sequence;
+    let high = loaded.high.vote_sequence;
     if !rule!(LogComparedWithHighFile) {
         return Ok(());
     }

@@ -42,8 +42,9 @@ impl RecordReader for MemoryRecords {
         to: &[u8],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
-        let records = self.range(from.to_vec()..to.to_vec()).take(limit);
-        Ok(records
+        Ok(self
+            .range(from.to_vec()..to.to_vec())
+            .take(limit)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect())
     }

@@ -164,7 +164,9 @@ impl LogView {
             }
             next = Some(entry.index + 1);
         }
-        if let (None, Some(entry)) = (self.state.last, entries.first()) {
+        if self.state.last.is_none()
+            && let Some(entry) = entries.first()
+        {
             self.first = Some(entry.index);
         }
         let bytes: usize = entries.iter().map(|entry| entry.bytes.len()).sum();

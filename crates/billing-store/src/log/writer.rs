@@ -198,9 +198,10 @@ impl<M: LogMedium> LogWriter<M> {
         if !rule!(FlushedBeforeAcknowledged) {
             self.acknowledge();
         }
-        let acknowledge = match closes {
-            true => Acknowledge::Later,
-            false => Acknowledge::WhenDurable,
+        let acknowledge = if closes {
+            Acknowledge::Later
+        } else {
+            Acknowledge::WhenDurable
         };
         match self.commit(acknowledge).await {
             Err(_) if !rule!(FailedWriteStopsNode) => {}
@@ -439,10 +440,13 @@ impl<M: LogMedium> LogWriter<M> {
 
     fn chain_at(&self, index: u64) -> Result<ChainCrc, StoreError> {
         let unpacked = self.unpack(index)?;
-        let entries = unpacked.entries.iter().filter(|entry| entry.index <= index);
-        Ok(entries.fold(unpacked.pack.before, |chain, entry| {
-            chain.then(entry.index, &entry.bytes)
-        }))
+        Ok(unpacked
+            .entries
+            .iter()
+            .filter(|entry| entry.index <= index)
+            .fold(unpacked.pack.before, |chain, entry| {
+                chain.then(entry.index, &entry.bytes)
+            }))
     }
 
     async fn purge_through(&mut self, purged: Purged) -> Result<(), StoreError> {
@@ -503,7 +507,8 @@ impl<M: LogMedium> LogWriter<M> {
             }
             self.medium.make_readable()?;
             self.put_finished_packs()?;
-            (self.high.needs_write, self.high.needs_sync) = (true, true);
+            self.high.needs_write = true;
+            self.high.needs_sync = true;
             if self.medium.now() >= self.high.write_due_at() {
                 self.write_high()?;
             }
@@ -556,7 +561,8 @@ impl<M: LogMedium> LogWriter<M> {
             .write_high(slot, &high.encode(self.records.seed, slot))?;
         self.high.written = high;
         self.high.written_at = self.medium.now();
-        (self.high.needs_write, self.high.needs_sync) = (false, true);
+        self.high.needs_write = false;
+        self.high.needs_sync = true;
         Ok(())
     }
 

@@ -215,8 +215,8 @@ impl<F: SnapshotFiles> SharedSnapshots<F> {
         let length = self.files.length(handle)?;
         let chunks_end = length
             .checked_sub(END_FRAME_BYTES)
-            .filter(|end| *end >= chunks_begin);
-        let chunks_end = chunks_end.ok_or_else(|| self.damaged(id, "the file is cut short"))?;
+            .filter(|end| *end >= chunks_begin)
+            .ok_or_else(|| self.damaged(id, "the file is cut short"))?;
         let (record, _) = self.read_frame(id, handle, chunks_end)?;
         let mut end = FieldReader(self.open_record(id, KEY_END, KIND_SNAPSHOT_END, &record)?);
         let parsed = (|| Some((end.u64()?, end.u64()?, end.u32()?)))();
@@ -240,9 +240,10 @@ impl<F: SnapshotFiles> SharedSnapshots<F> {
         let Some(handle) = self.files.open(&file_name(id))? else {
             // The store takes a snapshot from the list before it removes the file.
             let is_listed = self.state.lock().listed.iter().any(|info| info.id == id);
-            return Err(match is_listed {
-                true => self.damaged(id, "the file is missing"),
-                false => StoreError::NoSnapshot { id: id.to_string() },
+            return Err(if is_listed {
+                self.damaged(id, "the file is missing")
+            } else {
+                StoreError::NoSnapshot { id: id.to_string() }
             });
         };
         let (info, offset, chunks_end) = self.read_info(id, &handle)?;
@@ -422,26 +423,29 @@ impl<F: SnapshotFiles> SnapshotStore for FileSnapshotStore<F> {
             let id = SnapshotId { index, serial };
             let seed = self.shared.seed;
             let shared = Arc::clone(&self.shared);
-            let writing = self.shared.files.run(move |files| {
-                let head = head_frame(seed, id, &meta);
-                shared.check_room(0, head.len() as u64)?;
-                let name = temporary_name(id);
-                let created = files.create(&name);
-                let mut handle =
-                    created.map_err(|error| postpone_if_disk_full(error, 0, head.len() as u64))?;
-                if let Err(error) = shared.append(&mut handle, 0, &head) {
-                    // The next start removes the file if this fails.
-                    let _ = files.remove(&name);
-                    return Err(error);
-                }
-                let sum = SnapshotSum::default();
-                Ok(WriteProgress {
-                    info: SnapshotInfo { id, meta, sum },
-                    handle,
-                    number: 0,
+            let writing = self
+                .shared
+                .files
+                .run(move |files| {
+                    let head = head_frame(seed, id, &meta);
+                    shared.check_room(0, head.len() as u64)?;
+                    let name = temporary_name(id);
+                    let created = files.create(&name);
+                    let mut handle = created
+                        .map_err(|error| postpone_if_disk_full(error, 0, head.len() as u64))?;
+                    if let Err(error) = shared.append(&mut handle, 0, &head) {
+                        // The next start removes the file if this fails.
+                        let _ = files.remove(&name);
+                        return Err(error);
+                    }
+                    let sum = SnapshotSum::default();
+                    Ok(WriteProgress {
+                        info: SnapshotInfo { id, meta, sum },
+                        handle,
+                        number: 0,
+                    })
                 })
-            });
-            let writing = writing.await?;
+                .await?;
             let writer = ChunkWriter {
                 shared: Arc::clone(&self.shared),
                 id,
@@ -637,7 +641,8 @@ pub(crate) fn read_whole<F: SnapshotFiles>(
 /// Corrects the checksums of all records.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn correct_checksums(seed: FolderSeed, id: SnapshotId, file: &mut [u8]) {
-    let (mut at, mut nth) = (0, 0);
+    let mut at = 0;
+    let mut nth = 0;
     while let Some(length) = file
         .get(at..at + 4)
         .and_then(|head| FieldReader(head).u32())
@@ -654,6 +659,7 @@ pub(crate) fn correct_checksums(seed: FolderSeed, id: SnapshotId, file: &mut [u8
         };
         let sealed = codec::seal(seed, &key, record.to_vec());
         record.copy_from_slice(&sealed);
-        (at, nth) = (end, nth + 1);
+        at = end;
+        nth += 1;
     }
 }

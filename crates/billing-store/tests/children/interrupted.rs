@@ -24,9 +24,10 @@ async fn child() {
     };
     let folder = Path::new(&folder);
     let made = billing_store::inspect(folder).expect("readable").is_some();
-    let opened = match made {
-        true => billing_store::open(folder, NODE, None),
-        false => billing_store::create(folder, &identity()),
+    let opened = if made {
+        billing_store::open(folder, NODE, None)
+    } else {
+        billing_store::create(folder, &identity())
     };
     let outcome = match &opened {
         Ok(disk) if made => short_life(disk).await,
@@ -80,7 +81,8 @@ impl Scene {
     fn new() -> Scene {
         let temporary = tempfile::tempdir().expect("a temporary folder");
         let root = temporary.path().canonicalize().expect("a real path");
-        let (folder, shim) = (root.join("node"), root.join("interrupt.so"));
+        let folder = root.join("node");
+        let shim = root.join("interrupt.so");
         compile("interrupt.c", &shim);
         Scene {
             temporary,
@@ -248,8 +250,9 @@ async fn a_complete_snapshot_of_sled_counts_before_it_is_renamed() {
 
 /// The path of sled's snapshot in the node's folder.
 fn sleds_snapshot(node: &Path) -> String {
-    let mut names = file_names(&node.join("log")).into_iter();
-    let name = names.find(|name| name.starts_with("snap."));
+    let name = file_names(&node.join("log"))
+        .into_iter()
+        .find(|name| name.starts_with("snap."));
     format!("log/{}", name.expect("sled has a snapshot"))
 }
 

@@ -178,8 +178,9 @@ impl Scene {
     fn plain() -> Scene {
         let temporary = tempfile::tempdir().expect("a temporary folder");
         let root = temporary.path().canonicalize().expect("a real path");
-        let (folder, notes, control) =
-            (root.join("node"), root.join("notes"), root.join("control"));
+        let folder = root.join("node");
+        let notes = root.join("notes");
+        let control = root.join("control");
         fs::write(&control, "ok").expect("writes");
         fs::write(&notes, "").expect("writes");
         Scene {
@@ -333,8 +334,10 @@ fn break_disk(what: &str, watched: &'static str, how: &str) -> (Scene, Vec<Strin
 }
 
 fn reopens_with_everything_acknowledged(scene: &Scene, lines: &[String]) {
-    let acknowledged = lines_of("acked ", lines).map(|line| number(line)).max();
-    let acknowledged = acknowledged.expect("some");
+    let acknowledged = lines_of("acked ", lines)
+        .map(|line| number(line))
+        .max()
+        .expect("some");
     let disk =
         billing_store::open(&scene.folder, NODE, None).expect("opens once the disk works again");
     let last = last_index(&disk).expect("not empty");
@@ -400,8 +403,10 @@ fn many_small_changes_do_not_write_a_segment_between_two_syncs() {
     // When sled opens, it first clears whole unused segments. Count only the writes after that.
     let lines = scene.lines();
     let began = lines.iter().position(|line| line == "began 1");
-    let opened = lines.iter().enumerate().skip(began.expect("noted"));
-    let (cleared, _) = opened
+    let (cleared, _) = lines
+        .iter()
+        .enumerate()
+        .skip(began.expect("noted"))
         .filter(|(_, line)| line.starts_with("wrote "))
         .nth(1)
         .expect("it is synced more often");
@@ -411,8 +416,9 @@ fn many_small_changes_do_not_write_a_segment_between_two_syncs() {
 
 /// Checks the bytes between any two syncs since the first `began`.
 fn wrote_no_segment(lines: &[String]) {
-    let wrote = lines_of("wrote ", lines_after("began ", lines));
-    let wrote: Vec<u64> = wrote.map(|line| number(line)).collect();
+    let wrote: Vec<u64> = lines_of("wrote ", lines_after("began ", lines))
+        .map(|line| number(line))
+        .collect();
     let most = wrote.iter().max().copied().expect("some");
     let all: u64 = wrote.iter().sum();
     println!("{all} bytes in {} syncs, {most} at most", wrote.len());

@@ -162,8 +162,10 @@ pub fn copy(from: &Path, to: &Path) {
 /// The names in a folder, sorted.
 pub fn file_names(folder: &Path) -> Vec<String> {
     let files = fs::read_dir(folder).expect("reads");
-    let names = files.map(|file| file.expect("reads").file_name());
-    let mut names = Vec::from_iter(names.map(|name| name.into_string().expect("text")));
+    let mut names: Vec<_> = files
+        .map(|file| file.expect("reads").file_name())
+        .map(|name| name.into_string().expect("text"))
+        .collect();
     names.sort();
     names
 }
@@ -237,8 +239,7 @@ pub async fn purge(disk: &Disk, through: u64) {
 
 pub async fn write_snapshot(disk: &Disk, index: u64, contents: impl Into<Bytes>) -> SnapshotInfo {
     let meta = Bytes::from_static(b"meta");
-    let writer = disk.snapshots.create(index, meta).await;
-    let mut writer = writer.expect("begins");
+    let mut writer = disk.snapshots.create(index, meta).await.expect("begins");
     writer.write(contents.into()).await.expect("writes");
     writer.finish(None).await.expect("finishes")
 }

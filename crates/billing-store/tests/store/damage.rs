@@ -93,7 +93,8 @@ async fn the_log_of_another_folder_is_noticed() {
     node.node = NODE + 1;
     creation.created_unix_ms = 5;
     for other_identity in [cluster, node, creation] {
-        let (device, other) = (used().await, Device::sim());
+        let device = used().await;
+        let other = Device::sim();
         let disk = sim(&other).create(&other_identity).expect("creates");
         append(&disk, entries(1..=500)).await;
         disk.log.close().await.expect("closes");
@@ -287,8 +288,11 @@ async fn every_flipped_bit_of_a_snapshot_is_noticed_and_the_older_snapshot_stays
 async fn an_unsynced_snapshot_is_gone_after_a_crash() {
     let (device, disk) = Device::sim().created();
     write_snapshot(&disk, 10, vec![10; 1000]).await;
-    let writer = disk.snapshots.create(20, Bytes::new()).await;
-    let mut writer = writer.expect("begins");
+    let mut writer = disk
+        .snapshots
+        .create(20, Bytes::new())
+        .await
+        .expect("begins");
     let written = writer.write(vec![1; 100_000].into()).await;
     written.expect("writes");
     sim(&device).crash(Crash::default());
@@ -330,7 +334,9 @@ async fn lived(running: &Device, appends: u64, ended: Ended) -> Device {
 /// or complete.
 async fn flipped_everywhere(device: &Device, appends: u64) -> (usize, usize, usize) {
     let used = used_bytes(&device.node().join("log/db")) - 1;
-    let (mut shorter, mut other, mut whole) = (0, 0, 0);
+    let mut shorter = 0;
+    let mut other = 0;
+    let mut whole = 0;
     for step in 1..40 {
         let fresh = device.copied();
         flip_bit(&fresh.node().join("log/db"), used * step / 40, 0x10);

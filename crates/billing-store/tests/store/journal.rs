@@ -107,7 +107,8 @@ async fn a_replay_gives_the_same_log_whatever_sled_already_has() {
     save_vote(&disk, "other vote").await;
     append(&disk, vec![salted(41, 3000, 2)]).await;
     append(&disk, vec![salted(42, 50, 3)]).await;
-    let (state, expected) = (disk.log.state().expect("state"), read_all(&disk).await);
+    let state = disk.log.state().expect("state");
+    let expected = read_all(&disk).await;
     // Dropping the log makes sled write, but leaves the journal unchanged.
     let before = journal(&device.node());
     drop(disk);

@@ -13,7 +13,9 @@ async fn in_use(entry_bytes: usize) -> (Device, Disk) {
     let (device, disk) = Device::sled().created();
     append(
         &disk,
-        Vec::from_iter((1..=300).map(|it| sized(it, entry_bytes))),
+        (1..=300)
+            .map(|index| sized(index, entry_bytes))
+            .collect::<Vec<_>>(),
     )
     .await;
     let disk = device.reopen(disk).await;
@@ -118,7 +120,7 @@ async fn an_older_segment_is_checked_too() {
         let stored = u64::from_le_bytes(head);
         (stored != 0).then_some(!stored)
     };
-    let starts = Vec::from_iter((0..bytes).step_by(SEGMENT_BYTES as usize));
+    let starts: Vec<_> = (0..bytes).step_by(SEGMENT_BYTES as usize).collect();
     let newest = starts.iter().copied().max_by_key(lsn_at);
     for at in starts.into_iter().filter(|at| Some(*at) != newest) {
         flip_in_place(&db, at + SEGMENT_BYTES / 2);
@@ -131,7 +133,8 @@ async fn a_log_that_is_written_purged_and_killed_shows_no_damage() {
     let (device, disk) = Device::sled().created();
     let writing = async {
         for round in 0..8 {
-            let (first, last) = (round * 100 + 1, round * 100 + 100);
+            let first = round * 100 + 1;
+            let last = round * 100 + 100;
             for index in first..=last {
                 append(&disk, vec![sized(index, 40_000)]).await;
             }

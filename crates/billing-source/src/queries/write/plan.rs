@@ -81,7 +81,7 @@ impl<'a> EventPlanner<'a> {
             BookingPhase::OldPayments => {
                 if !self
                     .unconfirmed()
-                    .all(|it| self.is_known(row, &it.reference))
+                    .all(|paid| self.is_known(row, &paid.reference))
                 {
                     self.unbooked = Some(self.stored.reason.clone().unwrap_or_default());
                 }
@@ -106,16 +106,18 @@ impl<'a> EventPlanner<'a> {
     /// Returns the new row for the table of results, and the problem that an operator must look at,
     /// if there is one.
     pub fn next_result(&self) -> (StoredResult, Option<String>) {
-        let (result, stored) = (self.result, &self.stored);
+        let result = self.result;
+        let stored = &self.stored;
         // Another payment's event must not make the row name one that it has not taken.
         let stays_paid = stored.state == RowState::Paid && result.due == 0;
-        let is_named = |it: &&Event| stays_paid && stored.reference.as_ref() == Some(&it.reference);
+        let is_named =
+            |event: &&Event| stays_paid && stored.reference.as_ref() == Some(&event.reference);
         let (reference, problem) = match (self.forgotten(), result.payment()) {
             (Some(paid), newer) => {
                 let why = format!("{} has paid it before", paid.reference);
                 (
                     Some(&paid.reference),
-                    newer.map(|it| result.unbooked(it, &why)),
+                    newer.map(|payment| result.unbooked(payment, &why)),
                 )
             }
             (None, Some(payment)) => (Some(&payment.reference), None),
@@ -145,14 +147,17 @@ impl<'a> EventPlanner<'a> {
     /// are already booked. For example, a payment of 80 is struck after its dispute of 30 was
     /// booked, so 50 go back.
     fn plan_returns(&self, row: &Row) -> Vec<(Event, StatementRule)> {
-        let (result, mut events) = (self.result, Vec::new());
+        let result = self.result;
+        let mut events = Vec::new();
         for paid in self.returned() {
-            let is_undone =
-                |id: &String| self.returns().any(|it| it.applied && it.reference == *id);
+            let is_undone = |id: &String| {
+                self.returns()
+                    .any(|event| event.applied && event.reference == *id)
+            };
             let parts = result.disputes_of(&paid.reference);
             let undone: u64 = parts
-                .filter(|it| is_undone(&it.id))
-                .map(|it| it.amount)
+                .filter(|dispute| is_undone(&dispute.id))
+                .map(|dispute| dispute.amount)
                 .sum();
             let mut event = paid.clone();
             event.kind = Returned;
@@ -181,16 +186,25 @@ impl<'a> EventPlanner<'a> {
     /// Plans an event for each new payment. `on_paid` runs only if the row asks for exactly the
     /// payments that the application lacks: for transfers of 30 and 50, the row must ask for 80.
     fn plan_payments(&mut self, row: &Row) -> Vec<(Event, StatementRule)> {
-        let (result, new) = (self.result, self.new_payments());
-        if let Some(old) = new.iter().find(|it| has(&self.events, Paid, &it.reference)) {
+        let result = self.result;
+        let new = self.new_payments();
+        if let Some(old) = new
+            .iter()
+            .find(|payment| has(&self.events, Paid, &payment.reference))
+        {
             self.unbooked = Some(result.unbooked(old, "this payment was returned before"));
             return Vec::new();
         }
-        let is_known = |it: &&Payment| self.is_known(row, &it.reference);
+        let is_known = |payment: &&Payment| self.is_known(row, &payment.reference);
         let (known, lacking): (Vec<_>, Vec<_>) = new.into_iter().partition(is_known);
-        let event = |it: &Payment| self.event(Paid, &it.reference, it.amount, row);
-        let mut events = Vec::from_iter(known.iter().map(|it| (event(it), StatementRule::No)));
-        let outside = lacking.iter().find(|it| it.made_by == MadeBy::OtherProgram);
+        let event = |payment: &Payment| self.event(Paid, &payment.reference, payment.amount, row);
+        let mut events: Vec<_> = known
+            .iter()
+            .map(|payment| (event(payment), StatementRule::No))
+            .collect();
+        let outside = lacking
+            .iter()
+            .find(|payment| payment.made_by == MadeBy::OtherProgram);
         if let Some(payment) = outside.filter(|_| row.owed) {
             self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
         } else if result.is_asked_by(row, &lacking) {
@@ -218,7 +232,11 @@ impl<'a> EventPlanner<'a> {
             // no later write may close that row with them.
             if !row.owed && !row.is_hidden() {
                 why += ": billingd will not book it; make sure that the application has it";
-                events.extend(lacking.iter().map(|it| (event(it), StatementRule::No)));
+                events.extend(
+                    lacking
+                        .iter()
+                        .map(|payment| (event(payment), StatementRule::No)),
+                );
             }
             self.unbooked = Some(result.unbooked(last, &why));
         }
@@ -228,20 +246,22 @@ impl<'a> EventPlanner<'a> {
     /// The disputed parts of a payment that have no event yet.
     fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, StatementRule)> {
         let parts = self.result.disputes_of(&paid.reference);
-        let new = parts.filter(|it| self.books_payments() && !has(&self.events, Returned, &it.id));
-        Vec::from_iter(new.map(|dispute| {
-            let event = Event {
-                kind: Returned,
-                reference: dispute.id.clone(),
-                amount: self.amount(dispute.amount),
-                ..paid.clone()
-            };
-            match (may_undo, self.has_on_paid) {
-                (false, _) => (event, StatementRule::No),
-                (true, false) => (event, StatementRule::Yes),
-                (true, true) => (event, StatementRule::MustRaise(dispute.amount)),
-            }
-        }))
+        parts
+            .filter(|dispute| self.books_payments() && !has(&self.events, Returned, &dispute.id))
+            .map(|dispute| {
+                let event = Event {
+                    kind: Returned,
+                    reference: dispute.id.clone(),
+                    amount: self.amount(dispute.amount),
+                    ..paid.clone()
+                };
+                match (may_undo, self.has_on_paid) {
+                    (false, _) => (event, StatementRule::No),
+                    (true, false) => (event, StatementRule::Yes),
+                    (true, true) => (event, StatementRule::MustRaise(dispute.amount)),
+                }
+            })
+            .collect()
     }
 
     /// Whether the file can undo a booking: it has `on_returned`, or no `on_paid` to undo.
@@ -261,10 +281,11 @@ impl<'a> EventPlanner<'a> {
     /// payment that billingd has not made.
     fn is_known(&self, row: &Row, reference: &String) -> bool {
         let is_settled = !row.owed && !row.is_void() && !row.is_hidden();
-        let is_taken =
-            |it: &Payment| it.made_by != MadeBy::Billingd && (it.is_counted || is_settled);
+        let is_taken = |payment: &Payment| {
+            payment.made_by != MadeBy::Billingd && (payment.is_counted || is_settled)
+        };
         let mut payments = self.result.payments.iter();
-        payments.any(|it| it.reference == *reference && is_taken(it))
+        payments.any(|payment| payment.reference == *reference && is_taken(payment))
             || row.counted.contains(reference)
             || row.reference.as_ref() == Some(reference)
     }
@@ -278,9 +299,15 @@ impl<'a> EventPlanner<'a> {
     }
 
     fn new_payments(&self) -> Vec<&'a Payment> {
-        let is_new = |it: &Payment| self.standing().all(|paid| paid.reference != it.reference);
-        let payments = self.result.payments.iter();
-        Vec::from_iter(payments.filter(|it| self.books_payments() && it.amount > 0 && is_new(it)))
+        let is_new = |payment: &Payment| {
+            self.standing()
+                .all(|paid| paid.reference != payment.reference)
+        };
+        self.result
+            .payments
+            .iter()
+            .filter(|payment| self.books_payments() && payment.amount > 0 && is_new(payment))
+            .collect()
     }
 
     fn standing(&self) -> impl Iterator<Item = &Event> {
@@ -290,7 +317,7 @@ impl<'a> EventPlanner<'a> {
     /// The payments for which no statement has run, and which the application may still lack.
     fn unconfirmed(&self) -> impl Iterator<Item = &Event> {
         self.standing()
-            .filter(|it| !it.applied && !self.stored.booked)
+            .filter(|paid| !paid.applied && !self.stored.booked)
     }
 
     /// Returns a booked payment that the ledger does not list. A booked payment stands until it is
@@ -298,29 +325,31 @@ impl<'a> EventPlanner<'a> {
     fn forgotten(&self) -> Option<&Event> {
         let references = self.result.references();
         self.standing()
-            .find(|it| !references.contains(&it.reference))
+            .find(|paid| !references.contains(&paid.reference))
     }
 
     /// The booked payments that the ledger has struck.
     fn returned(&self) -> impl Iterator<Item = &Event> {
-        let (struck, references) = (&self.result.struck, self.result.references());
-        self.standing()
-            .filter(move |it| struck.contains(&it.reference) && !references.contains(&it.reference))
+        let struck = &self.result.struck;
+        let references = self.result.references();
+        self.standing().filter(move |paid| {
+            struck.contains(&paid.reference) && !references.contains(&paid.reference)
+        })
     }
 
     /// A struck payment without an event. The shop or a worker of version 1 may have booked it.
     fn unknown_return(&self) -> Option<&String> {
         let struck = self.result.struck.last()?;
-        let is_new = self.events.iter().all(|it| it.reference != *struck);
+        let is_new = self.events.iter().all(|event| event.reference != *struck);
         (is_new && self.result.payments.is_empty()).then_some(struck)
     }
 
     fn returns(&self) -> impl Iterator<Item = &Event> {
-        self.events.iter().filter(|it| it.kind == Returned)
+        self.events.iter().filter(|event| event.kind == Returned)
     }
 
     fn not_taken_back(&self) -> Option<String> {
-        let reference = &self.returns().find(|it| !it.applied)?.reference;
+        let reference = &self.returns().find(|event| !event.applied)?.reference;
         Some(format!(
             "{reference} was returned, and billingd has taken nothing back in the application: make sure that it shows no such payment"
         ))
@@ -337,9 +366,10 @@ impl<'a> EventPlanner<'a> {
             reference: reference.to_owned(),
             applied: false,
             // The ledger's id is percent-encoded where the database has a name.
-            customer: match row.owed {
-                true => row.raw.customer.clone(),
-                false => debt.customer.to_string(),
+            customer: if row.owed {
+                row.raw.customer.clone()
+            } else {
+                debt.customer.to_string()
             },
             amount: self.amount(amount),
             currency: debt.currency.to_string(),
@@ -358,8 +388,9 @@ fn says_paid(row: &Row) -> bool {
 }
 
 fn has(events: &[Event], kind: EventKind, reference: &str) -> bool {
-    let mut events = events.iter();
-    events.any(|event| event.kind == kind && event.reference == reference)
+    events
+        .iter()
+        .any(|event| event.kind == kind && event.reference == reference)
 }
 
 /// The payments that were not returned.

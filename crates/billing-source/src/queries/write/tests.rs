@@ -11,7 +11,7 @@ use crate::row::Debt;
 fn each_result_adds_its_events() {
     for story in include_str!("cases.txt")
         .lines()
-        .filter(|it| it.starts_with(' '))
+        .filter(|line| line.starts_with(' '))
     {
         let mut events = Vec::new();
         let mut stored = StoredResult {
@@ -47,7 +47,8 @@ fn each_result_adds_its_events() {
             let (next, problem) = planner.next_result();
             shown.extend(problem.map(|_| "!".to_owned()));
             assert_eq!(shown.join(", "), cells[2].replace('-', ""), "{story}");
-            (stored, events) = (next, planner.events);
+            stored = next;
+            events = planner.events;
             stored.closed = stored.state == RowState::Paid;
         }
     }
@@ -62,21 +63,33 @@ fn debt(amount: u64) -> Debt {
 }
 
 fn row(text: &str) -> Row {
-    let (mut row, mut words) = (Row::missing("1"), text.split(' ').map(String::from));
+    let mut row = Row::missing("1");
+    let mut words = text.split(' ').map(String::from);
     let first = words.next().unwrap();
     match (first.parse(), &*first) {
-        (Ok(open), _) => (row.state, row.owed, row.debt) = (RowState::Open, true, Ok(debt(open))),
+        (Ok(open), _) => {
+            row.state = RowState::Open;
+            row.owed = true;
+            row.debt = Ok(debt(open));
+        }
         (_, "gone") => {}
-        (_, "paid") => (row.state, row.status) = (RowState::Paid, Some(first)),
-        _ => (row.state, row.status) = (RowState::Other, Some(first)),
+        (_, "paid") => {
+            row.state = RowState::Paid;
+            row.status = Some(first);
+        }
+        _ => {
+            row.state = RowState::Other;
+            row.status = Some(first);
+        }
     }
     row.counted = words.collect();
     row
 }
 
 fn result(text: &str) -> InvoiceResult {
-    let (mut payments, mut disputes) = (Vec::new(), Vec::new());
-    for (name, amount) in text.split(' ').filter_map(|it| it.split_once('=')) {
+    let mut payments = Vec::new();
+    let mut disputes = Vec::new();
+    for (name, amount) in text.split(' ').filter_map(|word| word.split_once('=')) {
         let amount = amount.parse().unwrap();
         let payment = |made_by| Payment {
             reference: name.into(),
@@ -100,9 +113,16 @@ fn result(text: &str) -> InvoiceResult {
         "paid" => (Stage::Paid, 0),
         "review" => (Stage::Review, 0),
         "failed" => (Stage::Failed, 80),
-        _ => (Stage::Unpaid, disputes.first().map_or(80, |it| it.amount)),
+        _ => (
+            Stage::Unpaid,
+            disputes.first().map_or(80, |dispute| dispute.amount),
+        ),
     };
-    let struck = Vec::from_iter(text.contains("struck").then(|| "ours".to_owned()));
+    let struck: Vec<_> = text
+        .contains("struck")
+        .then(|| "ours".to_owned())
+        .into_iter()
+        .collect();
     InvoiceResult {
         debt: debt(80),
         due,

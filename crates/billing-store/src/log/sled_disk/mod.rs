@@ -125,8 +125,10 @@ impl RecordReader for SledReader {
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
         self.reading(|db| {
-            let records = db.range(from..to).take(limit);
-            records.map(|pair| pair.map(owned)).collect()
+            db.range(from..to)
+                .take(limit)
+                .map(|pair| pair.map(owned))
+                .collect()
         })
     }
 
@@ -595,11 +597,13 @@ mod tests {
     #[test]
     fn a_crash_between_any_two_steps_of_a_checkpoint_loses_nothing() {
         let folder = tempfile::tempdir().expect("a folder");
-        let (node, crashed) = (folder.path().join("node"), folder.path().join("crashed"));
+        let node = folder.path().join("node");
+        let crashed = folder.path().join("crashed");
         let mut medium = made(&node);
         write(&mut medium, 1..=21);
         let read = |file: &str| fs::read(node.join(file)).expect("reads");
-        let (db_before, journal_before) = (read("log/db"), read(JOURNAL_FILE));
+        let db_before = read("log/db");
+        let journal_before = read(JOURNAL_FILE);
         medium.sync_sled().expect("syncs");
         let db_after = read("log/db");
         assert_ne!(db_before, db_after, "sled wrote nothing before");
@@ -617,8 +621,10 @@ mod tests {
         let half = slot.start..slot.start + SLOT_BYTES / 2;
         torn_slot[half.clone()].copy_from_slice(&journal_after[half]);
         let first_used = db_after.len().min(db_before.len());
-        let changed = (0..first_used).filter(|&at| db_before[at] != db_after[at]);
-        let (mut changed, mut last) = (changed.peekable(), 0);
+        let mut changed = (0..first_used)
+            .filter(|&at| db_before[at] != db_after[at])
+            .peekable();
+        let mut last = 0;
         let begins = *changed.peek().expect("something changed");
         changed.for_each(|at| last = at);
 
@@ -652,7 +658,8 @@ mod tests {
     #[test]
     fn a_batch_larger_than_the_journal_is_durable_and_not_overwritten_by_a_replay() {
         let folder = tempfile::tempdir().expect("a folder");
-        let (node, crashed) = (folder.path().join("node"), folder.path().join("crashed"));
+        let node = folder.path().join("node");
+        let crashed = folder.path().join("crashed");
         let mut medium = made(&node);
         write(&mut medium, 1..=5);
         let mut large = vote(7);

@@ -43,20 +43,23 @@ pub(crate) fn in_use(db: &sled::Db) -> BTreeMap<u64, Segment> {
     // These fields are public but undocumented. The version of sled is pinned.
     let log = &db.context.pagecache.log;
     let end = log.stable_offset() + 1;
-    let segments = log.iter_from(0).segments.into_iter();
-    let written = segments.filter(|(lsn, _)| *lsn < end).map(|(lsn, offset)| {
-        let written = SEGMENT_BYTES.min((end - lsn) as usize);
-        let lsn = lsn as u64;
-        (
-            lsn,
-            Segment {
+    log.iter_from(0)
+        .segments
+        .into_iter()
+        .filter(|(lsn, _)| *lsn < end)
+        .map(|(lsn, offset)| {
+            let written = SEGMENT_BYTES.min((end - lsn) as usize);
+            let lsn = lsn as u64;
+            (
                 lsn,
-                offset,
-                written,
-            },
-        )
-    });
-    written.collect()
+                Segment {
+                    lsn,
+                    offset,
+                    written,
+                },
+            )
+        })
+        .collect()
 }
 
 impl Segment {
@@ -107,7 +110,8 @@ fn message(bytes: &[u8], segment_number: u64) -> Option<(u8, usize)> {
     let checksum = fields.u32()?;
     let head = fields.0;
     let kind = fields.u8()?;
-    let (body_bytes, number) = (varint(&mut fields)?, varint(&mut fields)?);
+    let body_bytes = varint(&mut fields)?;
+    let number = varint(&mut fields)?;
     let _page = varint(&mut fields)?;
     let head = &head[..head.len() - fields.0.len()];
     let mut hasher = crc32fast::Hasher::new();
