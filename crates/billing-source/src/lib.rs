@@ -20,7 +20,7 @@ mod summary;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
-pub use draft::{Choices, ConfigDraft as Proposal, FileVersion, GUESS_MARK, Unread, option};
+pub use draft::{Choices, ConfigDraft, FileVersion, GUESS_MARK, Unread, option};
 pub use error::Error;
 pub use layout::Written;
 pub use result::{Dispute, InvoiceResult, MadeBy, Payment, Stage};

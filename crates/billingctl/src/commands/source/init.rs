@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use billing_source::{
-    Choices, Database, FileVersion, GUESS_MARK, Location, Proposal, Unit, option,
+    Choices, ConfigDraft, Database, FileVersion, GUESS_MARK, Location, Unit, option,
 };
 
 use super::print;
@@ -38,7 +38,7 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         other => other,
     };
     let choices = choices(args)?;
-    let mut proposal = Proposal::new(&database, location.clone(), &choices).await?;
+    let mut proposal = ConfigDraft::new(&database, location.clone(), &choices).await?;
     if let Some(text) = &proposal.text {
         write(context, &args.file, text, &proposal.questions)?;
     }
@@ -202,7 +202,7 @@ fn wants_columns(context: &mut Context<'_, '_>, statements: &[String]) -> bool {
 fn print_statements(
     context: &mut Context<'_, '_>,
     file: &str,
-    proposal: &Proposal,
+    proposal: &ConfigDraft,
 ) -> std::io::Result<()> {
     let purpose = match proposal.version {
         FileVersion::Columns => "-- The table needs these columns for the results:",
@@ -240,7 +240,7 @@ fn command(
     args: &SourceInit,
     choices: &Choices,
     location: &Location,
-    proposal: &Proposal,
+    proposal: &ConfigDraft,
 ) -> String {
     let mut words = vec!["billingctl source init".to_owned()];
     let url = args
@@ -291,7 +291,7 @@ fn command(
     words.join(" ")
 }
 
-fn questions(file: &str, proposal: &Proposal, command: String) -> Problem {
+fn questions(file: &str, proposal: &ConfigDraft, command: String) -> Problem {
     let mut lines = vec![match proposal.questions.len() {
         1 => "1 question decides what is charged".to_owned(),
         count => format!("{count} questions decide what is charged"),
